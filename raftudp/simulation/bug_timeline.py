@@ -70,6 +70,7 @@ def _of_script(name: str, caught: Caught, title: str) -> Timeline:
     lines = "\n".join(blocks).splitlines()
     first, *commands = (line for line in lines if line and line[0] not in "#>")
     comment = " ".join(line[2:] for line in takewhile(lambda line: line.startswith("#"), lines))
+
     try:
         stage.run(first)
         stage.explain(comment or title)
@@ -79,6 +80,7 @@ def _of_script(name: str, caught: Caught, title: str) -> Timeline:
             stage.run(command)
     except (Violation, Stuck, AssertionError):
         stage.explain(_verdict(caught), "The bug is caught.")
+
     return stage.timeline(title)
 
 

@@ -102,6 +102,7 @@ def run_seeds(
         _settle()
         yield from (run_seed(settings, seed) for seed in numbers)
         return
+
     with _pool(jobs) as pool:
         running: deque[Future[RunResult | Failed]] = deque()
         for seed in numbers:

@@ -226,6 +226,7 @@ def draw_faults(settings: Settings, seed: int, random: Random) -> DrawnFaults:
     own = {fault: Random(f"{fault} {seed}") for fault in (*HARMLESS, "slow-processors")}
     own |= {fault: Random(f"{fault} {seed}") for fault in ("late-upgrade", *_SLOW_TO_RUN)}
     own["distance"] = of_links
+
     faults = tuple(
         fault for fault in settings.faults if own.get(fault, random).random() < rare.get(fault, 0.5)
     )
@@ -241,6 +242,7 @@ def draw_faults(settings: Settings, seed: int, random: Random) -> DrawnFaults:
     if "full-stores" in faults:
         with_keys = ("crowds", "late-upgrade", "jobs")
         faults = tuple(fault for fault in faults if fault not in with_keys)
+
     is_slow = "slow-processors" in faults or "crowds" in faults
     is_large = "large-commands" in faults or "interrupted-entries" in faults
     is_keyspace_drawn = seed % 4 == 3 and "full-stores" not in faults

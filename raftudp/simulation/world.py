@@ -218,12 +218,14 @@ class World:
         random = Random(seed * 1_000 + settings.servers)
         self._random = random
         self.drawn_faults = self._draw_faults(random)
+
         self.schedule = EventQueue()
         self.checks = Checks(lambda: self.schedule.now_us)
         self.steady_leader = SteadyLeader()
         self.extra_sync_us: dict[str, int] = {}
         """The time that faults currently add to each disk sync, by server name."""
         self._disk_handovers = 0
+
         self.network = Network(
             self.schedule, Random(random.getrandbits(64)), self.drawn_faults, self._deliver
         )
@@ -232,6 +234,7 @@ class World:
             self.network.path_sizes = PathSizes(
                 self.schedule, of_sizes, body_bytes, self._tell_path
             )
+
         self.recent_events: deque[TracedEvent] = deque(
             maxlen=None if keep_all_events else LAST_EVENTS
         )
@@ -241,6 +244,7 @@ class World:
         """Numbers that encode the time and kind of each delivery and trace event. They are hashed
         into `RunResult.digest`.
         """
+
         self._keys = self._draw_keys()
         self._machine = None if settings.machine is None else find_tested_machine(settings.machine)
         self.pods = Pods(
@@ -251,10 +255,12 @@ class World:
             new_process=self._new_process,
             return_us=self.drawn_faults.return_us,
         )
+
         self._recorder: RunRecorder | None = None
         if keep_all_events:
             self.network.handle_loss = self._lost
             self._recorder = RunRecorder(self.schedule, self.network, self.pods.latest)
+
         self._environment = self._environment_of_processes(Random(random.getrandbits(64)))
         self._disks: dict[str, Disk | None] = {}
         self._callers: dict[str, SimulatedCaller] = {}
@@ -267,6 +273,7 @@ class World:
         # the revisions of the new epoch above the lost ones.
         self._observations = Observations(may_advance="disaster" not in self.drawn_faults.faults)
         self._resource = Resource(self.schedule, self.checks)
+
         self.administrators = Administrators(
             schedule=self.schedule,
             random=Random(random.getrandbits(64)),
@@ -276,6 +283,7 @@ class World:
         )
         self.restores = self._new_restores()
         self.service = self._new_service()
+
         if "late-upgrade" in self.drawn_faults.faults:
             self.pods.outdated.update(self.pods.wanted)
         elif "updates" in self.drawn_faults.faults:
@@ -356,11 +364,13 @@ class World:
             nemesis_random = Random(self._random.getrandbits(64))
             if self.drawn_faults.link is not None:
                 self.set_links(self.drawn_faults.link)
+
             has_steady_phase = any(fault in HARMLESS for fault in self.drawn_faults.faults)
             has_restores = "restores" in self.drawn_faults.faults
             if has_restores and not (has_steady_phase or self.pods.outdated):
                 self.restores.begin_in_new_cluster()
             self.start_clients()
+
             if has_steady_phase:
                 self._run_steady_phase(nemesis_random)
             self._run_safety_phase(nemesis_random)
@@ -391,8 +401,10 @@ class World:
             of_disk = Random(f"leader's disk {self.seed}")
             wait_us = slow_down_leader_disk(self.schedule, of_disk, self.pods, self.extra_sync_us)
             self.schedule.run_until(self.schedule.now_us + wait_us)
+
         nemesis = self._start_nemesis(random, FAULTS)
         safety_us = self.settings.seconds * MILLION
+
         of_upgrade = Random(f"upgrade {self.seed}")
         may_advance = self._observations.may_advance
         upgrade = LateUpgrade(self.schedule, of_upgrade, self.pods, may_advance=may_advance)
@@ -404,9 +416,11 @@ class World:
                 self.start_holders()
         if "jobs" in self.drawn_faults.faults:
             self.service.start_with_faults()
+
         for after_us in range(DIAGNOSIS_INTERVAL_US, safety_us, DIAGNOSIS_INTERVAL_US):
             self.schedule.after(after_us, lambda: check_diagnosis(self.pods.all_running()))
         self.schedule.run_until(self.schedule.now_us + safety_us)
+
         upgrade.stop()
         nemesis.stop()
 
@@ -487,6 +501,7 @@ class World:
         """Start all kinds of clients."""
         names = NAMES if "scaling" in self.drawn_faults.faults else tuple(self.pods.wanted)
         interval_us = CLIENTS * MILLION // max(1, self.settings.rate)
+
         self._clients = [
             SimulatedClient(
                 f"client-{i}",
@@ -511,8 +526,10 @@ class World:
             kind(f"etcd-{i}", self._new_environment(names), self.checks, self._observations)
             for i, kind in enumerate(kinds if self.drawn_faults.wants_keyspace else ())
         ]
+
         for caller in (*self._clients, *self._watchers, *self._lockers, *self._keyspace_users):
             self._callers[caller.name] = caller
+
         if self.seed % 4 == 3:
             self._callers["reader"] = StaleReader("reader", self._new_environment(names))
         if "crowds" in self.drawn_faults.faults:
@@ -569,12 +586,14 @@ class World:
         self.service.heal()
         self.pods.heal()
         self.pods.outdated.clear()
+
         for client in self._clients:
             client.finish()
         for locker in self._lockers:
             locker.finish()
         for user in self._keyspace_users:
             user.finish()
+
         recoveries = self.checks.recoveries
         is_lost = self.administrators.is_recovery_due()
         deadline_us = self.schedule.now_us + HEALED_US
@@ -584,6 +603,7 @@ class World:
                 # message.
                 check_history(self._models(), [one for each in self._clients for one in each.done])
                 raise Stuck(self._describe_unsettled())
+
             self.administrators.restore_cluster()
             self.restores.repair()
             for process in self.pods.running():
@@ -592,6 +612,7 @@ class World:
                 elif process.has_stop_timed_out and process.state.log.level < SERVING_LEVEL:
                     self.administrators.raise_level()  # it can't be updated without a loss
             self.schedule.run_until(self.schedule.now_us + SLICE_US)
+
         if self.checks.recoveries > recoveries and not is_lost:
             if not self.checks.membership_checks.raced:
                 raise Stuck("a recovery was needed although a quorum was running")
@@ -609,6 +630,7 @@ class World:
         }
         marker = self.administrators.marker.content
         newest = self.checks.newest
+
         return (
             f"after {HEALED_US // MILLION} s without faults, {waiting} requests are waiting; wanted"
             f" {self.pods.wanted}; marker {marker and marker.state.value},"
@@ -626,9 +648,11 @@ class World:
         marker = self.administrators.marker.content
         if newest is None or marker is None or marker.cluster != newest.cluster:
             return False
+
         is_done = marker.state in (MarkerState.CREATED, MarkerState.RECOVERED)
         if not is_done or any(p.shutdown is not None and not p.has_stop_timed_out for p in running):
             return False
+
         members = newest.membership
         names = {member.name for member in members.members}
         if not names <= set(self.pods.wanted):
@@ -641,6 +665,7 @@ class World:
             or any(one.runs_previous_release and not one.has_stop_timed_out for one in running)
         ):
             return False
+
         committed = len(newest.committed)
         has_finished = [client.has_finished for client in self._clients]
         has_finished += [locker.has_finished for locker in self._lockers]
@@ -649,9 +674,11 @@ class World:
         has_finished.append(not (self.restores.unsettled or self.service.unsettled))
         if not all(has_finished) or {one.replica.last_applied for one in running} != {committed}:
             return False
+
         revision = running[0].state_machine.revision
         if not all(watcher.has_all(newest.cluster, revision) for watcher in self._watchers):
             return False
+
         return all(
             members.is_filled_by(process.identity)
             and not process.state.discovery.has_wrong_address
@@ -668,10 +695,13 @@ class World:
     def _judge(self) -> RunResult:
         newest = self.checks.newest
         assert newest is not None, "the run settled"
+
         for process in self.pods.running():
             self.checks.compare_digest(process.identity, process.state_machine)
+
         done = [one for client in self._clients for one in client.done]
         self.administrators.member_calls.judge()
+
         models = self._models()
         self.restores.check(models)
         check_service(self.service.records, models, newest.cluster)
@@ -681,9 +711,11 @@ class World:
             check_watch(models[watched.cluster], watched)
         self._observations.check(models)
         check_rising([*revisions_told(models, done), *self._observations.told])
+
         for crowd in self.crowds:
             for cluster, check_answer in crowd.answer_checks:
                 check_answer(models[cluster])
+
         self._check_stores(models[newest.cluster])
         return self._outcome(done, self._search(done))
 
@@ -695,9 +727,11 @@ class World:
                 held = None if item is None else (item.revision, item.value)
                 if held != contents.get(key):
                     raise Violation("store", f"{process.name} holds {held} under {key!r}")
+
             records = process.state_machine.store.records.items()
             if {key: key_value_of(key, record) for key, record in records} != model.keyspace.keys:
                 raise Violation("store", f"{process.name} holds other versions or leases")
+
             store = process.state_machine.store
             leases = {lease_id(name) for name, _ in store.leases.times.records.items()}
             timed = [key for key, _ in store.ttls.records.items()]
@@ -735,11 +769,13 @@ class World:
             digest.update(repr((epoch_record.cluster, epoch_record.committed)).encode())
         digest.update(repr(done).encode())
         digest.update(repr([watcher.watched for watcher in self._watchers]).encode())
+
         changes = self.checks.membership_checks.counts
         disks = [disk for disk in self._disks.values() if disk is not None]
         commands = (EntryKind.COMMAND, EntryKind.COMMAND_PART)
         committed = self.checks.committed
         sizes = self.network.path_sizes
+
         counts = Counts(
             leaders=self.checks.leaders,
             commits=sum(entry.kind in commands for entry in committed),
@@ -836,12 +872,14 @@ class World:
         self._digest_input.append(now_us << 8 | len(destination) + ord(destination[-1]))
         if len(packets) > 1:
             self._digest_input.append(len(packets))
+
         process = self.pods.latest.get(destination)
         if process is not None:
             if self.pods.twins:
                 twin = self.pods.twins.get(destination)
                 if twin is not None and twin.is_alive and self._random.random() < 0.5:
                     process = twin
+
             for packet in packets:
                 self.recent_events.append((now_us, destination, packet))
             if self._recorder is not None:

@@ -98,6 +98,7 @@ def _check_counter(records: Records, models: Mapping[Cluster, Model]) -> None:
                 raise Violation("counter", f"{call} has added {amount} again at {index}")
             seen.add(amount)
             results.add((amount, number))
+
     for amount, call in records.additions.items():
         if call.result is not None and (amount, call.result) not in results:
             raise Violation("counter", f"no log has added {amount} with the result of {call}")

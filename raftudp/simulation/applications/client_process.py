@@ -134,6 +134,7 @@ class ClientProcess:
         self._callers = callers
         self._faults = faults
         self._log = _LatestMessage()
+
         schedule = environment.schedule
         loop = SimulatedLoop(schedule, self._isolated)  # type: ignore[abstract]  # it has no I/O
         self._loop = loop
@@ -141,8 +142,10 @@ class ClientProcess:
             loop.time, lambda: 1_000 * (TIME_OF_DAY_US + loop.now_us), self.random, lambda: name
         )
         self._replacements = self._simulated_system()
+
         self.client: Final[AsyncClient] = _Client(environment.servers, self._open_link)
         self.is_alive = True
+
         self._task = self._loop.create_task(program(self))
         self._task.add_done_callback(self._exit)
 

@@ -90,6 +90,7 @@ class Service:
         self._callers = callers
         self._new_environment = new_environment
         self._are_claims_exclusive = are_claims_exclusive
+
         self._ttl_s = 0
         self._processes: list[ClientProcess] = []
         self._producers: list[ClientProcess] = []
@@ -97,6 +98,7 @@ class Service:
         self._queues: dict[ClientProcess, AsyncJobQueue[str]] = {}
         self._jobs = 0
         self._answer_faults = AnswerFaults(random, pods)
+
         self.records = Records()
         self.workers: dict[ClientProcess, int] = {}
         """The current worker processes, each with the number of jobs that it runs at once."""
@@ -251,6 +253,7 @@ class Service:
         name = job.value
         kind = JobKind(job.value.partition("-")[0])
         self._check_alone(job)
+
         self.running[job] = process
         try:
             await asyncio.sleep(process.random.uniform(0, JOB_S_MAXIMUM))
@@ -258,6 +261,7 @@ class Service:
                 await asyncio.sleep(JOB_S_MAXIMUM)
         finally:
             del self.running[job]
+
         if kind is JobKind.FAILS or (kind is JobKind.FAILS_ONCE and job.attempt == 1):
             raise RuntimeError("this job fails")
         if kind is JobKind.RETURNS:
@@ -320,6 +324,7 @@ class Service:
         additions = self.records.additions
         amount = len(additions) + 1
         addition = additions[amount] = Addition(method)
+
         try:
             if method == "increment":
                 addition.result = await client.increment(COUNTER, amount)

@@ -21,6 +21,7 @@ def check_announced(server: str, replica: Replica, state: ReplicatedState, now_u
         if max(alarm.due_us, wakes_us) > max(deadline_us, now_us):
             part = alarm.deadline_us.__qualname__
             raise Violation("alarm", f"{server} has no alarm for {part}, which is {deadline_us}")
+
     service = replica.service
     store = state.store
     indexes = [batch.read_index for batch in service.reads.batches.values()]

@@ -59,6 +59,7 @@ class Checks:
         self._epoch_records: dict[Cluster, EpochRecord] = {}
         self._adopted: dict[tuple[bytes, int], tuple[Cluster, ServerId]] = {}
         self._may_be_created: set[bytes] = set()
+
         self.newest: EpochRecord | None = None
         """The record of the newest recovery epoch that was opened to clients. None until the first
         cluster opens.
@@ -140,6 +141,7 @@ class Checks:
             del self._epoch_records[seen.cluster]
         seen.restart(state)
         seen.level = max(seen.level, state.configuration.level)
+
         durable = seen.hard_state
         for (voter, term), candidate in list(self._votes.items()):
             if voter != identity or (term, candidate) == (state.current_term, state.voted_for):
@@ -150,6 +152,7 @@ class Checks:
                 epoch_record = self.epoch_record(state.cluster)
                 if epoch_record is not None and epoch_record.leaders.get(term) == identity:
                     epoch_record.elected_with.pop(term, None)
+
         self.membership_checks.returned(identity)
 
     def allow_creation(self, cluster_id: bytes) -> None:
@@ -172,10 +175,12 @@ class Checks:
         if outputs.instance_ended:
             self.membership_checks.died(state.identity)
             return
+
         seen = self._instances[state.identity]
         if outputs.trace:
             for event in outputs.trace:
                 self._check_event(state, outputs, event)
+
         cluster = state.cluster
         if cluster is None:
             if seen.cluster is not None:
@@ -183,6 +188,7 @@ class Checks:
             return
         if cluster is not seen.cluster:
             self._check_binding(seen, cluster)
+
         epoch_record = self._epoch_records[cluster]
         if state.log.base is not seen.base:
             self._check_base(seen, epoch_record, outputs)
@@ -195,6 +201,7 @@ class Checks:
             self._check_commit(epoch_record, seen, state, outputs)
         if outputs.reads:
             self._check_reads(seen, outputs.reads)
+
         self._check_monotonic(seen)
 
     def check_ready(self, identity: ServerId, last_applied: Index) -> None:
@@ -254,6 +261,7 @@ class Checks:
             raise Violation(
                 "monotonic", f"{state.identity}: the commit index {seen.commit_index} decreased"
             )
+
         if state.role is Role.LEADER:
             known = seen.match_indexes
             if seen.role is not Role.LEADER or seen.term != state.current_term:
@@ -269,6 +277,7 @@ class Checks:
                             f"{state.identity}: the match index of {follower} decreased",
                         )
                 known[follower] = (progress, progress.match_index)
+
         seen.role = state.role
         seen.term = state.current_term
         seen.commit_index = state.commit_index
@@ -284,12 +293,15 @@ class Checks:
         identity = state.identity
         assert state.cluster is not None
         epoch_record = self._epoch_records[state.cluster]
+
         first = epoch_record.leaders.setdefault(term, identity)
         if first != identity:
             raise Violation("one leader", f"{first} and {identity} lead term {term}")
         self.leaders += 1
+
         if state.role is not Role.LEADER or state.current_term != term:
             return
+
         members = state.membership.identities()
         if identity not in members:
             raise Violation("membership", f"{identity} leads, but is no member")
@@ -298,12 +310,14 @@ class Checks:
             raise Violation(
                 "election", f"{identity} leads term {term} with only the votes of {voters}"
             )
+
         earlier = bisect_left(epoch_record.commit_terms, term)
         if earlier and not state.log.matches(earlier, epoch_record.committed[earlier - 1].term):
             raise Violation(
                 "leader completeness",
                 f"{identity} leads term {term} without the committed entry {earlier}",
             )
+
         last = state.as_leader.first_index_of_term - 1
         epoch_record.elected_with[term] = (state.log.term_at(last), last)
 
@@ -326,6 +340,7 @@ class Checks:
         cluster = state.cluster
         membership = state.log.between(1, 1)[0].data
         assert cluster is not None and isinstance(membership, Membership)
+
         epoch_record = self._epoch_records.get(cluster)
         if epoch_record is None:
             if self._epoch_records and cluster.cluster_id not in self._may_be_created:
@@ -335,6 +350,7 @@ class Checks:
             epoch_record = self._epoch_records[cluster] = EpochRecord(
                 cluster, first_membership=membership
             )
+
         if membership != epoch_record.first_membership:
             raise Violation(
                 "one founding",
@@ -348,6 +364,7 @@ class Checks:
         cluster = state.cluster
         before = self._instances[state.identity].cluster
         assert cluster is not None and before is not None
+
         number = (cluster.cluster_id, cluster.epoch)
         first = self._adopted.setdefault(number, (cluster, state.identity))
         if first != (cluster, state.identity):
@@ -355,8 +372,10 @@ class Checks:
                 "one epoch",
                 f"{state.identity} starts {cluster}, and another server has started {first}",
             )
+
         if cluster in self._epoch_records:
             return
+
         parent = self._epoch_records[before]
         self._epoch_records[cluster] = parent.next_epoch(cluster, state.commit_index, index - 1)
         self.commits_lost += sum(
@@ -409,6 +428,7 @@ class Checks:
         log = state.log
         before = outputs.first_index - 1
         previous_term = log.term_at(before) if log.holds(before) else None
+
         for index, entry in enumerate(outputs.entries, outputs.first_index):
             found = epoch_record.entries.get((index, entry.term)) or epoch_record.find(
                 index, entry.term
@@ -424,6 +444,7 @@ class Checks:
                     f"{state.identity} has another entry at {index}, term {entry.term}:"
                     f" {entry!r:.200}",
                 )
+
             if previous_term is not None and previous_term > entry.term:
                 raise Violation(
                     "log matching",
@@ -458,6 +479,7 @@ class Checks:
                 "state machine safety",
                 f"{state.identity} applies {outputs.first_committed} after {seen.delivered_index}",
             )
+
         last = seen.delivered_index = outputs.first_committed + len(outputs.committed) - 1
         for index, entry in enumerate(outputs.committed, outputs.first_committed):
             if index <= len(committed):
@@ -467,6 +489,7 @@ class Checks:
                         f"{state.identity} applies {entry} at {index}, not {committed[index - 1]}",
                     )
                 continue
+
             found = epoch_record.commit(entry, state.current_term)
             if found:
                 self.membership_checks.check_committed(epoch_record, found)
@@ -489,10 +512,12 @@ class Checks:
         floor = min(state.configuration.floor, state.configuration.level)
         if state.log.level < floor and not state.is_new_cluster:
             raise Violation("floor", f"{state.identity} leads at level {state.log.level}")
+
         for entry in outputs.entries:
             if entry.kind is not EntryKind.LEVEL:
                 continue
             assert isinstance(entry.data, int)
+
             supporters = 0
             for identity in state.membership.identities():
                 progress = state.as_leader.progress.get(identity)
@@ -504,6 +529,7 @@ class Checks:
                     raise Violation(
                         "feature level", f"{identity} never supported level {entry.data} of the log"
                     )
+
             is_majority = 2 * supporters > len(state.membership.members)
             if entry.data > state.configuration.floor and self.is_level_forced and not is_majority:
                 raise Violation("feature level", f"no quorum supports level {entry.data}")
@@ -518,6 +544,7 @@ class Checks:
                 "commitment",
                 f"{state.identity} commits entry {index} of the earlier term {entry.term}",
             )
+
         memberships = [state.membership]
         if any(entry.kind is EntryKind.MEMBERSHIP for entry in outputs.entries):
             # The membership was appended in this step, before or after the votes were counted.
@@ -528,6 +555,7 @@ class Checks:
             )
             if holders >= majority_of(membership):
                 return
+
         raise Violation(
             "commitment", f"{state.identity} commits {index}, which only {holders} servers have"
         )
@@ -541,10 +569,12 @@ class Checks:
             mine = seen.state.cluster
             if grant.refusal is not None or moment.cluster is None or mine is None:
                 continue
+
             if moment.cluster != mine:
                 raise Violation(
                     "old epoch", f"{seen.state.identity} reads in {mine}, {moment.cluster} was open"
                 )
+
             committed = len(self._epoch_records[mine].committed)
             if grant.read_index > committed:
                 raise Violation(
@@ -589,6 +619,7 @@ class Checks:
         """
         epoch_record = self.epoch_record(self._instances[identity].state.cluster)
         assert epoch_record is not None, "only a bound replica applies anything"
+
         state = machine.save_machine()
         if state is not None:
             other, saved = epoch_record.machine_states.setdefault(
@@ -600,6 +631,7 @@ class Checks:
                     f"the state machine differs between {other} and {identity}, which have executed"
                     f" the same commands: {first_difference(saved, state)}",
                 )
+
         digest = machine.digest()
         if epoch_record.digests.setdefault(machine.last_applied, digest) != digest:
             raise Violation("equal states", f"{identity} differs at {machine.last_applied}")

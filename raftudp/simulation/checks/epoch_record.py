@@ -115,6 +115,7 @@ class EpochRecord:
         self.committed.append(entry)
         self.commit_terms.append(term)
         index = len(self.committed)
+
         if entry.kind is EntryKind.OPEN:
             assert isinstance(entry.data, Cluster)
             self.openings.append((index, entry.data))
@@ -122,6 +123,7 @@ class EpochRecord:
         if entry.kind is EntryKind.LEVEL:
             assert isinstance(entry.data, int)
             self.levels.append((index, entry.data))
+
         if entry.kind is not EntryKind.MEMBERSHIP:
             return []
         assert isinstance(entry.data, Membership)

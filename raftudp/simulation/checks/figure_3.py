@@ -92,12 +92,14 @@ class Figure3:
         for name, (term, leads, log, _) in servers.items():
             if not leads:
                 continue
+
             first, before = self._leaders.get(term, (name, ()))
             self._leaders[term] = name, list(log)
             if first != name:
                 yield Breach(ELECTION_SAFETY, name, f"{first} and {name} both lead term {term}")
             elif list(log[: len(before)]) != list(before):
                 yield Breach(LEADER_APPEND_ONLY, name, f"{name} changes its log while it leads")
+
             for index, (entry, other, committed_in) in self._committed.items():
                 if committed_in < term and entry not in log[index - 1 : index]:
                     fact = (

@@ -206,15 +206,18 @@ def describe(recorded: Recorded) -> str:
         asked = f" {shown(argument.expected)} to {shown(argument.new)}"
     else:
         asked = "" if argument is None else f" {shown(argument)}"
+
     if recorded.outcome is not KnownEffect.DONE:
         told = str(recorded.outcome)
     else:
         told = str(result).lower() if isinstance(result, bool) else shown(result)
+
     span = f"from {recorded.invoked}"
     if recorded.returned is not None:
         span += f" to {recorded.returned}"
     if recorded.revision:
         span += f", revision {recorded.revision}"
+
     return f"process {recorded.process}: {recorded.operation}{asked} → {told} ({span})"
 
 
@@ -266,6 +269,7 @@ def _revision_going_back(known: Sequence[Recorded]) -> str | None:
             last = _later(last, earlier)
             if _content(earlier) is not NOTHING:
                 last_change = _later(last_change, earlier)
+
         bound = last_change if _is_read(recorded) else last
         if bound is None:
             continue

@@ -61,6 +61,7 @@ class IncompleteEntries:
                 self.counts["terms_with_pieces"] += 1
             if outputs.installed is not None:
                 self.counts["snapshots_with_pieces"] += 1
+
         incoming = state.replication.incoming_entries
         joiners = [entry.joiner for entry in incoming._entries.values()]
         held_bytes = sum(len(data) for joiner in joiners for data in joiner._data.values())
@@ -72,6 +73,7 @@ class IncompleteEntries:
                 f"{state.identity} holds {held_bytes} bytes of entries with {whole_bytes} bytes,"
                 f" and counts {incoming.size_bytes}",
             )
+
         if not joiners:
             return
         for *_, answer in outputs.messages:

@@ -163,6 +163,7 @@ class InstanceState:
                     f"{addressed.sender} leads term {message.term} before it is durable",
                 )
             return
+
         if isinstance(message, AppendEntriesResponse):
             durable_term = 0 if self.hard_state is None else self.hard_state.current_term
             # If the same step also handled a message of a later leader, it may have truncated what
@@ -177,12 +178,14 @@ class InstanceState:
                     "durability", f"{addressed.sender} acknowledges {message} before it is durable"
                 )
             return
+
         if isinstance(message, RequestVote):
             vote = HardState(message.term, addressed.sender)
         elif isinstance(message, RequestVoteResponse) and message.vote_granted:
             vote = HardState(message.term, addressed.receiver)
         else:
             return
+
         durable = self.hard_state
         if durable != vote and (durable is None or durable.current_term <= vote.current_term):
             raise Violation(

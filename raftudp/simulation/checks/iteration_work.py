@@ -34,11 +34,13 @@ def check_iteration(server: str, budget: WorkBudget, datagrams: int) -> None:
         "expiry": budget.expiry - budget.share // 2,
         "housekeeping": -budget.housekeeping,
     }
+
     # A slice of a snapshot is loaded in one step, which is as large as the step that made it.
     command_step = min(max(COMMAND_STEP_WORK, budget.loading), OTHER_STEP_WORK)
     for name, excess in excesses.items():
         if excess > (command_step if name == "commands" else OTHER_STEP_WORK):
             raise Violation("budget", f"{server} exceeds the share for {name} by {excess} keys")
+
     last_steps = sum(max(0, each) for each in excesses.values())
     if budget.work > SHARES * budget.share + last_steps + DATAGRAM_WORK * datagrams:
         raise Violation("budget", f"{server} does {budget.work} keys of work in one iteration")

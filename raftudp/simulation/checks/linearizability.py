@@ -145,11 +145,13 @@ class _Problem:
             relevant, key=lambda recorded: (recorded.returned is None, recorded.invoked)
         )
         effects = [effect(recorded) for recorded in ordered]
+
         numbers: dict[Content, int] = {NOTHING: _NONE, None: _ABSENT}
         for met in effects:
             for content in (met.requires, met.refuses):
                 if content not in numbers:
                     numbers[content] = len(numbers)
+
         self.operations = ordered
         self.completed = sum(recorded.returned is not None for recorded in ordered)
         self.values = len(numbers)
@@ -159,6 +161,7 @@ class _Problem:
         self.requires = [numbers[met.requires] for met in effects]
         self.refuses = [numbers[met.refuses] for met in effects]
         self.becomes = [numbers.get(met.becomes, _OTHER) for met in effects]
+
         classes: defaultdict[tuple[int, int], list[int]] = defaultdict(list)
         for i in range(self.completed, len(ordered)):
             classes[self.requires[i], self.becomes[i]].append(i)
@@ -186,6 +189,7 @@ class _Search:
         self._value = _ABSENT
         self._order: list[int] = []
         """The numbers of the operations that the search has put in order so far."""
+
         # The remaining completed operations, as a doubly linked ring. The last index is its head.
         self._after = [*range(1, completed + 1), 0]
         self._before = [completed, *range(completed)]
@@ -196,6 +200,7 @@ class _Search:
         self._classes_giving: defaultdict[int, list[int]] = defaultdict(list)
         for number, members in enumerate(problem.classes):
             self._classes_giving[problem.becomes[members[0]]].append(number)
+
         # Counters by value, for the operations that are not placed or used yet.
         self._observers = problem.counted(problem.requires[:completed])
         self._refusers = problem.counted(problem.refuses[:completed])
@@ -205,6 +210,7 @@ class _Search:
         """The number of compares with an unknown outcome that expect a value, indexed by value
         number.
         """
+
         self._visited: dict[tuple[int, int, int], list[int]] = {}
         self._best: tuple[int, list[int], int, list[int]] = (-1, [], _ABSENT, [])
         """The longest order so far: its number of completed operations, its operations, the value
@@ -215,6 +221,7 @@ class _Search:
         """Look, depth first, for an order of the operations that explains all results."""
         if self._unwritten():
             return SearchResult.VIOLATED
+
         # The current path. Each frame has the number of placed operations, the value, and the moves
         # not tried yet.
         frames: list[tuple[int, int, Iterator[tuple[int, ...]]]] = []
@@ -222,6 +229,7 @@ class _Search:
             candidates = self._place_observers()
             if not candidates:
                 return SearchResult.LINEARIZABLE
+
             self.states += 1
             moves = self._moves(candidates) if self._is_new() else []
             is_enough = self.states >= self._states_maximum
@@ -229,6 +237,7 @@ class _Search:
                 self._note(candidates)
             if is_enough:
                 return SearchResult.UNDECIDED
+
             frames.append((len(self._order), self._value, iter(moves)))
             while frames:
                 placed, value, rest = frames[-1]
@@ -254,6 +263,7 @@ class _Search:
     def _place(self, i: int) -> None:
         problem = self._problem
         self._order.append(i)
+
         if i < self._completed:
             after = self._after[i]
             before = self._before[i]
@@ -268,6 +278,7 @@ class _Search:
         else:
             self._used_bits |= 1 << (i - self._completed)
             self._used_of_class[self._class_of[i]] += 1
+
         becomes = problem.becomes[i]
         self._writers[becomes] -= 1
         if becomes != _NONE:
@@ -279,6 +290,7 @@ class _Search:
         """
         problem = self._problem
         i = self._order.pop()
+
         if i < self._completed:
             self._after[self._before[i]] = self._before[self._after[i]] = i
             self._placed_bits ^= 1 << i
@@ -290,6 +302,7 @@ class _Search:
         else:
             self._used_bits ^= 1 << (i - self._completed)
             self._used_of_class[self._class_of[i]] -= 1
+
         self._writers[problem.becomes[i]] += 1
 
     def _place_observers(self) -> list[int]:
@@ -303,6 +316,7 @@ class _Search:
         value = self._value
         candidates = []
         deadline = None
+
         i = self._after[self._completed]
         while i != self._completed and (deadline is None or problem.invoked[i] <= deadline):
             if problem.becomes[i] == _NONE and self._fits(i, value):
@@ -312,6 +326,7 @@ class _Search:
                 if deadline is None or problem.returned[i] < deadline:
                     deadline = problem.returned[i]
             i = self._after[i]
+
         return candidates
 
     def _fits(self, i: int, value: int) -> bool:
@@ -345,6 +360,7 @@ class _Search:
         deadline = problem.returned[in_turn[0]]
         pinning = 0 if self._writers[value] else self._observers[value]
         unnoticed = self._unnoticed(candidates)
+
         direct: list[tuple[int, ...]] = []
         helped: list[tuple[int, ...]] = []
         for i in in_turn:
@@ -357,6 +373,7 @@ class _Search:
                 direct.append((*(other for other in unnoticed if other != i), i))
             else:
                 direct.append((i,))
+
         return direct + helped
 
     def _unnoticed(self, candidates: list[int]) -> list[int]:
@@ -386,6 +403,7 @@ class _Search:
                 if u != _NONE and problem.becomes[u] != value and self._fits(u, value):
                     yield (u,)
             return
+
         unfinished: list[tuple[int, tuple[int, ...]]] = [(problem.requires[i], ())]
         while unfinished:
             needed, chain = unfinished.pop()
@@ -427,11 +445,13 @@ class _Search:
                 "no operation wrote the value that this one saw",
                 f"  {describe(operations[unwritten[0]])}",
             ]
+
         placed, order, value, candidates = self._best
         now = shown(self._problem.contents[value]) if value != _OTHER else "unseen by any operation"
         there = {*order, *candidates}
         later = (i for i in range(self._completed) if i not in there)
         saw = [i for i in later if self._problem.requires[i] == value]
+
         return [
             f"{placed} of {self._completed} completed operations fit in one order. It ends with",
             *(f"  {describe(operations[i])}" for i in order[-3:]),
@@ -490,6 +510,7 @@ def _knowing(operations: Sequence[Recorded], certain: Iterable[int]) -> list[Rec
     effects = [effect(recorded) for recorded in history.values()]
     seen = {met.requires for met in effects}
     any_value_helps = any(met.refuses is not NOTHING for met in effects)
+
     size = -1
     # An unknown compare may help, and may itself need another operation.
     while size < len(history):
@@ -501,4 +522,5 @@ def _knowing(operations: Sequence[Recorded], certain: Iterable[int]) -> list[Rec
                     result=None, returned=None, outcome=KnownEffect.UNKNOWN
                 )
                 seen.add(effect(history[i]).requires)
+
     return [history[i] for i in sorted(history)]

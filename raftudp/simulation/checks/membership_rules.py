@@ -72,8 +72,10 @@ class MembershipChecks:
         before_index, _, before = state.log.committed_membership(index - 1)
         found = changes(before, new)
         self._note_race(new)
+
         if not self._rules:
             return
+
         if not new.is_filled_by(leader):
             raise Violation("own member", f"{leader} leads, and removes itself: {new}")
         if before_index > state.commit_index:
@@ -85,6 +87,7 @@ class MembershipChecks:
                 "own term first",
                 f"{leader} appends {new} before it has committed an entry of its term",
             )
+
         _check_one_step(before, new, found)
         check_vacated(before, new)
         for change in found:

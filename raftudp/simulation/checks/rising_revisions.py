@@ -31,6 +31,7 @@ def check_rising(told: Sequence[Told]) -> None:
             earlier = ended.pop()
             if highest is None or earlier.revision >= highest.revision:
                 highest = earlier
+
         if highest is None:
             continue
         least = highest.revision + 1 if one.is_change else highest.revision

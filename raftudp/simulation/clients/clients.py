@@ -285,6 +285,7 @@ class SimulatedCaller(ABC):
                 body = b"" if self._encryptor is None else encode_request(part)
                 self._send(Outgoing(server, body, cluster, part))
             return
+
         if self._encryptor is None:
             self._sent += 1
             packet: object = RequestPacket(
@@ -295,6 +296,7 @@ class SimulatedCaller(ABC):
             anyone = ServerId("", ANY_INSTANCE)
             data = self._encryptor.encrypt(Kind.REQUEST, me, anyone, cluster, body)
             packet = EncryptedPacket(self.name, data, request)
+
         self._network_send(self.name, name_at(server), packet)
 
 
@@ -325,6 +327,7 @@ class SimulatedClient(SimulatedCaller):
         self._machine = machine
         self._interval_us = interval_us
         self._large_share = large_share
+
         self._cluster_id = b""
         self._open: dict[int, Invocation] = {}
         self._is_asking = True
@@ -342,6 +345,7 @@ class SimulatedClient(SimulatedCaller):
         index.
         """
         self.done: list[Done] = []
+
         self._schedule.after(self._random.randrange(interval_us), self._ask)
 
     @property
@@ -407,6 +411,7 @@ class SimulatedClient(SimulatedCaller):
         random = self._random
         if self._machine is not None and random.random() < 0.5:
             return self._machine.random_operation(random)
+
         key = b"k%d" % int(random.random() * KEYS)
         draw = random.random()
         if draw < 0.5:
@@ -415,6 +420,7 @@ class SimulatedClient(SimulatedCaller):
             return Delete(key)
         if draw < 0.63:
             return self._choose_transaction(key)
+
         value = self._new_value()
         if draw > 0.96:
             return self._choose_with_ttl(value)
@@ -447,12 +453,15 @@ class SimulatedClient(SimulatedCaller):
             key: None,
             **dict.fromkeys(random.sample(sorted(self._known), len(self._known) // 2)),
         }
+
         expected: list[tuple[bytes, bytes | int]] = []
         for one in keys:
             value, revision = self._known.get(one, (b"", 0))
             expected.append((one, value if revision and random.random() < 0.5 else revision))
+
         if random.random() < 0.3:
             return Transaction((expected[0],), (), (key,))
+
         end = random.randrange(len(keys) + 1)
         changed = list(keys)
         puts = tuple((one, self._new_value()) for one in changed[:end])
@@ -487,6 +496,7 @@ class SimulatedClient(SimulatedCaller):
                 "data limit",
                 f"{invocation.operation} of {self.name} adds no data, and was refused: {value}",
             )
+
         outcome = _outcome(value)
         if handle == self._last:
             self._is_last_done = outcome == "done"
@@ -494,6 +504,7 @@ class SimulatedClient(SimulatedCaller):
             if not self._is_last_done:  # There was no server to execute it yet.
                 self._schedule.after(LAST_PAUSE_US, self._write_last)
         self._learn(invocation.operation, value)
+
         moment = invocation.moment
         epoch_record = self._checks.epoch_record(cluster)
         if outcome != "done" or epoch_record is None:
@@ -509,6 +520,7 @@ class SimulatedClient(SimulatedCaller):
                     f"{cluster} answers {invocation.operation} of {self.name}, which was sent after"
                     f" {moment.cluster} had opened",
                 )
+
         self.done.append(
             Done(
                 self.name,

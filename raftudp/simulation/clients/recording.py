@@ -98,11 +98,13 @@ def _parts(
     }
     if is_refused and not len(transaction.expected) == len(values) == 1:
         return
+
     changes: dict[bytes, bytes | None] = dict(transaction.puts)
     changes |= dict.fromkeys(transaction.deletes)
     for key, expected in values.items():
         new = changes.pop(key, expected)
         yield key, OperationKind.COMPARE, CompareArgument(expected, new)
+
     if is_refused:
         return
     for key, value in changes.items():

@@ -100,6 +100,7 @@ class Watcher(SimulatedCaller):
     def _complete(self, handle: int, value: Value | ClientError, _: Cluster | None) -> None:
         if handle != self._handle:
             return
+
         pause_us = 0
         if isinstance(value, ChangesLost):
             self._progress = WatchProgress(self._prefix, None)
@@ -112,12 +113,14 @@ class Watcher(SimulatedCaller):
         else:
             assert isinstance(value, ClientError), "a watch asks for nothing else"
             pause_us = PAUSE_US
+
         self._schedule.after(pause_us, self._ask)
 
     def _record(self) -> None:
         """Record what the watch yields now."""
         if self._progress.is_starting:
             return
+
         taken = tuple(iter(self._progress.next_change, None))
         assert self._progress.position is not None, "everything was taken"
         cluster, revision = self._progress.position
@@ -126,6 +129,7 @@ class Watcher(SimulatedCaller):
             raise Violation(
                 "watch", f"{self.name} has changes up to {revision}, which is not committed"
             )
+
         if self._is_recording:
             self.watched[-1].changes.extend(taken)
         else:
@@ -133,5 +137,6 @@ class Watcher(SimulatedCaller):
             before = self._committed_before if cluster == self._cluster else 0
             started = Watched(self.name, self._prefix, cluster, before, revision, taken)
             self.watched.append(started)
+
         self.watched[-1].up_to = revision
         self.watched[-1].positions.append((revision, len(epoch_record.committed)))

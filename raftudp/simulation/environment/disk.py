@@ -97,6 +97,7 @@ class SimulatedFile:
         kind = random.randrange(3)
         if not data:
             return
+
         if kind == 0:
             data[random.randrange(len(data))] ^= 1 << random.randrange(8)
         elif kind == 1:
@@ -108,6 +109,7 @@ class SimulatedFile:
                 data[sector : sector + SECTOR_BYTES] = data[source : source + SECTOR_BYTES]
         else:
             del data[random.randrange(len(data)) :]
+
         self.data[:] = data
 
 

@@ -42,6 +42,7 @@ class EntryInterrupter:
         self._random = random
         self._network = network
         self._cause_fault = cause_fault
+
         self._parity = random.randrange(2)
         """Selects the pieces of an entry that are held back: 0 for those with even numbers, 1 for
         those with odd numbers.
@@ -53,6 +54,7 @@ class EntryInterrupter:
         self._first: AddressedMessage | None = None
         self._held: list[HeldPacket] = []
         self._is_fault_planned = self._is_fault_over = False
+
         network.intercept = self._intercept
         schedule.after(LASTS_US, self._end)
 
@@ -60,22 +62,26 @@ class EntryInterrupter:
         addressed = message_in(packet)
         if addressed is None:
             return False
+
         message = addressed.message
         if isinstance(message, EntryPiecesReceived) and self._held and not self._is_fault_planned:
             self._is_fault_planned = True
             luck = self._random.random()
             wait_us = int(luck * luck * FAULT_US_MAXIMUM)
             self._schedule.after(wait_us, self._fault, destination, source)
+
         if not isinstance(message, EntryPiece):
             return False
         if self._is_fault_over:
             if self._random.random() < 0.2:
                 self._end()
             return False
+
         first = self._first = self._first or addressed
         is_affected = self._is_for_all or addressed.receiver == first.receiver
         if not is_affected or message.number % 2 != self._parity:
             return False
+
         if len(self._held) < HELD_MAXIMUM:
             self._held.append(HeldPacket(source, destination, packet))
         return True

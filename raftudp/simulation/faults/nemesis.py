@@ -61,6 +61,7 @@ class Nemesis:
         self._administrators = administrators
         self._disasters_left = random.choice((1, 1, 2))
         self._is_active = True
+
         faults: dict[str, Callable[[list[Process]], None]] = {
             "amnesia": self._crash,
             "clocks": self._jump,
@@ -84,6 +85,7 @@ class Nemesis:
         }
         names = [name for name in sorted(faults) if name in drawn_faults.faults and name in allowed]
         self._faults = [faults[name] for name in names]
+
         if self._faults:
             self._wait()
         if drawn_faults.holding and "holding" in allowed:
@@ -170,6 +172,7 @@ class Nemesis:
         if not self._disasters_left:
             return
         self._disasters_left -= 1
+
         members = [process for process in processes if process.state.is_member]
         least = (len(members) + 1) // 2
         count = (
@@ -177,6 +180,7 @@ class Nemesis:
             if self._random.random() < 0.1
             else self._random.randint(least, max(least, len(members) - 1))
         )
+
         for victim in self._random.sample(members, count):
             victim.must_lose_data = True
             victim.crash_after = self._random.randrange(BOUNDARIES_MAXIMUM)
@@ -265,10 +269,12 @@ class Nemesis:
         """Cause a fault while the follower has some pieces of an entry of this leader."""
         if not self._is_active:
             return
+
         random = self._random
         sizes = self._network.path_sizes
         victim = self._pods.latest[random.choice((leader, follower))]
         draw = random.random()
+
         if sizes is not None and draw < 0.3:
             sizes.change(leader, follower)
         elif draw < 0.6:
@@ -288,10 +294,12 @@ class Nemesis:
     def _partition(self, processes: list[Process]) -> None:
         """Cut links in one of four ways, and repair them later."""
         self._network.mend()
+
         first = self._choose_process(processes).name
         names = [process.name for process in processes if process.name != first]
         self._random.shuffle(names)
         names.insert(0, first)
+
         shape = self._random.randrange(4)
         if shape == 0:  # one server alone
             self._cut(names[:1], names[1:], both=True)
@@ -303,6 +311,7 @@ class Nemesis:
         else:  # a bridge: only the first server reaches both sides
             middle = (len(names) + 1) // 2
             self._cut(names[1:middle], names[middle:], both=True)
+
         self._schedule.after(self._random.randrange(PARTITION_US_MAXIMUM), self._network.mend)
 
     def _cut(self, some: list[str], others: list[str], *, both: bool) -> None:

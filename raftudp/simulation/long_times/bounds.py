@@ -142,6 +142,7 @@ class ExpiryBounds:
         """
         if self._is_replacing:
             return
+
         for timer in self.timers:
             record = store.records.get(timer.key)
             if record is not None or store.leases.get(timer.number) is not None:
@@ -156,6 +157,7 @@ class ExpiryBounds:
                 timer.exists = False
                 timer.has_ended = True
                 self._check_forecasts(timer)
+
             if timer.has_ended and (early_us := timer.promised_us - self._schedule.now_us) > 0:
                 raise Violation(EARLY, f"{timer} has ended {early_us} µs early")
 

@@ -90,26 +90,32 @@ class LongWorld(ScriptedWorld):
         self.start_operator(creation(self.names))
         self._wait_for(self._is_healthy)
         self._raise_level(COUNTERS if self.pods.outdated else LASTING_TIMES)
+
         began_us = self.schedule.now_us
         bounds = self._bounds
         user = TimerUser(self._new_environment(self.names), bounds, began_us + RENEWALS_S * MILLION)
         self._callers[user.name] = user
         self._sample()
+
         self.run_s(BACKUP_S)
         self.restores.run(BackupCommand)
         self._wait_for(self._is_healthy)
+
         times_us = [self._random.randint(BACKUP_S * MILLION, EVENTS_S * MILLION) for _ in events]
         for event, at_us in zip(events, sorted(times_us), strict=True):
             self.schedule.run_until(max(self.schedule.now_us, began_us + at_us))
             getattr(self, f"_do_{event}")()
             self._wait_for(self._is_healthy)
+
         while any(timer.exists for timer in bounds.timers):
             self.run_s(1)
         user.end()
+
         if bounds.wrong_answers:
             raise bounds.wrong_answers[0]
         if not any(timer.has_ended for timer in bounds.timers):
             raise Stuck("no time to live has ended")
+
         self._heal()
         return self._judge().counts
 
@@ -234,12 +240,14 @@ class LongWorld(ScriptedWorld):
             if not (one.kind != "lease" and one.key.startswith(KEPT_PREFIX))
             and not (one.is_leased and one.exists and rule is LeaseRule.NONE)
         ]
+
         file = self.restores.file_from(Source.SAME_CLUSTER)
         with bounds.replacing(replaced):
             command = self.restores.restore(file, leases=rule, kept_prefixes=(KEPT_PREFIX,))
             self._wait_for(self._is_healthy)
         if not command.has_succeeded:
             raise Stuck(f"the restore has ended as {command.stage.name}")
+
         for timer in replaced:
             bounds.promise(timer, sent_us)
         if self.leader.state_machine.level < LASTING_TIMES:

@@ -45,6 +45,7 @@ class TimerUser(CoroutineCaller):
             self._bounds.promise(timer, self._schedule.now_us)
             await self._result_of(_creation_of(timer))
             await self._sleep(random.randrange(PAUSE_US))
+
         while True:
             if self._schedule.now_us < self._renews_until_us:
                 await self._renew(random.choice(timers[: TIMERS // 3]))

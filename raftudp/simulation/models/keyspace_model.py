@@ -86,6 +86,7 @@ class KeyspaceModel:
         """Pairs of log index and offset. From that index on, the revision of a change is its log
         index plus the offset.
         """
+
         self._is_enabled = False
         self.offset = 0
         self.epoch = 1
@@ -196,16 +197,19 @@ class KeyspaceModel:
         index = switched.index
         if (minimum := switched.revision_minimum(index + self.offset)) is not None:
             self._advance(index, minimum, 1)
+
         changes = switched.changes(index + self.offset)
         for key, item in changes.items():
             self.events.append((index + self.offset, key, item, self.keys.pop(key, None)))
             if item is not None:
                 self.keys[key] = item
                 self._written_at[key] = index
+
         for lease in sorted(switched.living - switched.staying_leases):
             del self.leases[lease]
         self.leases.update(dict.fromkeys(sorted(switched.returning_leases), index))
         self.replaced_leases |= switched.living - self.leases.keys()
+
         self.switches.append(switched)
         self.note_moment(index)
         return changes
@@ -243,10 +247,12 @@ class KeyspaceModel:
         digits = before.value.removeprefix(b"-") if before else b"0"
         if not (digits.isdigit() and len(digits) <= 18) or key.startswith(b"raftudp/"):
             return
+
         number = by + (int(before.value) if before else 0)
         grants = not before and lease and ttl_ms
         if len(str(abs(number))) > 18 or (grants and lease in self.leases):
             return
+
         if grants:
             self.leases[lease] = index
         if before:
@@ -307,12 +313,14 @@ class KeyspaceModel:
         """
         succeeded: list[bool] = []
         steps = list(_steps(branches, keys, succeeded))
+
         for step in steps:
             if isinstance(step, commands.PutKey) and (
                 (step.lease and step.lease not in self.leases)
                 or ((step.keeps_value or step.keeps_lease) and step.key not in keys)
             ):
                 return None
+
         read = []
         for step in steps:
             if isinstance(step, commands.GetRange):

@@ -114,11 +114,13 @@ class Switched:
         changes: dict[bytes, KeyValue | None] = {
             key: None for key in self.earlier if not self.keeps(key)
         }
+
         for key, saved in self.contents.keys.items():
             if key.startswith(RESERVED) and key in self.contents.timed:
                 continue  # its process belongs to the past
             if not self._comes_back(saved):
                 continue
+
             if self.keeps(key):
                 if key.startswith(LOGINS):
                     changes |= _with_sign_outs(self.earlier[key], saved, revision)
@@ -128,6 +130,7 @@ class Switched:
                 del changes[key]
             else:
                 changes[key] = saved._replace(mod_revision=revision)
+
         return changes
 
     def _is_unchanged(self, saved: KeyValue) -> bool:
@@ -168,6 +171,7 @@ class RestoreModel:
         self._timed = timed
         self._leases = leases
         self._switch = switch
+
         self._pending: BeginRestore | None = None
         self._blocks: dict[int, RestoreBlock] = {}
         self._revoked: frozenset[bytes] = frozenset()
@@ -175,6 +179,7 @@ class RestoreModel:
         """Pairs of a log index and whether reads are refused from that index on. A pair is added
         only when the flag changes.
         """
+
         self.has_machine = False
         self.switches: list[Switched] = []
         self.outcomes: list[tuple[int, RestoreOperation, Outcome]] = []
@@ -192,6 +197,7 @@ class RestoreModel:
             return False
         if not self._is_closed and self._only_releases(operation, self._pending.keeping):
             return False
+
         match operation:
             case commands.RenewTtl() | keyspace.KeepLease() if not self._is_closed:
                 return False
@@ -246,23 +252,28 @@ class RestoreModel:
     def _run(self, index: int, operation: RestoreOperation) -> Outcome:
         if isinstance(operation, BeginRestore):
             return self._begin(index, operation)
+
         begin = self._pending
         if begin is None or operation.restore_id not in (0, begin.restore_id):
             return Outcome.ABSENT
+
         if isinstance(operation, RestoreBlock):
             if operation.number in self._blocks:
                 return Outcome.DIFFERENT
             self._blocks[operation.number] = operation
             return Outcome.DONE
+
         if isinstance(operation, SwitchRestore):
             numbers = sorted(self._blocks)
             if numbers != list(range(operation.blocks)):
                 return Outcome.DIFFERENT
+
             contents = contents_of(one for number in numbers for one in self._blocks[number].slices)
             earlier = dict(self._keys), frozenset(key for key in self._keys if key in self._timed)
             state = *earlier, self._is_closed, self._revoked, frozenset(self._leases)
             self.switches.append(Switched(index, begin, operation, contents, *state))
             self._switch(self.switches[-1])
+
         self._revoked = frozenset()
         self._continue_with(None, index, is_closed=False)
         return Outcome.DONE

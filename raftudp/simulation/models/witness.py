@@ -91,6 +91,7 @@ class Model:
         plus one.
         """
         self.last_index = len(log)
+
         self._values: dict[bytes, tuple[int, bytes | None]] = {}
         self._sessions: dict[bytes, int] = {}
         self._seen: set[tuple[bytes, int]] = set()
@@ -106,6 +107,7 @@ class Model:
         limit. The set may still contain keys that no longer have a time to live.
         """
         self._latest_token = 0
+
         self.keyspace = KeyspaceModel(self._change)
         self.restores = RestoreModel(
             self.keyspace.keys, self._renewals, self.keyspace.leases, self._switch
@@ -124,6 +126,7 @@ class Model:
         """Pairs of the log index of a skipped command and the log index of the SKIP entry that
         names it.
         """
+
         self._replay(log)
 
     def _replay(self, log: Sequence[Entry]) -> None:
@@ -133,10 +136,12 @@ class Model:
             if parts and term != parts_term:
                 parts = []
             parts_term = term
+
             if kind is EntryKind.COMMAND_PART:
                 assert isinstance(data, bytes)
                 parts.append(data)
                 continue
+
             if kind is EntryKind.COMMAND:
                 assert isinstance(data, bytes)
                 self._apply(index, decode_command(b"".join([*parts, data])))
@@ -156,26 +161,31 @@ class Model:
         if isinstance(operation, OpenSession):
             self._sessions.setdefault(client, index)
             return
+
         if self._level < level_needed(operation):
             return
         if isinstance(operation, UseMachine | CompareMachines):
             self.restores.has_machine = True
             return
+
         if isinstance(operation, ExpireKey | ExpireLease):
             self.first_expiries.setdefault(operation.renewed_at, index)
         if isinstance(operation, AdvanceEpoch):
             next_revision = index + self.keyspace.offset
             operation = self.restores.raised(operation, next_revision, self.keyspace.epoch)
+
         if isinstance(operation, ExpireLease | AdvanceEpoch | LogRenewal | Tick):
             timed = list(self._renewals) if isinstance(operation, AdvanceEpoch) else []
             self.keyspace.execute(index, operation)
             for key in timed:  # a key that got a new revision begins its time again
                 self._renewals.setdefault(key, index)
             return
+
         if isinstance(operation, ExpireKey):
             if self._renewals.get(operation.key) == operation.renewed_at:
                 self._change(operation.key, index, None)
             return
+
         if isinstance(operation, RESTORE_OPERATIONS) and not command.sequence:
             self.restores.execute(index, operation)  # a leader opens the cluster with it
         elif self._sessions.get(client) == command.opened_at:
@@ -220,13 +230,16 @@ class Model:
         key = operation.key
         is_timed = operation.lease and operation.ttl_ms
         renewed_at = self._renewals.get(key)
+
         if is_timed and self._level < LEVEL_OF_WINDOWS:
             if renewed_at is None:
                 self.keyspace.execute(index, operation)
             return
+
         self.keyspace.execute(index, operation._replace(lease=0))
         if index not in self.keyspace.sums:
             return
+
         if renewed_at is not None:
             self._renewals[key] = renewed_at if is_timed or key in self._windows else index
         elif is_timed and not self.keyspace.keys[key].lease:
@@ -241,12 +254,14 @@ class Model:
             self._renewals.pop(key, None)
             if item is not None:
                 self.restored_revisions[key, index] = item.mod_revision
+
         for key in self.keyspace.keys:
             if key in switched.contents.timed and not switched.keeps(key):
                 self._renewals[key] = index
                 self._windows.discard(key)
                 if key in switched.contents.windows and self._level >= LEVEL_OF_WINDOWS:
                     self._windows.add(key)
+
         self._latest_token = max(self._latest_token, switched.command.latest_token)
 
     def _run(self, index: int, operation: WriteOperation) -> Outcome:
@@ -255,6 +270,7 @@ class Model:
             return Outcome.ANSWERED
         if isinstance(operation, PutWithTtl | RenewTtl):
             return self._run_with_ttl(index, operation)
+
         if isinstance(operation, Transaction):
             for key, expected in operation.expected:
                 if not self._is_met(key, expected):
@@ -262,6 +278,7 @@ class Model:
             for key, value in (*operation.puts, *((key, None) for key in operation.deletes)):
                 self._change(key, index, value)
             return Outcome.DONE
+
         now = self._values.get(operation.key, ABSENT)[1]
         if isinstance(operation, Delete):
             if now is None:
@@ -280,6 +297,7 @@ class Model:
             if is_for_lock and index > self.unified_at:
                 self.keyspace.note_moment(index)
             return Outcome.DIFFERENT
+
         if isinstance(operation, PutWithTtl):
             value = operation.value
             if operation.token_minimum is not None:
@@ -288,6 +306,7 @@ class Model:
             self._change(key, index, value)
         elif key not in self._renewals:
             return Outcome.DIFFERENT
+
         self._renewals[key] = index
         self._windows.discard(key)
         return Outcome.DONE
@@ -390,6 +409,7 @@ def check_history(models: Mapping[Cluster, Model], done: Sequence[Done]) -> None
             if operation.outcome == "not done":
                 not_done.update(_values_written(operation.operation))
             continue
+
         model = models[operation.cluster]
         if isinstance(operation.value, Found):
             _check_read(model, operation, operation.value)
@@ -400,6 +420,7 @@ def check_history(models: Mapping[Cluster, Model], done: Sequence[Done]) -> None
                 raise Violation(
                     "exactly once", f"one log entry is the result of both {other} and {operation}"
                 )
+
     for model in models.values():
         for index, (command, _) in model.applied.items():
             if not not_done.isdisjoint(_values_written(command)):
@@ -415,6 +436,7 @@ def revisions_told(models: Mapping[Cluster, Model], done: Sequence[Done]) -> Ite
     for one in done:
         if one.cluster is None:
             continue
+
         if isinstance(one.value, Found):
             revision = one.value.applied_index
             is_change = False
@@ -425,6 +447,7 @@ def revisions_told(models: Mapping[Cluster, Model], done: Sequence[Done]) -> Ite
             is_change = model.latest_change(index) == index
         else:
             continue
+
         yield Told(revision, is_change, one.invoked_us, one.returned_us, one)
 
 
@@ -446,14 +469,17 @@ def _check_write(
     found = model.applied.get(index)
     if found is None or found[0] != done.operation:
         raise Violation("lost write", f"{done}: the log has {found} for this request")
+
     if not done.committed_before < index <= after:
         raise Violation(
             "real time", f"{done} was not committed between its invocation and its return"
         )
+
     # A late answer may name the entry of a write without a change, once later changes were made.
     numbers = {model.revision_of(min(index, model.latest_change(at))) for at in (index, after)}
     if value.revision not in numbers:
         raise Violation("lost write", f"{done}: its entry {index} has a revision of {numbers}")
+
     expected = Outcome.DONE
     if isinstance(value, Deleted) and not value.found:
         expected = Outcome.ABSENT
@@ -469,15 +495,18 @@ def _check_write(
 def _check_read(model: Model, done: Done, value: Found) -> None:
     assert isinstance(done.operation, Get)
     model.restores.check_open(done.committed_before, done.committed_after, done)
+
     key = done.operation.key
     changes = model.changes.get(key, [])
     revision, content = ABSENT if value.item is None else (value.item.revision, value.item.value)
+
     # The values that the key had at the indexes between the two ends.
     first = bisect_right(changes, done.committed_before, key=lambda change: change[0])
     last = bisect_right(changes, done.committed_after, key=lambda change: change[0])
     window = changes[max(0, first - 1) : last]
     if first == 0:
         window = [(0, None), *window]
+
     for index, held in window:
         if held == content and (held is None or revision == model.revision_of_key(key, index)):
             return
@@ -497,6 +526,7 @@ def check_watch(model: Model, watched: Watched) -> None:
                 "watch", f"{watched.watcher} has changes up to {revision}, which is not committed"
             )
         model.restores.check_open(model.index_at(revision), committed, watched.watcher)
+
     begun_at = model.index_at(watched.begun_at)
     if begun_at < model.latest_change(watched.committed_before):
         raise Violation(
@@ -504,6 +534,7 @@ def check_watch(model: Model, watched: Watched) -> None:
             f"{watched.watcher} began with the contents at {watched.begun_at}, although"
             f" {watched.committed_before} was committed before",
         )
+
     made = model.changes_between(watched.prefix, 0, begun_at)
     contents = {key: (revision, value) for key, value, revision in made}
     expected = sorted(
@@ -519,6 +550,7 @@ def check_watch(model: Model, watched: Watched) -> None:
             "watch",
             f"{watched.watcher} began at {watched.begun_at} with {begun_with}, not with {expected}",
         )
+
     wanted = (watched.prefix, watched.begun_at, watched.up_to)
     check_changes(watched.watcher, wanted, watched.changes, model)
 
@@ -549,6 +581,7 @@ def check_changes(
     last = model.index_at(up_to)
     if any(first < one.index <= last and one.ends_watch(prefix) for one in model.restores.switches):
         raise Violation("watch", f"{watcher} has passed a restore between {after} and {up_to}")
+
     following = model.changes_between(prefix, first, last)
     # Changes that were made at once have no order.
     had = [
@@ -556,6 +589,7 @@ def check_changes(
         for _, together in groupby(changes, lambda change: change.revision)
         for change in sorted(together, key=lambda change: change.key)
     ]
+
     if had != following:
         place = next(
             (n for n, pair in enumerate(zip(had, following, strict=False)) if pair[0] != pair[1]),

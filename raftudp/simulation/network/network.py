@@ -79,6 +79,7 @@ class Network:
         """
         self._spread_us = drawn_faults.delay_us
         self._deliver = deliver
+
         self._cut: set[tuple[str, str]] = set()
         self._clogged: dict[tuple[str, str], int] = {}
         self._held_packets: list[HeldPacket] = []
@@ -87,6 +88,7 @@ class Network:
         """The packets in transit that are delivered in batches. Maps `(destination, time at which
         it handles the batch)` to a list of `(arrival time, packet)`.
         """
+
         self.handle_loss: Callable[[str, str, object], None] | None = None
         """Called for each lost packet, with the source, the destination and the packet."""
         self.is_faulty = True
@@ -117,10 +119,12 @@ class Network:
             due_us = None
         elif self.links is not None:
             due_us = self.links.carry(source, packet, self._schedule.now_us)
+
         if due_us is not None and not self.is_faulty:
             spread_us = SPREAD_US if self.links is None else 0
             self._schedule_arrival(source, destination, packet, due_us, spread_us)
             return
+
         draw = self._draw
         if (
             due_us is None
@@ -131,11 +135,13 @@ class Network:
             if self.handle_loss is not None:
                 self.handle_loss(source, destination, packet)
             return
+
         if self.intercept is not None and self.intercept(source, destination, packet):
             return
         if self._holding and draw() < self._holding:
             self._hold(HeldPacket(source, destination, packet))
             return
+
         self._schedule_arrival(source, destination, packet, due_us, self._spread_us)
         if self._doubling and draw() < self._doubling:
             self._schedule_arrival(
@@ -160,11 +166,13 @@ class Network:
             if latest is not None and latest[0] == way and self._draw() < self._burst:
                 luck = latest[1]
             self._latest[is_copy] = (way, luck)
+
         when_us = due_us + DELAY_US_MINIMUM + int(luck * luck * luck * spread_us)
         if extra := self.extra_delay_us:
             when_us += max(extra.get(source, 0), extra.get(destination, 0))
         if self._clogged:
             when_us = max(when_us, self._clogged.get((source, destination), 0))
+
         if self._batch_interval_us == 1 and not self._burst:
             self._schedule.at(when_us, self._deliver, destination, (packet,))
         else:

@@ -117,6 +117,7 @@ def _replication_label(
         if len(message.entries) > ENTRIES_NAMED:
             return "entries", f"{len(message.entries)} entries {after}"
         return "entries", f"[{', '.join(map(entry_text, message.entries))}] {after}"
+
     if message.success:
         return "entries", f"ok up to {message.match_index}"
     if not message.round:

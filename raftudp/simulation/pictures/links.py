@@ -24,6 +24,7 @@ class Links:
         """
         apart = {a: [b for b in servers if is_cut(a, b) or is_cut(b, a)] for a in servers}
         cut_off = {name for name in servers if 2 * len(apart[name]) >= len(servers)}
+
         for name in servers:
             others = [other for other in apart[name] if other not in cut_off]
             if name in cut_off:
@@ -32,6 +33,7 @@ class Links:
                 now = "link_cut", f"This server has no link to {listed(others)}."
             else:
                 now = "", ""
+
             before = self._events.get(name, ("", ""))
             self._events[name] = now
             if now != before and before[0]:

@@ -104,6 +104,7 @@ class RunRecorder:
         now_us = self._schedule.now_us
         running = {name: process for name, process in self._processes.items() if process.is_alive}
         self._faults += self._links.changes(now_us, list(running), self._network.is_cut)
+
         for name, process in running.items():
             if process.is_paused and name not in self._paused:
                 role = _ROLES.get(process.state.role)

@@ -28,20 +28,24 @@ def check_commands(commands: Sequence[SimulatedCommand], models: Mapping[Cluster
         for sent in command.sent:
             if sent.outcome is not None and sent.cluster is not None:
                 _check_outcome(sent, models[sent.cluster])
+
     by_id = {one.restore_id: one for one in commands if isinstance(one, RestoreCommand)}
     for model in models.values():
         for switched in model.restores.switches:
             _check_whole_file(by_id[switched.begin.restore_id], switched)
             _check_options(by_id[switched.begin.restore_id], switched)
+
     for command in commands:
         for file in command.fetched:
             _check_backup(file, models[file.facts.cluster])
+
     finished = set()
     for cluster, model in models.items():
         for switched in model.restores.switches:
             finished.add(switched.begin.restore_id)
             command = by_id[switched.begin.restore_id]
             _check_saved(command, switched, cluster)
+
             moment = command.before_expiry
             expired_at = model.first_expiries.get(switched.index)
             if (
@@ -51,6 +55,7 @@ def check_commands(commands: Sequence[SimulatedCommand], models: Mapping[Cluster
                 and expired_at <= moment.committed
             ):
                 raise Violation("lease", f"a time to live of {command.file} has ended early")
+
     for restore_id, command in by_id.items():
         stage = command.stage
         is_finished = restore_id in finished

@@ -155,6 +155,7 @@ class SimulatedCommand(CoroutineCaller):
         place = InMemory(f"backup of {self.name}")
         token = self._random.randbytes(16)
         writer = BackupWriter(place)
+
         number = 0
         server = None
         while not writer.is_complete:
@@ -166,6 +167,7 @@ class SimulatedCommand(CoroutineCaller):
                 number += 1
             else:
                 await self._sleep(POLL_US)
+
         backup = OwnBackup(place, writer.finish())
         self.fetched.append(SimulatedBackup(str(place), backup.facts, backup.slices()))
         return self.fetched[-1]
@@ -232,6 +234,7 @@ class RestoreCommand(SimulatedCommand):
         `SwitchRestore`. No restored key or lease may have expired by then. The value is None until
         that time, and stays None if a server's clock has jumped meanwhile.
         """
+
         self._restore: restore_steps.RestoreSteps | None = None
         self._lock = self._new_lock()
         self._renewals: set[int] = set()
@@ -269,6 +272,7 @@ class RestoreCommand(SimulatedCommand):
                 raise BackupError("another restore is running")
             if self._lock.is_lost:
                 self._lock = self._new_lock()
+
             await self._sleep(max(0, self._lock.due_us - schedule.now_us))
             result = await self._result_of(self._lock.next_request(schedule.now_us, self.cluster))
             if isinstance(result, ClientError):
@@ -303,6 +307,7 @@ class RestoreCommand(SimulatedCommand):
         self._restore = restore_steps.RestoreSteps(
             planner, cluster_id, self.restore_id, block_bytes=BLOCK_BYTES
         )
+
         steps = self._restore.run(is_new=options.is_new, is_pending=options.is_pending)
         with suppress(StopIteration):
             step = next(steps)

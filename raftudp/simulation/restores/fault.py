@@ -81,6 +81,7 @@ class Restores:
         self._callers = callers
         self._new_environment = new_environment
         self._has_room = has_room
+
         self._is_active = False
         self._users: list[RestoreUser] = []
         self._latest: RestoreCommand | None = None
@@ -194,6 +195,7 @@ class Restores:
             window=random.choice((1, 1, 4)),
             omits_block=self._is_active and random.random() < 0.08,
         )
+
         if self._is_active:
             self._disturb(command)
 
@@ -244,6 +246,7 @@ class Restores:
         for user in self._users:
             for cluster, check_answer in user.answer_checks:
                 check_answer(models[cluster])
+
         # The log of a recovered cluster has the earlier restores too.
         switches = {one.begin: one for each in models.values() for one in each.restores.switches}
         resumed = {
@@ -251,6 +254,7 @@ class Restores:
             for one in self.commands
             if isinstance(one, RestoreCommand) and one.options.is_pending
         }
+
         for begin, switched in switches.items():
             self.counts[_COUNTED_AS[begin.source]] += 1
             if switched.was_closed:

@@ -117,6 +117,7 @@ def _invented(
     for key in (*random.sample(_CLIENT_KEYS, 8), LEASED_KEY):
         value = b"%b-%b" % (name.encode(), key)
         values[key] = enlarged(value, LARGE_VALUE_BYTES) if random.random() < 0.1 else value
+
     keys = sorted(values)
     records = []
     for key in keys:
@@ -126,10 +127,12 @@ def _invented(
         lease = LEASE if key == LEASED_KEY else 0
         item = KeyValue(key, values[key], created, modified, version, lease)
         records.append(record_of(1 if facts.etcd else modified, item))
+
     slices: list[Slice] = [RecordsSlice(keys, records)]
     if facts.leased_keys:
         slices.append(TtlsSlice(facts.latest_token, [LOCK, TIMED_KEY], [_TIME_TO_LIVE] * 2))
     slices.append(LeasesSlice([lease_name(LEASE)], [_TIME_TO_LIVE]))
+
     size_bytes = sum(map(len, (*keys, *values.values()))) + KEY_MEMORY_BYTES * (len(keys) + 1)
     return SimulatedBackup(
         name, facts._replace(keys=len(keys), leases=1, memory_bytes=size_bytes), slices

@@ -71,12 +71,14 @@ class EtcdHolder(RenewingUser):
         await self._grant(TTL_S)
         key = b"%b/%x" % (self.queue, self._lease)
         await self._space.put(api.PutKey(key, self._new_value(), self._lease))
+
         waiting = api.Range(self.queue + b"/", self.queue + b"0")
         while not self._is_finishing and await self._renew_lease():
             began = self._checks.moment()
             items = (await self._space.range(waiting)).items
             if key not in [item.key for item in items]:
                 return
+
             if min(items, key=lambda item: item.create_revision).key == key:
                 await self._keep(partial(self._renew_lock, key, waiting, began))
                 # The lease stays for a while, so a backup may have a key that it has lost.
@@ -158,9 +160,11 @@ class LockHolder(RenewingUser):
         result = await self._result_of(operation)
         if isinstance(result, ClientError):
             raise result
+
         record = self._checks.epoch_record(self._answered_by.pop())
         if record is None or not isinstance(result, Found | Renewed | Transacted):
             return result
+
         cluster = record.cluster
         indexes = began.committed if began.cluster == cluster else 0, len(record.committed)
         if isinstance(result, Found):
@@ -169,6 +173,7 @@ class LockHolder(RenewingUser):
         else:
             revision = result.revision
             check = partial(_check_write, result, *indexes)
+
         seen.log_checks.append((cluster, check))
         seen.told.append(Told(revision, False, invoked_us, self._schedule.now_us, result))
         seen.highest[cluster.cluster_id] = max(revision, seen.highest.get(cluster.cluster_id, 0))

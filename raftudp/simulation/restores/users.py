@@ -97,8 +97,10 @@ def _check_read(
             found = [(one.key, one.value, one.mod_revision) for one in result.items]
         case _:
             return
+
     moment = model.keyspace.at_revision(revision)
     model.restores.check_open(moment.since, committed, read)
+
     selected = select(moment.keys, *((read.key, b"") if isinstance(read, Get) else _ALL))
     wanted = [(one.key, one.value, one.mod_revision) for one in selected]
     if [one for one in found if not one[0].startswith(b"raftudp/")] != wanted:

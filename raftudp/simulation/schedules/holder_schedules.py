@@ -66,6 +66,7 @@ class HolderWorld(RestoreWorld):
         until `end_switch`.
         """
         self.back_up()
+
         self.holders = self.start_holders()
         for holder in self.holders:
             holder.is_steady = True
@@ -73,8 +74,10 @@ class HolderWorld(RestoreWorld):
                 holder.queue = holder.name.encode()
         self.execute(Put(b"data", b""), PutWithTtl(OTHER_LOCK, b"", HOUR_MS, 0, None))
         self.run_until(lambda: all(one.renewed_us for one in self.holders), step_us=10_000)
+
         for holder in self.holders:
             holder.paused_until_us = self.schedule.now_us + pause_us
+
         replicas = [one.state_machine for one in self.pods.running()]
         for replica in replicas:
             replica.switch_work = ENDLESS
@@ -118,6 +121,7 @@ def leases_of_each_kind(
             PutWithTtl(b"timed", b"", HOUR_MS, None, None),
         )
         world.back_up()
+
         world.execute(
             RevokeLease(ENDED),
             *(GrantLease(lease, HOUR_MS) for lease in (NEW, WITHOUT_KEYS)),
@@ -126,6 +130,7 @@ def leases_of_each_kind(
             _leased(NEW, b"leader", b"attached", b"timed", b"lock/%x" % NEW, b"r/leased"),
             PutWithTtl(b"r/timed", b"", HOUR_MS, None, None),
         )
+
         command = world.restores.restore(
             world.restores.file_from(Source.SAME_CLUSTER), leases=leases, **options
         )

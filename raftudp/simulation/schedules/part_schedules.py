@@ -32,11 +32,13 @@ def changed_bit_on_a_disk(seed: int) -> None:
     servers.propose("A", command)
     servers.settle()
     assert servers.status("A").commit_index == 4
+
     files = _disk_of(servers, "B")
     file = files.open(segment_name(1))
     bit = Random(seed).randrange(8 * len(command))
     offset = file.read(0, file.size()).index(command) + bit // 8
     file.write(offset, bytes([file.read(offset, 1)[0] ^ 1 << bit % 8]))
+
     recovery = recover(files, "B", lambda: ReplicatedState(decode_command))
     if recovery.instance is not None:
         servers.checks.check_recovered(recovery.instance.identity, recovery.instance.state, ())

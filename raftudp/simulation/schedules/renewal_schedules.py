@@ -38,14 +38,17 @@ def renewals_behind_a_long_command(seed: int) -> None:
         world._callers[caller.name] = caller
         caller.send(Put(TOKEN, b""), GrantLease(KEPT, TTL_MS), GrantLease(REVOKED, TTL_MS))
         world.run_until(lambda: len(caller.results) == 3)
+
         caller.send(LONG_COMMAND)
         world.run_until(lambda: world.leader.state_machine.is_applying)
         last = world.checks.moment().committed + 3
         caller.send(RevokeLease(REVOKED), GrantLease(GRANTED, TTL_MS), Delete(TOKEN))
         world.run_until(lambda: world.checks.moment().committed >= last)
+
         names = b"".join(map(lease_name, (KEPT, REVOKED, GRANTED)))
         renewal, get = caller.send(Question(renewal_of(names)), Get(TOKEN))
         world.run_until(lambda: renewal in caller.results and get in caller.results)
+
         renewed = caller.results[renewal]
         found = caller.results[get]
         if not isinstance(renewed, RenewalAnswer) or renewed.ttls_ms != (TTL_MS, None, None):

@@ -135,17 +135,21 @@ def kill_at_every_step_of_opening(seed: int, victim: Victim = Victim.COMMAND) ->
             for _ in range(steps):
                 world.run_step()
             is_last = all(one.state.is_open for one in world.pods.running())
+
             world.kill(victim, operator.kill)
             world.run_s(1)
+
             world.start_creation()
             world.run_until(lambda: not world.administrators.running, step_us=10_000)
             world.run_s(1)
             if world.reader.has_read:
                 raise Violation("closed store", "a new cluster was read before its restore")
+
             world.restore(world.restores.file_from(Source.ETCD))
             world.run_until(lambda: world.reader.has_read, step_us=10_000)
             world.finish()
         steps += 1
+
     return steps
 
 
@@ -233,13 +237,16 @@ def revoked_token(seed: int) -> None:
     with RestoreWorld(seed, is_in_use=False) as world:
         command = world.begin(Source.OTHER_CLUSTER)
         command.end()
+
         revoker = world.restores.start_user(TokenRevoker)
         world.run_s(1)
         revoker.end()
+
         world.start_clients()  # their locks push the revocation out of the log
         world.run_s(2)
         next(one for one in world.pods.running() if one is not world.leader).wipe()
         world.run_s(2)
+
         world.restore(command.file)
         world.restores.run(BackupCommand)
         world.wait_for_commands()
@@ -255,19 +262,23 @@ def lost_switch(seed: int) -> None:
         file = SimulatedBackup(
             str(usual), usual.facts._replace(revision=2**46), list(usual.slices())
         )
+
         survivor = next(one for one in world.pods.running() if one is not world.leader)
         others = [one for one in world.pods.running() if one is not survivor]
+
         world.restores.restore(file)
         world.run_until(lambda: survivor.state_machine.restore is not None)
         for other in others:
             world.network.cut(other.name, survivor.name)
         world.wait_for_commands()
         lost = world.leader.state_machine.revision
+
         for other in others:
             other.wipe()
         world.run_s(1)
         world.network.mend()
         world.run_s(3)
+
         world.start_operator(recovery(world.names, survivor.name, ()))
         world.run_until(lambda: not world.administrators.running, step_us=10_000)
         if (revision := survivor.state_machine.revision) <= lost:

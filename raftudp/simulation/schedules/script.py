@@ -181,6 +181,7 @@ class Script:
             result = _CLUSTER_COMMANDS[verb](self.cluster, *words)
         else:
             result = getattr(self, f"_do_{verb.replace('-', '_')}")(*words)
+
         lines = list(result) if isinstance(result, Iterator) else []
         for name, outputs in history[before:]:
             if outputs.misaddressed and verb not in ("advance", "pre-vote"):

@@ -106,6 +106,7 @@ class Machine:
         """Whether the server was told to leave the cluster. If so, no new, empty instance is
         started when this one ends.
         """
+
         self._outgoing = OutgoingSnapshots(self.store, 0, piece_bytes)
         self._incoming = IncomingSnapshots(lambda: ReplicatedState(decode_command))
         self._pieces: list[tuple[ServerId, int, int]] = []
@@ -129,11 +130,13 @@ class Machine:
             epoch = self.server.checks.epoch_record(self.state.cluster)
             assert epoch is not None and outputs.installed.index == self.store.last_applied
             self.log = epoch.committed[: outputs.installed.index]
+
         if outputs.truncate_after is not None:
             assert outputs.truncate_after < len(self.log), "there is nothing to truncate"
             del self.log[outputs.truncate_after :]
         assert not outputs.entries or outputs.first_index == len(self.log) + 1, "the log has a gap"
         self.log += outputs.entries
+
         for index, (term, kind, data) in enumerate(outputs.committed, outputs.first_committed):
             if kind is EntryKind.COMMAND and isinstance(data, bytes):
                 self.store.apply_command(index, term, data)
@@ -143,6 +146,7 @@ class Machine:
                 self.store.apply_level(index, data)
             else:
                 self.store.apply_other(index, term)
+
         self.proposals.update((proposal.token, proposal) for proposal in outputs.proposals)
         self.reads.update((grant.token, grant) for grant in outputs.reads)
 
@@ -173,12 +177,14 @@ class Machine:
                 assert key not in self._pieces, "each piece is handed over once"
                 self._pieces = [*(other for other in self._pieces if other[:2] == key[:2]), key]
             yield self._incoming.receive(piece)
+
             while self._incoming.has_work:
                 news: list[Input] = []
                 news += self._incoming.load(ITERATION_SHARE_WORK)[0]
                 yield from news
             while self._incoming.has_retired:
                 self._incoming.free_some()
+
         if outputs.wants_snapshot:
             self.server.checks.compare_digest(self.identity, self.store)
             self._outgoing.begin(self.server.snapshot_head(self.store.last_applied))
@@ -207,12 +213,14 @@ class ScriptedCluster:
         """
         self.history: list[tuple[str, Outputs]] = []
         """The steps of all servers so far, in order, as `(machine name, outputs)`."""
+
         self._seed = seed
         # Feature levels have tests of their own.
         self._settings: dict[str, Any] = {"body_bytes": BODY_BYTES, "level": 0, **settings}
         self._piece_bytes = self._settings.pop("snapshot_piece_bytes", SNAPSHOT_PIECE_BYTES)
         self._instance_ids: dict[str, int] = {}
         self.checks = Checks(lambda: self.now_us, rules=bool(self._settings.pop("rules", 1)))
+
         for name in self.names:
             self.start(name)
 
@@ -229,12 +237,14 @@ class ScriptedCluster:
         assert key not in self.machines
         if name not in self.names:
             self.names = (*self.names, name)
+
         identity = ServerId(name, f"{name}{life}".encode().ljust(16, b"."))
         peers = tuple((peer, f"{peer}:6000") for peer in self.names)
         configuration = ServerConfiguration(
             identity, peers, commit_notice_us=0, has_early_heartbeats=False, **self._settings
         )
         random = Random(f"{self._seed} {name} {life}")
+
         self._keys[identity] = key
         server = WatchedServer(self.checks, configuration, random, self.now_us)
         self.machines[key] = Machine(server, self._piece_bytes)
@@ -299,20 +309,24 @@ class ScriptedCluster:
         outputs = machine.server.step(inputs, self.clock_us(name))
         self.history.append((name, outputs))
         machine.trace += outputs.trace
+
         if outputs.instance_ended:
             del self.machines[name]
             if not machine.is_leaving:
                 self.start(machine.identity.name, beside=name != machine.identity.name)
             return outputs
+
         machine.apply(outputs)
         waiting = cut_runs(machine.messages(outputs))
         if not machine.persists_at_once and machine.state.role is Role.LEADER:
             self._send([sent for sent in waiting if isinstance(sent.message, Entries)])
             waiting = [sent for sent in waiting if not isinstance(sent.message, Entries)]
         machine.unwritten.append((outputs, waiting))
+
         news = [one for one in machine.handle_snapshots(outputs) if one is not None]
         if any(isinstance(one, SnapshotDamaged) for one in news):
             machine.note_damage()
+
         if machine.persists_at_once:
             self.persist(name, *news)
         elif news:

@@ -91,6 +91,7 @@ class _RecordedCluster(ScriptedCluster):
         """The messages that were sent since the last call of `_record_losses`, or that were
         still on their way then.
         """
+
         super().__init__((), seed, **settings)
         if self._figure_3 is not None:
             self.checks = _NoChecks()
@@ -126,6 +127,7 @@ class _RecordedCluster(ScriptedCluster):
                 recording.now_us += WAIT_US
             case _:
                 recording.now_us += ACTION_US
+
         try:
             return super().step(name, *inputs)
         except Violation as violation:
@@ -162,6 +164,7 @@ class _RecordedCluster(ScriptedCluster):
                 recording.add(name, Incident("commit", f"commits up to index {index}", index))
         self._steps_recorded = len(self.history)
         self.observe()
+
         if self._figure_3 is not None and recording.breach is None:
             views = {name: _view_of(machine) for name, machine in self.machines.items()}
             if breach := self._figure_3.breach(views):
@@ -249,9 +252,11 @@ class SceneStage(Script):
         cluster = self.cluster
         recording = self._recording
         assert isinstance(cluster, _RecordedCluster)
+
         held = (addressed for some in self._held.values() for addressed in some)
         remaining = {id(addressed) for addressed in (*cluster.in_flight, *held)}
         step_us = recording.notes[-1].at_us if recording.notes else 0
+
         for addressed in cluster.travelling:
             if id(addressed) not in remaining and recording.traffic.is_travelling(addressed):
                 sent_us = recording.traffic.sent_us(addressed) or 0
@@ -260,6 +265,7 @@ class SceneStage(Script):
                 lost_us = max(sent_us + FLIGHT_US, step_us + ARRIVAL_US, free_us)
                 recording.traffic.lost(lost_us, addressed)
                 recording.now_us = max(recording.now_us, lost_us)
+
         cluster.travelling = [each for each in cluster.travelling if id(each) in remaining]
 
     def _do_point_at(self, text: str) -> None:

@@ -125,15 +125,18 @@ def render_step(name: str, outputs: Outputs) -> Iterator[str]:
         other = f" {render_identity(event.other)}" if event.other else ""
         detail = f": {event.detail}" if event.detail else ""
         yield f"{name} {event.action}{other} (term {event.term}, index {event.index}){detail}"
+
     for proposal in outputs.proposals:
         if proposal.refusal is not None:
             yield f"{name} refuses {proposal.token!r}: {proposal.refusal.name}"
         elif str(proposal.token).startswith(("remove ", "allow ")):
             yield f"{name} answers {proposal.token!r}: done"
+
     if outputs.installed is not None:
         yield f"{name} stands on a snapshot up to {outputs.installed.index}"
     for index, entry in enumerate(outputs.committed, outputs.first_committed):
         yield f"{name} commits {index} = {render_entry(entry)}"
+
     for grant in outputs.reads:
         result = f"at {grant.read_index}" if grant.refusal is None else grant.refusal.name
         yield f"{name} read {grant.token}: {result}"

@@ -65,9 +65,11 @@ def write_given_up_in_a_shared_message(seed: int) -> None:
     session.submit(Put(b"wanted", bytes(2_000)), 0, _LATE_US)
     _open(session)
     outgoing = session.take_outgoing(0)
+
     session.cancel(given_up)
     ((_, outcome),) = session.take_completions()
     assert isinstance(outcome, NotDone)
+
     receiver = PartReceiver()
     arrived = b""
     for now_us in range(10_000, 1_000_000, 10_000):
@@ -79,6 +81,7 @@ def write_given_up_in_a_shared_message(seed: int) -> None:
             session.receive_answer(_LEADER, answer, now_us)
         session.handle_timer(now_us)
         outgoing = session.take_outgoing(now_us)
+
     assert b"wanted" in arrived
     if b"given up" in arrived:
         raise Violation("not done", "the leader got a write whose caller was told `not done`")
@@ -96,16 +99,19 @@ def write_sent_again_in_smaller_parts(seed: int) -> None:
     session = _session(seed, lambda _: sizes[-1])
     session.submit(Put(b"key", bytes(5_000)), 0, _LATE_US)
     _open(session)
+
     (large,) = (one.request for one in session.take_outgoing(0))
     sizes.append(BODY_BYTES)
     (small,) = (one.request for one in session.take_outgoing(1))
     assert isinstance(large, Run) and isinstance(small, Run)
+
     write = decode_request(receiver.receive(b"", small, 2) or b"")
     assert isinstance(write, wire.Write)
     reason = wire.RefusalReason.STORE_FULL
     hint = wire.LeaderHint("a", _LEADER.server)
     refusal = wire.WriteRefused(_CLIENT_ID, write.attempt, reason, hint, (1,))
     session.receive_answer(_LEADER, refusal, 2)
+
     ((_, outcome),) = session.take_completions()
     if receiver.receive(b"", large, 3) and isinstance(outcome, NotDone):
         raise Violation("not done", "the leader got a write whose caller was told `not done`")
@@ -120,9 +126,11 @@ def path_shrinks_within_a_write(seed: int) -> None:
     value = enlarged(b"value", 5_000)
     session.submit(Put(b"key", value), 0, _LATE_US)
     _open(session)
+
     receiver = PartReceiver()
     parts = _parts_of(session.take_outgoing(0))[:1]
     sizes[_LEADER.server] = BODY_BYTES
+
     for now_us in range(10_000, 1_000_000, 10_000):
         for part in parts:
             with suppress(DecodeError):
@@ -133,6 +141,7 @@ def path_shrinks_within_a_write(seed: int) -> None:
         session.handle_timer(now_us)
         parts = _parts_of(session.take_outgoing(now_us))
         parts = [part for part in parts if len(part.data) < BODY_BYTES]
+
     raise Stuck("the write has not arrived within a second")
 
 
@@ -149,6 +158,7 @@ def pages_of_two_series(seed: int) -> None:
     session.submit(ListKeys(stale=True, server=_LEADER.server), 0, _LATE_US)
     sent = [one.request for one in session.take_outgoing(0)]
     (request,) = (one for one in sent if isinstance(one, wire.RangePages))
+
     pages = []
     for series in (("abc", "de", "f"), ("ab", "cd", "ef")):
         start = request.fetch.key
@@ -161,9 +171,11 @@ def pages_of_two_series(seed: int) -> None:
                 wire.RangePage(request.request, Failure.NONE, 5, 5, start, found, False, not left)
             )
             start = keys[-1] + b"\0"
+
     Random(seed).shuffle(pages)
     for page in pages:
         session.receive_answer(_LEADER, page, 0)
+
     if not (completions := session.take_completions()):
         raise Violation("list", "it has not ended, although all pages of a series have arrived")
     ((_, listing),) = completions

@@ -30,13 +30,17 @@ def paused_recovery(seed: int) -> None:
         world.create_cluster()
         world.forget("ss-2", "ss-3", "ss-4")
         world.isolate("ss-0")
+
         first = world.start_operator(recovery(world.names, "ss-0", ()))
         first.pauses_after = MarkerState.RECOVERING
         world.run_s(2)
+
         world.start_operator(recovery(world.names, "ss-1", ()))
         world.run_s(30)
+
         world.network.mend()
         world.run_s(10)
+
         recoveries = world.checks.recoveries
         if recoveries != 1:
             raise Violation(
@@ -119,6 +123,7 @@ def change_that_outlives_its_leader(seed: int) -> None:
         world.create_cluster()
         administrators = world.administrators
         network = world.network
+
         for other in ("ss-0", "ss-1"):
             # Otherwise the server would already be joining again when the administrator re-admits
             # it.
@@ -126,14 +131,18 @@ def change_that_outlives_its_leader(seed: int) -> None:
         world.run_s(1)
         administrators.change_member("ss-2", removes=True)
         world.run_until(lambda: not administrators.running)
+
         administrators.change_member("ss-2", removes=False)
         world.run_until(lambda: _appended(world) is not None)
+
         network.cut("ss-0", "ss-1")
         network.cut("ss-1", "ss-0")
         world.run_until(lambda: _appended(world) is None)
+
         network.mend()
         for other in ("ss-0", "ss-1"):
             network.cut("ss-2", other)
+
         world.run_until(lambda: not administrators.running)
         world.run_s(1)
         administrators.member_calls.judge()

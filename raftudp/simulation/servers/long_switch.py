@@ -35,6 +35,7 @@ class LongSwitchState(ReplicatedState):
         steps = super()._switch(restore, switch, index)
         added = 0
         least = max(self.ttls.latest_token, switch.latest_token)
+
         try:
             while True:
                 yield next(steps)
@@ -43,6 +44,7 @@ class LongSwitchState(ReplicatedState):
                     yield _STEP_WORK
         except StopIteration as end:
             outcome: Outcome = end.value
+
         # Check here that the counter of fencing tokens did not go back. Clients would rarely notice
         # that, because tokens also rise with the time of day.
         if outcome is Outcome.DONE and (token := self.ttls.latest_token) < least:

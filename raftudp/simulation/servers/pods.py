@@ -41,6 +41,7 @@ class Pods:
         self._checks = checks
         self._make = new_process
         self._return_us = return_us
+
         self.wanted: list[str] = list(names)
         """The names of the servers that should be running. Only these are restarted when they
         end.
@@ -104,10 +105,12 @@ class Pods:
             self.crashes += 1
         else:
             self.stops += 1
+
         if process.disk is None and (
             process.was_stop_cancelled or not process.state.shutdown.may_stop
         ):
             self.last_loss_us = self._schedule.now_us
+
         if self.latest.get(process.name) is process:
             has_data = process.disk is not None and process.disk.holds is not None
             if has_data and process.name not in self.wanted and not self.may_lose(process):
@@ -129,6 +132,7 @@ class Pods:
             if process.disk is not None:
                 process.disk.files.mend()
             process.resume()
+
         for name, twin in self.twins.items():
             place = self.latest[name]
             if not twin.is_alive:
@@ -139,6 +143,7 @@ class Pods:
                 self.latest[name] = twin
                 place.crash()
         self.twins.clear()
+
         for name in self.wanted:
             self.start(name)
 

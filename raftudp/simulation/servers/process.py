@@ -299,6 +299,7 @@ class Process:
             opened = open_disk(self, self.disk, self._empty_store)
             storage = self._disk_storage = opened[0]
             self._kept = opened[1]
+
         version = PREVIOUS_VERSION if self.runs_previous_release else VERSION
         return Replica(
             start_instance=self._start_instance,
@@ -355,6 +356,7 @@ class Process:
         )
         assert isinstance(store, WatchedStateMachine)
         store.identity = self.identity
+
         previous_floor = 0 if "late-upgrade" in self._drawn.faults else PREVIOUS_FLOOR
         configuration = ServerConfiguration(
             self.identity,
@@ -370,11 +372,13 @@ class Process:
                 election_timeout_ms_minimum=3 * heartbeat_ms,
                 election_timeout_ms_maximum=6 * heartbeat_ms,
             )
+
         checks = self.environment.checks
         kind = _PreviousServer if self.runs_previous_release else WatchedServer
         server = kind(checks, configuration, self._random, now_us, recovered)
         self.state = server.state
         self.state_machine = store
+
         if kept is None and self._disk_storage is not None:
             self._disk_storage.take_identity(self.identity)
         return Instance(server, store)
@@ -511,11 +515,13 @@ class Process:
     def _continue_shutdown(self, shutdown: GracefulShutdown) -> None:
         if self.is_ending:
             return
+
         if not self._has_asked:
             self._has_asked = True
             leaves = shutdown.leaves
             self.act(lambda now_us: self.replica.ask_to_stop(now_us, leaves=leaves))
             return
+
         now_us = self.now_us()
         status = self.replica.status(now_us)
         if shutdown.may_end(status, now_us):
@@ -526,6 +532,7 @@ class Process:
             else:
                 self.environment.stop_timed_out(self)
             return
+
         if shutdown.should_ask_permission(now_us):
             self.act(lambda now_us: self.replica.ask_to_stop(now_us, leaves=False))
         elif shutdown.should_transfer_leadership(status, now_us):
@@ -569,6 +576,7 @@ class Process:
             self.act(lambda now_us: self.replica.handle_durable(count, now_us))
             if not self.is_alive:
                 return
+
         identity = self.identity
         packets = self._inbox[:DATAGRAMS_PER_WAKEUP]
         self._inbox = self._inbox[DATAGRAMS_PER_WAKEUP:]
@@ -579,15 +587,18 @@ class Process:
                 for one in requests
                 if not self._is_read_at_old_level(one)
             ]
+
         try:
             self.replica.handle(addressed_messages, requests, self.now_us())
         except Crash:
             self.crash()
             return
+
         self._spend_time(len(packets))
         if self._inbox:
             self._wake_up()
         self._set_timer()
+
         # A replica that was removed must end before its new, empty instance finds the cluster.
         if self.shutdown is not None and self.identity != identity:
             self._continue_shutdown(self.shutdown)
@@ -761,6 +772,7 @@ class _SlowStorage(_Storage):
     def write(self, outputs: Outputs) -> bool:
         process = self._process
         process.pass_crash_point()
+
         environment = process.environment
         now_us = environment.schedule.now_us
         extra_us = environment.extra_sync_us.get(process.name)
@@ -772,6 +784,7 @@ class _SlowStorage(_Storage):
             self._begins_us = max(self._free_us, now_us)
             takes_us = environment.random.randrange(longest_us) + (extra_us or 0)
             self._free_us = self._begins_us + takes_us
+
         self._writing.append((process.identity, outputs))
         environment.schedule.at(self._free_us, self._durable)
         return False

@@ -182,12 +182,14 @@ class SimulatedWriter:
         if process.is_paused:
             self._wait()
             return
+
         try:
             durable = self._do_next()
         except (OSError, PowerLost):
             self._is_busy = False
             process.crash()
             return
+
         self._is_busy = bool(self._jobs)
         if self._jobs:
             self._wait()
@@ -201,11 +203,13 @@ class SimulatedWriter:
             first()
             self._jobs.popleft()
             return 0
+
         batch = [first]
         for following in list(self._jobs)[1 : self._batch_maximum]:
             if not isinstance(following, tuple) or following[0].installed is not None:
                 break
             batch.append(following)
+
         self._log.write([writing for writing, _, _ in batch])
         for _, identity, outputs in batch:
             self._jobs.popleft()
@@ -321,8 +325,10 @@ def open_disk(
             disk.files.mend()
             disk.files.lose_power(random)
     disk.files.mend()
+
     life = recovery.instance
     _judge(process, disk, recovery)
+
     if recovery.damage is not None:
         disk.damages += 1
     if life is not None:
@@ -330,6 +336,7 @@ def open_disk(
     disk.holds = None if life is None else life.identity
     disk.is_damaged = False
     disk.pending = ()
+
     storage = SimulatedDiskStorage(process, SimulatedWriter(process, disk, recovery.log), life)
     if life is not None and process.environment.is_superseded(life):
         storage.set_aside()

@@ -40,6 +40,7 @@ class WatchedServer(Server):
         state = self._state
         incomplete = self.checks.incomplete_entries
         had_pieces = bool(state.replication.incoming_entries.size_bytes)
+
         self.checks.is_level_forced = False
         for happened in inputs:
             if type(happened) is AddressedMessage:
@@ -48,6 +49,7 @@ class WatchedServer(Server):
                 self.checks.before_step(self._state.identity, happened)
             elif type(happened) is LevelRequested and happened.is_forced:
                 self.checks.is_level_forced = True
+
         outputs = super().step(inputs, now_us)
         try:
             self.checks.after_step(self._state, outputs)
@@ -57,4 +59,5 @@ class WatchedServer(Server):
             violation.server = self._state.identity.name
             violation.trace = outputs.trace
             raise
+
         return outputs

@@ -64,9 +64,11 @@ class MachineReplay:
         if command is None:
             self._answers[index] = CallAnswer(CallStatus.FAILED, b"MemoryError")
             return
+
         answer = self._answers[index] = self._runner.apply(command)
         before = self._state
         self._state = self._save()
+
         if answer.status is CallStatus.FAILED:
             raise Violation("exception", f"{self._name}.apply({command!r}) {self._failure()}")
         if answer.status is CallStatus.REJECTED and before != self._state:

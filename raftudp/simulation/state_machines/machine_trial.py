@@ -32,6 +32,7 @@ def try_machine(machine: TestedMachine) -> None:
     commands = [machine.random_command(random) for _ in range(COMMANDS)]
     before = commands[: COMMANDS // 2]
     after = commands[COMMANDS // 2 :]
+
     try:
         one = machine.in_use()
         other = machine.in_use()

@@ -163,17 +163,20 @@ class Administrators:
         if self._pods.stopped_with_data():
             # The replicas that are down may have disks with newer data. Waiting loses the least.
             return None
+
         content = self.marker.content
         if content is None:
             return creation(tuple(self._pods.wanted))
         cluster_id = content.cluster.cluster_id
         if content.state is MarkerState.CREATING:
             return self._finish_creation(content)
+
         bound = self._bound(cluster_id)
         if not any(process.state.membership.members for process in bound):
             for process in bound:  # Learners that have received nothing yet.
                 process.wipe()
             return init_after_total_loss(tuple(self._pods.wanted), cluster_id)
+
         newest = self._checks.newest
         is_open = newest is not None and newest.cluster == content.cluster
         if content.state is MarkerState.RECOVERING or self._is_lost(content.cluster):
@@ -221,11 +224,13 @@ class Administrators:
             for process in self._bound(content.cluster.cluster_id)
             if process.state.membership.members
         ]
+
         begun = content.membership.members[0]
         if content.state is MarkerState.RECOVERING:
             identity = ServerId(begun.name, begun.instance_id or b"")
             if any(p.identity == identity or p.state.cluster == content.cluster for p in holding):
                 return recovery(self._names(), begun.name, self._gone())
+
         best = max(holding, key=_log_of, default=None)
         if best is None or (is_bad and self._random.random() < 0.2):
             return recovery(
@@ -284,10 +289,12 @@ class Administrators:
         self._pods.end_unwanted()
         if self.running:
             return
+
         self.run_needed_command(is_bad=False)
         newest = self._checks.newest
         if self.running or newest is None:
             return
+
         self._restart_isolated(newest)
         running = {process.name for process in self._pods.running()}
         wanted = self._pods.wanted
@@ -295,6 +302,7 @@ class Administrators:
             if name in wanted:
                 self.change_member(name, removes=False)
                 return
+
         members = newest.membership.members
         left = [member.name for member in members if member.name not in {*wanted, *running}]
         for name in left[1:]:  # Members are removed one at a time, while all others run.

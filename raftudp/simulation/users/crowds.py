@@ -130,10 +130,12 @@ class Crowd(SimulatedCaller):
         cluster, committed = self._checks.moment()
         if cluster is None or self._open:
             return
+
         if self._session.cluster_id not in (None, cluster.cluster_id):
             self._start_process()  # a session stays with its cluster
         # Like clients of version 0.5.0, a crowd sends all its long commands at once.
         self._session._writes.long = self._session._writes.others
+
         server = server or self._random.choice((None, self._random.choice(self._servers)))
         long_read = Question(TxnRequest(0, server is not None, encode_operation(LONG_READ)), server)
         requests: dict[Rush, Iterable[ClientOperation]] = {
@@ -226,6 +228,7 @@ class Crowd(SimulatedCaller):
             if isinstance(value, Written):
                 self._written_at[cluster] = value.revision
             return
+
         if cluster is not None:
             self.answer_checks.append((cluster, check))
 

@@ -172,10 +172,12 @@ class KeyspaceUser(CoroutineCaller):
         self._request_id = ""
         invoked_us = self._schedule.now_us
         result = await call
+
         cluster = self._answered_by[-1]
         record = self._checks.epoch_record(self._answered_by[-1])
         if cluster is None or record is None or set(self._answered_by) != {cluster}:
             return result
+
         revision: int = result.revision  # type: ignore[attr-defined]  # all results have it
         if revision < highest.get(cluster.cluster_id, 0):
             fallen = Violation("revision", f"{self.name} got {result} after {highest} was seen")
@@ -185,6 +187,7 @@ class KeyspaceUser(CoroutineCaller):
         self._seen.highest[cluster.cluster_id] = max(
             revision, self._seen.highest.get(cluster.cluster_id, 0)
         )
+
         before = began.committed if began.cluster == cluster else 0
         after = len(record.committed)
         self._seen.checks.append((cluster, lambda model: check(model, result, before, after)))
@@ -424,6 +427,7 @@ def _check_of(key_range: tuple[bytes, bytes], after: int, batch: Changes) -> _Ch
             for item, is_deletion, revision, previous in made
             for key, value, created, _, version, lease in select({item.key: item}, *key_range)
         )
+
         switches = {one.index for one in model.switches}
         is_of_restore = any(model.at_revision(change[2]).since in switches for change in wanted)
         _require(not is_of_restore, "a watch after", after, "has passed a restore:", batch)

@@ -99,6 +99,7 @@ class Resource:
         """
         if token <= earlier or token in self._grants:
             raise Violation("token", f"{locker.name} got {token} after {earlier} was given out")
+
         last = self._grants.get(self.highest_granted)
         if last is not None and last.locker.has_lock(self.highest_granted):
             # The leader already counts the time to live while its answer is on the way.
@@ -109,6 +110,7 @@ class Resource:
                     f"{locker.name} got the lock with {token}, and {last.locker.name} still holds"
                     f" it with {self.highest_granted}",
                 )
+
         self.unserved.discard(locker.name)
         self._grants[token] = _Grant(locker, cluster, self._asked_us[locker.name])
         self.highest_granted = max(self.highest_granted, token)
@@ -210,6 +212,7 @@ class Locker(SimulatedCaller):
             return
         if self._is_elsewhere():
             return
+
         now_us = self._now_us()
         is_over = progress.is_lost or (progress.is_held and now_us >= progress.until_us)
         if is_over or (self._may_stop and not progress.is_held):
@@ -218,6 +221,7 @@ class Locker(SimulatedCaller):
         if progress.due_us > now_us:
             self._schedule.at(self._clock.when(progress.due_us), self._ask_unless_still)
             return
+
         self._earlier_token = self._resource.highest_granted
         request = progress.next_request(now_us, self._session.roster.cluster)
         if isinstance(request, PutWithTtl | RenewTtl):
@@ -247,12 +251,14 @@ class Locker(SimulatedCaller):
         if handle != self._handle:
             return
         self._handle = 0
+
         progress = self._progress
         if progress is None:  # the release has ended
             if self._earlier is not None:
                 self._earlier.released(value)
             self._rest()
             return
+
         if isinstance(value, ClientError):
             progress.fail(value, self._now_us())
             if isinstance(value, StoreFull):  # the limit stays after the faults
@@ -261,10 +267,12 @@ class Locker(SimulatedCaller):
             progress.receive(value, self._now_us(), self._session.roster.cluster)
             if isinstance(value, Renewed) and value.done:
                 self._resource.renew(self, progress.token, self._earlier_token, cluster)
+
         if progress.is_held and not self._has_token:
             self._has_token = True
             self._resource.grant(self, progress.token, self._earlier_token, cluster)
             self._use(progress)
+
         self._schedule.after(0, self._ask_unless_still)
 
     def _release(self) -> None:
@@ -297,6 +305,7 @@ class Locker(SimulatedCaller):
         if self._uses_left == 0 and not self._handle:
             self._release()
             return
+
         if self._uses_left > 0:
             self._uses_left -= 1
         if not self._is_finishing and self._random.random() < STANDSTILL_SHARE:

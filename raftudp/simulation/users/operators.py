@@ -104,6 +104,7 @@ class Operator(SimulatedCaller):
         self._marker = marker
         self._interruptions = interruptions
         self._work = work
+
         self._answers: dict[int, Value | ClientError] = {}
         self._awaited: set[int] = set()
         self._my_turn = Semaphore(0)
@@ -121,6 +122,7 @@ class Operator(SimulatedCaller):
         """
         self.opening: type[OpenCluster | OpenForRestore] = OpenCluster
         """The type of the request with which the operator opens a cluster."""
+
         self._thread = Thread(target=self._run, name=name, daemon=True)
         self._thread.start()
         self._schedule.after(0, self._go_on)

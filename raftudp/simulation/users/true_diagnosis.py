@@ -33,9 +33,11 @@ def check_diagnosis(running: Sequence[Process]) -> None:
     clusters = {one.state.cluster for one in awake} - {None}
     if len(clusters) != 1 or len({one.name for one in running}) < len(running):
         return  # there is no single truth
+
     leader = max(awake, key=lambda one: (one.state.current_term, one.state.role is Role.LEADER))
     if not (followers := _working_followers(leader, awake)):
         return
+
     answers = {one.name: one.replica.self_report.describe(0, one.now_us()) for one in awake}
     for reached in (awake, [one for one in awake if one is not leader], followers[:1]):
         reports = [ServerReport(address_of(p.name), p.name, answers[p.name], None) for p in reached]
@@ -48,6 +50,7 @@ def check_diagnosis(running: Sequence[Process]) -> None:
             for one in reached
             if one in followers
         }
+
         found = judge(Evidence(reports, diagnoses=diagnoses, has_waited=True))
         if found.cause in _WITHOUT_LEADER:
             names = ", ".join(one.name for one in reached)
@@ -62,6 +65,7 @@ def _working_followers(leader: Process, awake: Sequence[Process]) -> list[Proces
     is_leader = state.role is Role.LEADER and membership.is_filled_by(leader.identity)
     if not is_leader or state.log.membership_index > state.commit_index:
         return []
+
     followers = [
         one
         for one in awake
