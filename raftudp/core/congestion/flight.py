@@ -65,6 +65,7 @@ class Flight:
         self._by_key: list[_Run] = []
         self._in_order: list[_Run] = []
         """The runs in the order of sending."""
+
         self._serial = 0
         self._arrived_serial = 0
         """The highest serial number that is known to have arrived."""
@@ -72,6 +73,7 @@ class Flight:
         """Whether a datagram may still be in flight although a later one has arrived. If False,
         `take_overtaken` has no work.
         """
+
         self._quiet_since_us = 0
         """The latest time when a datagram was sent or acknowledged, or a timeout passed."""
         self._probe_key = -1
@@ -118,6 +120,7 @@ class Flight:
         timed = None
         measures_base = False
         first_repeated = NEVER
+
         for run in [run for keys in ranges for run in self._take(keys)]:
             sent = run.sent
             last_serial = run.serial + run.end - run.first - 1
@@ -137,6 +140,7 @@ class Flight:
                 latest_repeated = max(latest_repeated, last_serial)
         if not count:
             return 0
+
         if latest_repeated > latest_serial:
             # Taking a first copy for the second one would make all that was sent between them count
             # as lost. So only one repetition counts, and only if nothing else explains the answer.
@@ -145,6 +149,7 @@ class Flight:
             timed = None
         elif timed is not None:
             timed.measures_base = measures_base  # they arrived together, so it met no queue either
+
         self._arrived_serial = max(self._arrived_serial, latest_serial)
         self.may_have_losses = self.overtaken_deadline_us() != NEVER
         self._quiet_since_us = now_us

@@ -164,6 +164,7 @@ class Path:
     def __init__(self, datagram_bytes: int = DATAGRAM_BYTES_MINIMUM) -> None:
         """Create a path. `datagram_bytes` is a full datagram's size, as the sender counts it."""
         self._datagram_bytes = datagram_bytes
+
         self.rtt_us = 0
         """The smoothed round-trip time (RFC 9002, section 5.3); 0 until one was measured."""
         self._variation_us = self._latest_rtt_us = 0
@@ -172,21 +173,26 @@ class Path:
         measured.
         """
         self._lowest_rtt_us = NEVER
+
         self.loss = 0.0
         """The share of the latest datagrams that counted as lost, from 0 to 1."""
         self._counted = 0
         self.arrived_count = self.lost_count = 0
+
         self.in_flight_bytes = 0
         self.delivered_bytes = 0
         """The total number of bytes that the receiver has acknowledged."""
+
         self._paced_us = 0.0
         """The time at which pacing allows the next datagram: all earlier datagrams would have left
         by then at an even rate.
         """
+
         self._timeouts = 0
         """Timeouts since a datagram last arrived."""
         self.may_probe = False
         """Whether one datagram may leave even if the window is full. A timeout sets this flag."""
+
         self.window_bytes = FIRST_WINDOW_DATAGRAMS * datagram_bytes
         """The bytes that may be in flight."""
         self._pipe_bytes = self.window_bytes // 2
@@ -194,10 +200,12 @@ class Path:
         self._previous = _Cycle(0, self._pipe_bytes)
         self._batch_us = self._batch_bytes = 0
         """The time of the latest acknowledgement, and the bytes acknowledged at that time."""
+
         self._is_starting = True
         """Whether the path is in slow start: the window doubles in each round trip, because the
         path seems to have spare capacity.
         """
+
         self._ceiling_bytes = self._ceiling_us = self._ceiling_cycles = 0
         """The upper limit for the window that the latest congestion has set (0 if there is none),
         the time of that congestion, and the number of cycles with a full window since then.
@@ -205,10 +213,12 @@ class Path:
         self._clean_cycles = 0
         """The number of consecutive measurement cycles with a full window and no loss."""
         self._excused_cycles = 0
+
         self._run_bytes = 1
         """The minimum that `room_bytes` returns when the window and the pace allow sending, except
         directly after a timeout.
         """
+
         self._silent_since_us = 0
         """The time since which the sender has been waiting for an acknowledgement."""
         self._unanswered_bytes = 0
@@ -221,6 +231,7 @@ class Path:
         persistent congestion has reset it. Acknowledged retransmissions raise the estimate until it
         reaches this value. The target lasts one measurement cycle, and is 0 otherwise.
         """
+
         self._drain_us = NEVER
         self._is_draining = False
         """Whether the sender is emptying the path's queue, to measure `_base_rtt_us` again. For
@@ -348,14 +359,17 @@ class Path:
         measures_base = not self.in_flight_bytes
         if measures_base and not self.may_probe:
             self._silent_since_us = now_us
+
         # A heartbeat does not wait for the window, so it may leave before the queue is drained.
         if self._measures_base and self.in_flight_bytes < self.window_bytes:
             measures_base = True
             self._measures_base = False
         self.may_probe = False
+
         in_flight_bytes = self.in_flight_bytes = self.in_flight_bytes + size_bytes
         if in_flight_bytes >= self.window_bytes:
             self._cycle.was_full = True
+
         paced_us, us_per_byte = self._pace(now_us)
         self._paced_us = paced_us + size_bytes * us_per_byte
         return Sent(size_bytes, now_us, self.delivered_bytes, in_flight_bytes, measures_base)
@@ -372,10 +386,12 @@ class Path:
         was_silent = (
             silent_us > TIMEOUT_US_MINIMUM and silent_us > SILENT_TIMEOUTS * self._first_timeout_us
         )
+
         self.in_flight_bytes -= size_bytes
         self.delivered_bytes += size_bytes
         self._timeouts = 0
         self.note_outcome(count, 0)
+
         cycle = self._cycle
         cycle.arrived += count
         if now_us != self._batch_us:
@@ -383,12 +399,14 @@ class Path:
             self._batch_bytes = 0
         self._batch_bytes += size_bytes
         cycle.batch_bytes = max(cycle.batch_bytes, self._batch_bytes)
+
         if timed is not None:
             self._measure(timed, now_us)
         elif self._pipe_bytes < self._regained_bytes:
             # Repetitions measure nothing, and a whole old window of them may wait.
             self._pipe_bytes += size_bytes // 2
             self._set_window()
+
         if was_silent:
             self._unanswered_bytes = self.in_flight_bytes  # the receiver may only have paused
 
@@ -396,12 +414,15 @@ class Path:
         """Record that a run of `count` datagrams counts as lost."""
         self.forget(sent)
         self.note_outcome(0, count)
+
         cycle = self._cycle
         if self._regained_bytes and sent.sent_us < cycle.began_us:
             return  # the window has shrunk for this already
+
         cycle.lost += count
         cycle.loss_rtt_us = min(cycle.loss_rtt_us, self._latest_rtt_us)
         cycle.lost_bytes += sent.size_bytes
+
         if 0 < self._unanswered_bytes < 2 * cycle.lost_bytes:
             self._start_again()
         elif cycle.lost_bytes > self.window_bytes:
@@ -452,12 +473,14 @@ class Path:
         rtt_us = min(now_us - sent_us, RTT_US_MAXIMUM) or 1
         self.note_round_trip(rtt_us)
         self._latest_rtt_us = rtt_us
+
         # The base also rises: after a change of the route, or beside a stream that keeps a queue.
         if timed.measures_base or rtt_us < self._base_rtt_us or not self._base_rtt_us:
             self._base_rtt_us = rtt_us
             self._lowest_rtt_us = min(self._lowest_rtt_us, rtt_us)
             # The previous base may have included an outage, and so has set a far too slow pace.
             self._paced_us = min(self._paced_us, now_us + rtt_us)
+
         # Late acknowledgements of older datagrams must not count as a higher rate.
         delivered_bytes = min(self.delivered_bytes - timed.delivered_bytes, timed.in_flight_bytes)
         pipe_bytes = delivered_bytes * (self._base_rtt_us + QUEUE_US_MINIMUM) // rtt_us
@@ -467,10 +490,12 @@ class Path:
         if pipe_bytes > self._pipe_bytes:
             self._pipe_bytes = pipe_bytes
             self._set_window()
+
         if self._is_starting and self._previous.was_full:
             if min(rtt_us, self.rtt_us) > self._base_rtt_us + self._queue_us // 4:
                 self._is_starting = False
                 self._set_window()
+
         if now_us >= self._drain_us:
             self._drain_us = NEVER
             self._is_draining = True
@@ -488,6 +513,7 @@ class Path:
         if self._is_draining:
             # A window that was reduced on purpose says nothing about the path.
             self._is_draining = cycle.was_full = False
+
         if previous.was_full:
             self._adapt(cycle, previous, now_us)
         else:
@@ -495,6 +521,7 @@ class Path:
             cycle.pipe_bytes = self._pipe_bytes
             if not cycle.was_full:
                 self._drain_us = NEVER
+
         self._previous = cycle
         self._unanswered_bytes = self._regained_bytes = 0
         self._begin_cycle(now_us)
@@ -511,10 +538,12 @@ class Path:
         queue_us = cycle.rtt_us - self._base_rtt_us
         wanted_us = self._queue_us
         self._is_starting = has_grown and queue_us < wanted_us // 4
+
         self._ceiling_cycles += 1
         if cycle.lost and not has_grown:
             self._judge_losses(cycle, previous, now_us)
         self._clean_cycles = 0 if cycle.lost else self._clean_cycles + 1
+
         if self._drain_us == NEVER and not has_grown:
             # Drain at multiples of a power of two, so that the paths of one process drain together.
             # Otherwise each would take the queue of the others for its base.
@@ -531,6 +560,7 @@ class Path:
         base_us = self._base_rtt_us
         queue_us = cycle.loss_rtt_us - base_us
         least_bytes = self._pipe_bytes * base_us // (base_us + QUEUE_US_MINIMUM)
+
         if not (cycle.overflows and previous.overflows):
             if queue_us < max(base_us // 32, FULL_QUEUE_US_MINIMUM):
                 self._ceiling_bytes = min(self._ceiling_bytes * 9 // 8, IN_FLIGHT_BYTES_MAXIMUM)
@@ -543,6 +573,7 @@ class Path:
             else:
                 least_bytes += cycle.batch_bytes
             self._excused_cycles = max(0, self._excused_cycles - 1)
+
         if self._ceiling_cycles > 1 or not self._ceiling_bytes:  # else the old window caused them
             self._ceiling_bytes = max(int(CEILING_FACTOR * self.window_bytes), least_bytes)
             self._ceiling_us = now_us
@@ -554,6 +585,7 @@ class Path:
         if self._is_draining:
             self.window_bytes = max(self._pipe_bytes // 2, self._datagram_bytes)
             return
+
         span_us = base_us = self._base_rtt_us
         if self._is_starting:
             span_us += base_us + 2 * QUEUE_US_MINIMUM
@@ -563,6 +595,7 @@ class Path:
         # A receiver that syncs a disk answers in batches, and the next batch must be on its way
         # meanwhile. The one datagram lets a small window grow, and equalises the shares of senders.
         window_bytes += max(self._previous.batch_bytes, self._datagram_bytes)
+
         if self._ceiling_bytes:
             since_s = (self._cycle.began_us - self._ceiling_us) / 1e6
             rise = CEILING_DATAGRAMS_PER_CYCLE * self._ceiling_cycles
@@ -571,8 +604,10 @@ class Path:
             if ceiling_bytes > 4 * window_bytes:
                 self._ceiling_bytes = 0  # it says nothing about the path any more
             window_bytes = min(window_bytes, ceiling_bytes)
+
         smallest_bytes = SMALLEST_WINDOW_DATAGRAMS * self._datagram_bytes
         self.window_bytes = min(max(window_bytes, smallest_bytes), IN_FLIGHT_BYTES_MAXIMUM)
+
         run_bytes = min(self._pipe_bytes * TIMER_US // pipe_us, self.window_bytes // 4)
         self._run_bytes = max(1, min(run_bytes, GSO_BYTES_MAXIMUM) - self._datagram_bytes)
 

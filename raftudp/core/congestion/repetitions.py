@@ -88,12 +88,15 @@ class RepetitionBudget:
         """
         self._credits += CREDITS_PER_ANSWER
         self._answered_us = now_us
+
         took_us = now_us - sent_us
         usual_us = self._usual_us.get(kind) or min(took_us, self._first_us)
         limit_us = ROUND_TRIPS * usual_us + SLACK_US
+
         if sent_us < self._taken_us and usual_us // 4 <= now_us - self._taken_us <= limit_us:
             self._credits += REFUND
             self._taken_us = 0
+
         if took_us <= limit_us:
             self._usual_us[kind] = usual_us + (took_us - usual_us) // 8
             self._late_us[kind] = 0

@@ -33,9 +33,11 @@ class SharedUplink:
         """Whether this path may use its whole window now."""
         if path in self._started:
             return True
+
         starting = self._starting
         rtt_us = path.rtt_us
         least_us = self._least_rtt_us[path] = min(self._least_rtt_us.get(path) or rtt_us, rtt_us)
+
         if path in starting:
             is_measured = rtt_us and now_us - starting[path] > 3 * rtt_us // 2
             if is_measured and rtt_us < least_us + least_us // 16 + QUEUE_US_MINIMUM:
@@ -43,11 +45,13 @@ class SharedUplink:
                 del starting[path]
                 self._started.add(path)
             return True
+
         if len(starting) == STARTING_MAXIMUM:
             earliest, since_us = next(iter(starting.items()))
             if now_us - since_us < TURN_US:
                 return False
             del starting[earliest]
+
         starting[path] = now_us
         return True
 

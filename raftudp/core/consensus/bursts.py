@@ -36,12 +36,14 @@ def _burst_at(state: State, inputs: Sequence[Input], start: int) -> tuple[Input,
     leader = state.leader
     if leader is None or state.replication.reorder_buffer.size_bytes:
         return inputs[start], 1
+
     route = (leader, state.identity, state.cluster)
     entries: list[Entry] = []
     count = 0
     last_term = log.last_term
     round_ = 0
     commit = 0
+
     while start + count < len(inputs):
         event = inputs[start + count]
         if not isinstance(event, AddressedMessage) or event[:3] != route:
@@ -49,6 +51,7 @@ def _burst_at(state: State, inputs: Sequence[Input], start: int) -> tuple[Input,
         message, more = _whole_entries(event.message)
         if not more:
             break
+
         if not count:
             round_ = message.round
             commit = message.leader_commit
@@ -56,11 +59,14 @@ def _burst_at(state: State, inputs: Sequence[Input], start: int) -> tuple[Input,
         expected = (state.current_term, round_, log.last_index + len(entries), last_term, commit)
         if message[:5] != expected:
             break
+
         entries += more
         count += 1
         last_term = more[-1].term
+
     if not count:
         return inputs[start], 1
+
     whole = AppendEntries(
         state.current_term, round_, log.last_index, log.last_term, commit, tuple(entries)
     )

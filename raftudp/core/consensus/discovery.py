@@ -68,14 +68,17 @@ def messages_of_leader(state: State, now_us: int) -> list[tuple[ServerId, Discov
     if now_us < state.discovery.deadline_us or leadership.elected_us > horizon_us:
         return []
     state.discovery.deadline_us = now_us + state.configuration.discovery_interval_us
+
     heard = {
         identity.name
         for identity, progress in leadership.progress.items()
         if state.is_answering(progress, now_us)
     }
+
     names = dict.fromkeys(name for name, _address in state.configuration.peers)
     names.update(dict.fromkeys(member.name for member in state.membership.members))
     names.pop(state.identity.name, None)
+
     discovery_message = message_of(state)
     return [
         (ServerId(name, ANY_INSTANCE), discovery_message)
@@ -103,13 +106,16 @@ def handle_discovery_message(
     _record_sender_state(state, sender.name, cluster, now_us)
     if state.role is Role.EMPTY:
         return None
+
     if cluster is not None:
         removed = removal_of(state, sender, discovery_message.membership_position)
         if removed is not None:
             return removed
+
     # With a nonce, the sender may be an old copy of a data directory that runs at another address.
     if not discovery_message.nonce:
         _record_address(state, sender, discovery_message.address)
+
     if discovery_message.membership_position.was_member:
         # The member has its data, so an empty server under its name was no loss.
         state.quorum_loss.replaced_members.pop(sender.name, None)
@@ -119,6 +125,7 @@ def handle_discovery_message(
         and not state.membership.is_filled_by(sender)
     ):
         state.quorum_loss.replaced_members[sender.name] = (sender, now_us)
+
     leader = state.leader
     return DiscoveryResponse(
         leader,
@@ -183,10 +190,12 @@ def removal_of(
         or place < sender_place
     ):
         return None
+
     member = committed.member(sender.name)
     was_vacated = member is not None and member.vacated == sender.instance_id
     if membership_position.was_member or was_vacated or log.names(sender):
         return place
+
     base = log.base
     if 0 < membership_position.membership_index < base.membership_index:
         # The discovery message may be old. Only a server that still lacks that membership can't
@@ -245,11 +254,13 @@ def is_quorum_lost(state: State, now_us: int) -> bool:
     """
     if state.leader is not None:
         return False
+
     horizon_us = now_us - FRESH_INTERVALS * state.configuration.discovery_interval_us
     membership = state.membership
     is_reported = state.quorum_loss.reported_us >= horizon_us
     if not state.is_member and (is_reported or not membership.members):
         return is_reported
+
     left = 0
     for member in membership.members:
         replacement = state.quorum_loss.replaced_members.get(member.name)

@@ -103,9 +103,11 @@ def why_refused(state: State, candidate: ServerId, message: RequestPreVote | Req
         return "its term is outdated"
     if not state.log.is_up_to_date(message.last_log_index, message.last_log_term):
         return "its log is older"
+
     if is_vote and state.voted_for not in (None, candidate):
         assert state.voted_for is not None
         return f"this server voted for {state.voted_for.name}"
+
     if state.role is Role.LEADER:
         return "this server is the leader"
     if state.leader is not None:

@@ -64,6 +64,7 @@ class SentMessage:
         """The size of each piece; 0 if the message travels in one datagram."""
         self.count = -(-size_bytes // piece_bytes) if piece_bytes else 1
         """The number of datagrams in which the message travels."""
+
         self.sent_below = 0
         """The datagrams below this number were sent at least once."""
         self.missing = self.count
@@ -104,6 +105,7 @@ class EntryTransfer:
         """The datagrams in flight. Those with entries have keys from `key_of`. Each round in
         `_watched` counts as one more datagram, whose key is the negated round number.
         """
+
         self._messages: OrderedDict[Index, SentMessage] = OrderedDict()
         """The unacknowledged messages by `previous_log_index`, in the order of the log."""
         self.unacknowledged_bytes = 0
@@ -111,6 +113,7 @@ class EntryTransfer:
         """
         self.lost = Ranges()
         """The keys of the datagrams that wait to be sent again."""
+
         self._watched: dict[int, int] = {}
         """The number of answers still expected, by round, for rounds that sent a heartbeat or a
         duplicate message. These answers measure the path. The answer to a heartbeat also reveals
@@ -120,6 +123,7 @@ class EntryTransfer:
         """The number of missing answers, by round, for the latest rounds that were removed from
         `_watched` as lost. If the answers still come, the network has only reordered them.
         """
+
         self._lone: SentMessage | None = None
         """A small message that was sent while no other was unacknowledged, or None. It is added to
         `_messages` and `flight` only if another message is sent before its answer arrives. Skipping
@@ -181,6 +185,7 @@ class EntryTransfer:
             )
             # A lone message that was just recorded may have taken the last room.
             count = min(max(count, 1), RUN_PIECES_MAXIMUM, RUN_BYTES_MAXIMUM // piece_bytes)
+
         is_repeated = self.lost.count > 0
         if is_repeated:
             keys = self.lost.first[:count]
@@ -196,10 +201,12 @@ class EntryTransfer:
                 self.unacknowledged_bytes += message.size_bytes
             if end == message.count:
                 message.round = round_
+
         size_bytes = message.size_bytes
         if piece_bytes:
             size_bytes = min(end * piece_bytes, size_bytes) - begin * piece_bytes
         size_bytes += (end - begin) * ENVELOPE_BYTES_MAXIMUM
+
         self.flight.sent(keys, size_bytes, now_us, is_repeated)
         return range(begin, end)
 
@@ -238,6 +245,7 @@ class EntryTransfer:
                 self._lone = None
                 self.flight.path.note_outcome(1, 0)
             return
+
         messages = self._messages
         arrived = []
         for previous, message in messages.items():
@@ -245,6 +253,7 @@ class EntryTransfer:
                 break
             arrived.append(previous)
             self.unacknowledged_bytes -= message.size_bytes
+
         if arrived:
             for previous in arrived:
                 del messages[previous]

@@ -50,15 +50,19 @@ class IncomingEntries:
         """
         if len(piece.data) == piece.entry_bytes:
             return _joined(piece, piece.data)
+
         entry = self._entry_for(piece)
         if entry is None or not entry.joiner.fits(numbers, len(piece.data)):
             return _report(piece, [])
+
         entry.joiner.add(numbers, piece.data)
         if piece.round > entry.latest.round:
             entry.latest = piece
+
         if entry.joiner.is_complete:
             self._drop(piece.previous_log_index)
             return _joined(entry.latest, entry.joiner.body())
+
         runs = list(entry.joiner.arrived)
         if len(runs) > ENTRY_RUNS_MAXIMUM:  # the others were in earlier reports
             runs = [run for run in runs if run.start < numbers.stop][-ENTRY_RUNS_MAXIMUM:]
@@ -69,6 +73,7 @@ class IncomingEntries:
         if piece.term != self._term:
             self.clear()
             self._term = piece.term
+
         previous = piece.previous_log_index
         if (entry := self._entries.get(previous)) is not None:
             if is_cut_alike(piece, entry.latest):
@@ -76,12 +81,14 @@ class IncomingEntries:
             if piece.round <= entry.latest.round:
                 return None
             self._drop(previous)  # the leader has begun again with another size
+
         size_bytes = piece.entry_bytes + RECORD_BYTES
         while self.size_bytes + size_bytes > REORDER_BYTES_MAXIMUM:
             # Earlier entries come first. Otherwise later ones could keep them out for ever.
             if (latest := max(self._entries)) < previous:
                 return None
             self._drop(latest)
+
         joiner = Joiner(piece.entry_bytes, piece.piece_bytes)
         entry = self._entries[previous] = _Incomplete(joiner, piece)
         self.size_bytes += size_bytes

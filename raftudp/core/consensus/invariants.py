@@ -56,10 +56,12 @@ def check_state(state: State) -> None:
     assert log.base.index <= state.delivered_index <= state.commit_index <= log.last_index
     assert log.last_term <= state.current_term, "an entry never comes from a later term"
     assert 0 <= state.replication.reorder_buffer.size_bytes <= REORDER_BYTES_MAXIMUM
+
     if role is Role.LEADER:
         assert state.leadership is not None and state.candidacy is None
         _check_leader(state, state.leadership)
         return
+
     assert state.leadership is None
     assert state.candidacy is None or role in (Role.PRE_CANDIDATE, Role.CANDIDATE)
     if role is Role.EMPTY:
@@ -84,6 +86,7 @@ def _check_leader(state: State, leadership: Leadership) -> None:
     identity = state.identity
     assert state.leader == identity and state.voted_for == identity
     assert log.last_term == state.current_term, "a leader has appended its NOOP"
+
     others = state.others()
     followers = tuple(leadership.progress)
     assert followers[: len(others)] == others, (
@@ -93,6 +96,7 @@ def _check_leader(state: State, leadership: Leadership) -> None:
         known = leadership.newcomers.get(learner.name)
         assert known is not None and known.identity == learner, "all other followers are newcomers"
     assert len(leadership.newcomers) <= LEARNERS_MAXIMUM
+
     last_index = log.last_index
     latest_round = state.replication.round
     assert leadership.persisted_index <= last_index
@@ -113,9 +117,11 @@ def check_step(before: BeforeStep, state: State) -> None:
             "an instance never joins another cluster"
         )
         assert cluster.epoch > before.cluster.epoch, "recovery epochs never decrease"
+
     assert before.current_term <= state.current_term, "terms never decrease"
     assert before.commit_index <= state.commit_index, "the commit index never decreases"
     assert before.round <= state.replication.round and before.ballot <= state.election.ballot
+
     if before.current_term == state.current_term:
         assert before.voted_for in (None, state.voted_for), "one vote in a term"
         if before.role is Role.LEADER and state.role is Role.LEADER:

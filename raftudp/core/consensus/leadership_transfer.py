@@ -47,13 +47,16 @@ def begin(state: State, target: str | None, now_us: int, detail: str = "") -> Re
     """
     if state.role is not Role.LEADER:
         return Refusal.EMPTY if state.role is Role.EMPTY else Refusal.NOT_LEADER
+
     leadership = state.as_leader
     if leadership.transfer is not None:
         same = target in (None, leadership.transfer.target.name)
         return None if same else Refusal.TRANSFERRING
+
     chosen = _most_complete_follower(state, target, now_us)
     if chosen is None:
         return Refusal.NO_TARGET
+
     # The target answers the last entries, and then saves and sends its request for votes.
     delays_us = 3 * leadership.progress[chosen].delay_us
     deadline_us = now_us + state.configuration.election_timeout_us_maximum + delays_us
@@ -75,17 +78,21 @@ def watch_own_disk(state: State, now_us: int) -> Entry | None:
     lag_us = now_us - leadership.disk_lag.since_us
     unsaved_bytes = _measure_unsaved_bytes(state)
     probe = leadership.disk_probe
+
     if lag_us < DISK_LAG_US_MAXIMUM or leadership.transfer is not None:
         return None
+
     # This server can't save a vote in time, so the others must be a quorum by themselves.
     saved = _healthy_followers_with(state, probe.noop_index, now_us)
     if len(saved) < quorum_size(state.membership):
         return None
+
     round_trip_us = max(progress.network_rtt_us for progress in saved)
     saving_us = now_us - probe.appended_us - round_trip_us
     allowed_us = state.configuration.election_timeout_us_maximum
     if lag_us >= LONG_DISK_LAG_US and unsaved_bytes >= LARGE_BACKLOG_BYTES:
         allowed_us = max(allowed_us, SLOW_SAVING_US)
+
     leadership.disk_probe = probe._replace(is_evaluated=True)
     if saving_us <= allowed_us and not probe.is_evaluated:
         begin(state, None, now_us, DISK_BEHIND)

@@ -35,6 +35,7 @@ def too_old_members(state: State) -> tuple[str, ...]:
     names = state.levels.too_old_peers
     if not names:
         return ()
+
     members = state.membership.members
     old = tuple(member.name for member in members if member.name in names)
     if state.log.level >= state.floor:
@@ -42,6 +43,7 @@ def too_old_members(state: State) -> tuple[str, ...]:
         return old if len(members) - len(old) < quorum_size(state.membership) else ()
     if members:
         return old
+
     # This server does not know the members yet. Another leader may still send it the log.
     leader_seen = state.discovery.leader_seen
     is_led_by_one = leader_seen is not None and leader_seen[0] in names
@@ -71,6 +73,7 @@ def obstacle(state: State, level: int, now_us: int) -> tuple[Refusal, str] | Non
     """
     if state.configuration.level < level:
         return Refusal.NOT_SUPPORTED, state.identity.name
+
     since_us = now_us - state.configuration.election_timeout_us_maximum
     unknown = ""
     for member in state.membership.members:
@@ -84,6 +87,7 @@ def obstacle(state: State, level: int, now_us: int) -> tuple[Refusal, str] | Non
             return Refusal.NOT_SUPPORTED, member.name
         elif not state.is_healthy(identity, since_us):
             unknown = unknown or member.name
+
     return (Refusal.VERSION_UNKNOWN, unknown) if unknown else None
 
 

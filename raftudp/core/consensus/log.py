@@ -87,18 +87,21 @@ class Log:
         """The term of the last entry, or of the snapshot if there are no entries. 0 if there is
         neither.
         """
+
         self.membership = NOTHING.membership
         """The latest membership, committed or not. It is in force as soon as it is appended."""
         self.membership_index: Index = 0
         """The index of the latest membership, or 0."""
         self.membership_term: Term = 0
         """The term of the latest membership, or 0."""
+
         self._ends: list[int] = [0]
         """Running totals of the entries' sizes (`entry_bytes`): a starting value, then one for each
         entry. Only differences are meaningful, because compacted entries stay counted.
         """
         self.size_bytes = 0
         """The total size of the entries (`entry_bytes`)."""
+
         self._memberships: list[tuple[Index, Term, Membership]] = []
         self._openings: list[tuple[Index, Cluster]] = []
         self._levels: list[tuple[Index, int]] = []
@@ -108,6 +111,7 @@ class Log:
         """The index of each SKIP entry, committed or not, by the index of the command that it
         skips.
         """
+
         self._written: Index = 0
         self._cut: Index | None = None
 
@@ -226,6 +230,7 @@ class Log:
                 else:
                     self._openings.append((index, data))
             ends.append(end_bytes)
+
         self._entries.extend(entries)
         self.last_index += len(entries)
         self._cache_end()
@@ -233,9 +238,11 @@ class Log:
     def truncate_after(self, index: Index) -> None:
         """Remove all entries after `index`."""
         assert self.base.index <= index < self.last_index
+
         place = index - self.base.index
         del self._entries[place:], self._ends[place + 1 :]
         self.last_index = index
+
         while self._memberships and self._memberships[-1][0] > index:
             self._memberships.pop()
         while self._openings and self._openings[-1][0] > index:
@@ -244,6 +251,7 @@ class Log:
             self._levels.pop()
         self.skips = {skipped: at for skipped, at in self.skips.items() if at <= index}
         self._cache_end()
+
         if index < self._written:
             self._cut = index if self._cut is None else min(self._cut, index)
             self._written = index

@@ -102,6 +102,7 @@ def request_removal(state: State, token: Hashable, name: str, now_us: int) -> Ch
         return _answer_by_membership(state, token, None if done else Refusal.UNKNOWN_MEMBER)
     if len(state.membership.members) == 1:
         return _answer_by_membership(state, token, Refusal.LAST_MEMBER)
+
     timeout_us = REQUEST_ELECTION_TIMEOUTS * state.configuration.election_timeout_us_maximum
     known = state.as_leader.removals.setdefault(
         name, Removal(now_us, now_us + timeout_us, is_dismissed=True)
@@ -211,9 +212,11 @@ def next_change(state: State, now_us: int) -> NextMembership | None:
     """Return the next change that all rules allow now, or None."""
     if not may_change(state):
         return None
+
     change = _readdress(state)
     if change is not None:
         return change
+
     leadership = state.as_leader
     for newcomer in leadership.newcomers.values():
         if newcomer.identity.name in leadership.removals:
@@ -221,6 +224,7 @@ def next_change(state: State, now_us: int) -> NextMembership | None:
         change = _change_for(state, newcomer, now_us)
         if change is not None:
             return change
+
     for name, removal in leadership.removals.items():
         member = state.membership.member(name)
         # A round sent in the same microsecond may have begun before the request, so require a later
@@ -274,12 +278,14 @@ def _change_for(state: State, newcomer: Newcomer, now_us: int) -> NextMembership
     leadership = state.as_leader
     if newcomer.proved_us < horizon_us - newcomer.delay_us and identity not in leadership.progress:
         return None
+
     member = present.member(identity.name)
     if member is not None and member.instance_id is not None:
         # Two steps and not one swap: the old instance may have a vote on its way, and a quorum with
         # the new instance would share no server with that one
         # (raftudp/core/consensus/README.md#one-step-swap).
         return _vacate(state, newcomer, ServerId(member.name, member.instance_id), now_us)
+
     progress = leadership.progress.get(identity)
     healthy_since_us = now_us - state.configuration.election_timeout_us_minimum
     if (
@@ -292,6 +298,7 @@ def _change_for(state: State, newcomer: Newcomer, now_us: int) -> NextMembership
         or not progress.can_read(state.log.level)
     ):
         return None
+
     if member is not None:
         # A vacated instance may read its own VACATE in the log, and discard its data while it
         # counts as a member (raftudp/core/consensus/README.md#fill-a-vacated-instance-again).
@@ -308,6 +315,7 @@ def _change_for(state: State, newcomer: Newcomer, now_us: int) -> NextMembership
             return None
         resulting = membership.added(present, identity, newcomer.address)
         action = Action.ADD
+
     if not _fits(state, resulting) or not _keeps_quorum(state, resulting, now_us):
         return None
     return NextMembership(action, resulting, identity)
@@ -322,6 +330,7 @@ def _vacate(
     """
     if predecessor == state.identity:
         return None
+
     heard_us = _answered_round_us(state, predecessor)
     progress = state.as_leader.progress.get(predecessor)
     delay_us = 0 if progress is None else progress.delay_us
@@ -330,10 +339,12 @@ def _vacate(
             newcomer.is_duplicate_reported = True
             state.note(Action.DUPLICATE_IDENTITY, newcomer.identity)
         return None
+
     # The old instance answered after the proof of the new one, so the new one may be the one that
     # is gone.
     if newcomer.proved_us <= heard_us:
         return None
+
     resulting = membership.vacated(state.membership, predecessor)
     if not _keeps_quorum(state, resulting, now_us):
         return None

@@ -29,6 +29,7 @@ def handle_discovery_message(
     name = sender.name
     if not _may_join(state, sender, discovery_message.membership_position):
         return
+
     leadership = state.as_leader
     known = leadership.newcomers.get(name)
     if known is not None and known.identity == sender:
@@ -52,17 +53,21 @@ def handle_challenge_response(
     """Process the answer to a challenge: the newcomer was running after the challenge was sent."""
     if state.role is not Role.LEADER:
         return
+
     known = state.as_leader.newcomers.get(sender.name)
     if known is None or known.identity != sender or not known.nonce or message.nonce != known.nonce:
         return
+
     known.nonce = 0
     if not message.wants_to_join or not _may_join(state, sender, message.membership_position):
         drop(state, known)
         return
+
     known.address = message.address
     # The proof counts from when the challenge was sent, not from now: the answer may have been
     # delayed for long.
     known.proved_us = known.challenged_us
+
     took_us = now_us - known.challenged_us
     known.delay_us = min(took_us, known.answered_after_us)
     known.answered_after_us = took_us
@@ -99,8 +104,10 @@ def update(state: State, now_us: int) -> list[tuple[ServerId, Challenge]]:
             continue
         if newcomer.identity.name == state.identity.name:
             continue
+
         _admit(state, newcomer, now_us)
         _check_caught_up(state, newcomer)
+
         if _needs_challenge(state, newcomer, now_us):
             # An open challenge is repeated as it is, because its answer may be on its way.
             if not newcomer.nonce or _is_challenge_outdated(newcomer):

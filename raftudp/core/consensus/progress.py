@@ -75,6 +75,7 @@ class Progress:
         self.mode = Mode.PROBE
         self.match_index: Index = 0
         self.next_index = next_index
+
         self.level: int | None = None
         """The highest feature level that the follower supports, as its latest answer says; None if
         unknown.
@@ -87,6 +88,7 @@ class Progress:
         """Whether the leader has already added the trace event that the follower lacks the log's
         feature level.
         """
+
         self.sent_commit_index: Index = 0
         """The commit index in the latest message to the follower."""
         self.notice_us: int | None = None
@@ -97,6 +99,7 @@ class Progress:
         """Whether the single message allowed in `Mode.PROBE` was sent. The next one waits for its
         answer or for a heartbeat.
         """
+
         self.acknowledged_round = 0
         """The number of the latest round (the leader's messages of one step) that the follower
         answered; 0 if there is none.
@@ -118,6 +121,7 @@ class Progress:
         that the follower has all entries that were committed when the leader *sent* the answered
         message, this field becomes that send time.
         """
+
         self.matched_round = 0
         """The leader's round number when `match_index` last increased. Only the rejection of a
         later round can show that the follower lost entries.
@@ -126,6 +130,7 @@ class Progress:
         """Whether the follower lost entries that it had acknowledged. If so, its answers don't
         count any more.
         """
+
         self.snapshot: SnapshotTransfer | None = None
         """In snapshot mode: the snapshot that is being sent."""
         self.body_bytes = body_bytes
@@ -133,6 +138,7 @@ class Progress:
         """How the snapshot is divided into pieces for this follower. The next transfer keeps this
         division, so that the pieces that have arrived stay usable.
         """
+
         self.path = Path(body_bytes)
         self.entries = EntryTransfer(self.path)
         """In replicate mode: the messages that are not acknowledged yet."""
@@ -223,12 +229,14 @@ class Progress:
             or not self.match_index < rejected_index < self.next_index
         ):
             return False
+
         # A hint below `match_index` is older than an acceptance, so it says nothing about the gap.
         is_late = resume_after < self.match_index and self.mode is Mode.REPLICATE
         if agreed and (is_late or self.entries.will_continue_after(resume_after)):
             # An earlier message is lost or late. Only that one is sent again, once it is known.
             self.entries.buffered(rejected_index, round_, now_us)
             return False
+
         next_index = max(self.match_index, min(resume_after, rejected_index - 1)) + 1
         self._continue_at(Mode.REPLICATE if agreed else Mode.PROBE, next_index)
         return True

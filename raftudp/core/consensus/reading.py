@@ -63,6 +63,7 @@ def choose_followers(state: State, leadership: Leadership, now_us: int) -> Colle
     # chosen followers is late.
     if not is_idle or leadership.waiting_reads[0].round <= state.replication.round:
         return leadership.progress
+
     fast = []
     for member in state.others():
         progress = leadership.progress[member]
@@ -73,9 +74,11 @@ def choose_followers(state: State, leadership: Leadership, now_us: int) -> Colle
             and rtt_us < ROUND_WAIT_US
         ):
             fast.append((rtt_us, member))
+
     needed = quorum_size(state.log.membership) - 1
     if len(fast) < needed:
         return leadership.progress
+
     leadership.read_deadline_us = now_us + ROUND_WAIT_US
     return [member for _, member in sorted(fast)[:needed]]
 

@@ -71,6 +71,7 @@ def append_from_leader(state: State, message: AppendEntries) -> AppendEntriesRes
             hint=(hint, hint_term),
             level=level,
         )
+
     entries = message.entries
     last = previous + len(entries)
     # Entries that the log has are kept: a late message must not cut off what a later one brought.
@@ -78,10 +79,12 @@ def append_from_leader(state: State, message: AppendEntries) -> AppendEntriesRes
     overlap = min(len(entries), log.last_index - previous)
     while known < overlap and log.matches(previous + known + 1, entries[known].term):
         known += 1
+
     if known < len(entries):
         if previous + known < log.last_index:
             _truncate_after(state, previous + known)
         log.append(entries[known:])
+
     state.commit_index = max(state.commit_index, min(message.leader_commit, last))
     machine = state.configuration.machine
     level = state.configuration.level
@@ -97,11 +100,13 @@ def handle_append_entries(state: State, message: AppendEntries) -> AppendEntries
     buffer = state.replication.reorder_buffer
     last_index = state.log.last_index
     answer = append_from_leader(state, message)
+
     if not answer.success:
         # Buffer only after a gap. Otherwise the logs conflict, and waiting would not help.
         if message.previous_log_index > last_index:
             buffer.keep(message)
         return answer
+
     if buffer.size_bytes:
         while (waiting := buffer.pop(state.current_term, answer.match_index)) is not None:
             answer = append_from_leader(state, waiting)._replace(round=message.round)
@@ -236,17 +241,20 @@ def handle_response(
     progress = leadership.progress.get(follower)
     if progress is None or message.round > state.replication.round:
         return False
+
     if not message.success and _has_lost_data(progress, message):
         progress.has_lost_data = True
         progress.caught_up_us = None
         state.note(Action.EVICT, follower, index=message.hint_index)
     if progress.has_lost_data:
         return True
+
     if not message.success and message.round and not message.rejected_index:
         # A sign of life. It has overtaken answers that wait for the disk, so it shows no loss.
         progress.level = message.level
         note_heard(state, leadership, progress, message.round, now_us, is_answer=False)
         return False
+
     log = state.log
     progress.entries.answered(message.round, now_us)
     if message.success:
@@ -262,6 +270,7 @@ def handle_response(
         agreed = resume_after == message.hint_index and _agrees(state, hint, message.hint_term)
         if progress.rejected(message.rejected_index, resume_after, agreed, message.round, now_us):
             progress.rewound_at_round = state.replication.round + 1
+
     note_heard(state, leadership, progress, message.round, now_us)
     return False
 
@@ -344,10 +353,12 @@ def advance_commit_index(state: State, leadership: Leadership) -> bool:
     }
     # The leader sends entries while it writes them, so its own log may be ahead of its disk.
     match_indexes[state.identity] = leadership.persisted_index
+
     index = quorum_value(state.log.membership, match_indexes, absent=0)
     # An entry of an earlier term can be overwritten although a quorum has it (figure 8).
     if index <= state.commit_index or index < leadership.first_index_of_term:
         return False
+
     assert state.log.term_at(index) == state.current_term
     if leadership.uncommitted_bytes:
         first = max(state.commit_index, leadership.first_index_of_term) + 1
@@ -379,6 +390,7 @@ def flush(
     built: _Built = {}
     sent: list[tuple[ServerId, ToFollower]] = []
     leadership.send_deadline_us = NEVER
+
     for follower, progress in leadership.progress.items():
         transfer = progress.entries
         early = progress.early
@@ -387,15 +399,18 @@ def flush(
         )
         if beats := heartbeat or is_late:
             progress.probe_sent = False
+
         if transfer.flight.may_have_losses:
             transfer.find_losses(now_us)
             due_us = transfer.flight.overtaken_deadline_us()
             leadership.send_deadline_us = min(leadership.send_deadline_us, due_us)
+
         needed_index = progress.next_index
         if transfer.lost.count and (lost := transfer.unfinished(needed_index)) is not None:
             needed_index = lost.previous + 1
         if needed_index <= state.log.base.index:
             progress.compacted(state.log.base.index)
+
         messages: list[ToFollower] = []
         if needed_index <= last_index and progress.can_read(level):
             messages = _entries_for(state, leadership, progress, built, now_us)
@@ -413,13 +428,16 @@ def flush(
         elif progress.path.loss and _wants_copy(state, progress, messages):
             messages *= 2
             transfer.watch(round_, 2, now_us)
+
         for message in messages:
             sent.append((follower, message))
             progress.sent_commit_index = commit_index
             progress.notice_us = None
+
         if is_awaited and not is_late and state.configuration.has_early_heartbeats:
             early.expect(round_, progress.has_unacknowledged, now_us)
         leadership.send_deadline_us = min(leadership.send_deadline_us, early.due_us)
+
     if sent or asked is not None:
         state.replication.round = round_
         leadership.rounds_sent_us.append(now_us)
@@ -499,6 +517,7 @@ def _entries_for(
     """
     if progress.mode is not Mode.REPLICATE:
         return _probe_for(state, progress)
+
     transfer = progress.entries
     path = progress.path
     round_ = state.replication.round + 1
@@ -507,9 +526,11 @@ def _entries_for(
         if not path.may_send(now_us):
             leadership.send_deadline_us = min(leadership.send_deadline_us, path.next_send_us())
             break
+
         message = transfer.unfinished(progress.next_index) or _next_new(state, progress)
         if message is None:
             break
+
         numbers = transfer.send(message, round_, now_us)
         key = (message.previous, message.last, message.piece_bytes, numbers)
         if key not in built:
@@ -521,6 +542,7 @@ def _entries_for(
                 else _build(state, message.previous, message.last)
             )
         messages.append(built[key])
+
         if numbers.stop == message.count:
             progress.next_index = max(progress.next_index, message.last + 1)
     return messages
@@ -546,10 +568,12 @@ def _next_new(state: State, progress: Progress) -> SentMessage | None:
     first = progress.next_index
     if first > log.last_index:
         return None
+
     room_bytes = progress.body_bytes - APPEND_ENTRIES_OVERHEAD_BYTES
     last, size_bytes = log.batch_end(first, room_bytes, ENTRIES_PER_MESSAGE_MAXIMUM)
     if progress.is_buffer_full(size_bytes):
         return None
+
     if size_bytes > room_bytes:
         _, kind, data = log.entry_at(first)
         if kind is EntryKind.COMMAND and type(data) is bytes:

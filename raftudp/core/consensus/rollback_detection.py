@@ -47,14 +47,17 @@ def record(state: State, member: ServerId, news: ObservedState) -> None:
     """
     if not state.membership.is_filled_by(member):
         return
+
     known = state.rollback.observed_states.get(member, NOTHING_SEEN)
     if news.term < known.term:
         return
+
     if news.term == known.term:
         news = ObservedState(
             news.term, known.voted_for or news.voted_for, max(known.match_index, news.match_index)
         )
     state.rollback.observed_states[member] = news
+
     if len(state.rollback.observed_states) > 2 * MEMBERS_MAXIMUM:
         state.rollback.observed_states = {
             server: seen
@@ -130,12 +133,14 @@ def may_take_part(state: State, now_us: int) -> bool:
     check = state.rollback.check
     if check is None:
         return True
+
     membership = state.membership
     others = {other.name for other in state.others()}
     timeout_us = state.configuration.election_timeout_us_maximum
     answered = len({member.name for member in membership.members} & check.answered)
     if state.is_member:
         answered += 1
+
     if (
         others <= check.answered
         or (now_us >= check.began_us + timeout_us and answered >= quorum_size(membership))

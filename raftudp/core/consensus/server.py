@@ -173,8 +173,10 @@ class Server:
         """
         state = self._state
         assert not state.instance_ended, "an instance that is over takes no step"
+
         before = invariants.before_step(state)
         outputs = self._outputs = Outputs()
+
         may_have_burst = len(inputs) > 1 and state.role is not Role.LEADER
         events = bursts.joined(state, inputs) if may_have_burst else inputs
         for event in events:
@@ -184,26 +186,32 @@ class Server:
                 self._handle_runtime_input(event, now_us)
             if state.instance_ended:
                 return Outputs(instance_ended=True, trace=state.trace)
+
         if outputs.misaddressed and self._may_skip_rest(outputs, inputs, now_us):
             return outputs
+
         self._fire_timers(now_us)
         self._finish(now_us)
+
         if before.cluster != state.cluster:
             outputs.joined_cluster = state.cluster
         if before.current_term != state.current_term or before.voted_for != state.voted_for:
             outputs.hard_state = HardState(state.current_term, state.voted_for)
         if before.role is not state.role or before.leader != state.leader:
             outputs.role_or_leader_changed = True
+
         outputs.truncate_after, outputs.first_index, outputs.entries = state.log.take_unwritten()
         outputs.first_committed = state.delivered_index + 1
         if state.commit_index != state.delivered_index:
             self._deliver_committed(outputs)
+
         if state.configuration.machine:
             skipping.advance_decided_index(state)
             if skipping.has_applied_skipped(state):
                 transitions.end(state, "it executed a command that an administrator skipped")
         if state.instance_ended:
             return Outputs(instance_ended=True, trace=state.trace)
+
         outputs.trace = state.trace
         state.trace = []
         invariants.check_step(before, state)
@@ -228,6 +236,7 @@ class Server:
         if state.delivered_index < state.commit_index:
             # One step delivers a limited number of committed entries. The rest is due now.
             return 0
+
         is_discovering = (
             state.leader is None
             or state.rollback.check is not None
@@ -240,6 +249,7 @@ class Server:
             state.shutdown.leave_deadline_us,
             state.shutdown.stop_deadline_us,
         )
+
         leadership = state.leadership
         if leadership is None:
             return deadline_us
@@ -256,6 +266,7 @@ class Server:
         state = self._state
         leadership = state.leadership
         last_index = state.log.last_index
+
         followers: tuple[FollowerStatus, ...] = ()
         if leadership is not None:
             followers = tuple(
@@ -277,6 +288,7 @@ class Server:
                 )
                 for identity, progress in leadership.progress.items()
             )
+
         return ServerStatus(
             identity=state.identity,
             cluster=state.cluster,
@@ -392,9 +404,11 @@ class Server:
         if not self._accepts(addressed):
             self._outputs.misaddressed += 1
             return
+
         state = self._state
         sender = addressed.sender
         message: Message = message_of(addressed.message)  # unwraps a `Run` of pieces
+
         if (
             sender not in state.joined_members
             and state.cluster is not None
@@ -406,6 +420,7 @@ class Server:
             # The messages of a process that is too old are dropped. So this member is another
             # process, which only has the same name.
             state.levels.too_old_peers -= {sender.name}
+
         if isinstance(message, (AppendEntries, EntryPiece)):
             self._on_append_entries(addressed, message, now_us)
         elif isinstance(message, AppendEntriesResponse):
@@ -440,6 +455,7 @@ class Server:
             return is_addressed and (
                 addressed.cluster is None or self._check_epoch(addressed, addressed.cluster)
             )
+
         if addressed.receiver != state.identity or addressed.cluster is None:
             return False
         if state.cluster is None:
@@ -563,22 +579,26 @@ class Server:
         leader = addressed.sender
         if state.cluster is None:
             self._join(addressed, now_us)
+
         if not self._check_term(leader, message.term, now_us):
             self._send(leader, replication.reject(state, message))
             return
         # A higher term has ended its leadership above, and its own term has no other leader.
         if state.role is Role.LEADER:
             return
+
         transitions.recognise_leader(state, leader, now_us)
         state.replication.reported_commit_index = max(
             state.replication.reported_commit_index, message.leader_commit
         )
+
         if isinstance(message, EntryPiece):
             joined = replication.join_pieces(state, message, piece_of(addressed.message)[2])
             if isinstance(joined, EntryPiecesReceived):
                 self._answer_leader(leader, joined)
                 return
             message = joined
+
         known = (state.log.membership_index, state.log.membership_term)
         self._answer_leader(leader, replication.handle_append_entries(state, message))
         # A membership is in force as soon as it is in the log, and ends if it is truncated. So this
@@ -593,6 +613,7 @@ class Server:
         if message.level > supported and state.levels.left_behind_in != state.cluster:
             state.levels.left_behind_in = state.cluster
             state.note(Action.OUTDATED, state.identity)
+
         if not self._check_term(leader, message.term, now_us):
             self._send(
                 leader,
@@ -628,15 +649,18 @@ class Server:
         leader = addressed.sender
         if state.cluster is None:
             self._join(addressed, now_us)
+
         if not self._check_term(leader, message.term, now_us):
             self._send(leader, replication.reject_snapshot(state, message))
             return
         if state.role is Role.LEADER:
             return
+
         transitions.recognise_leader(state, leader, now_us)
         state.replication.reported_commit_index = max(
             state.replication.reported_commit_index, message.index
         )
+
         taken = snapshotting.handle_pieces(state, leader, addressed.message)
         if isinstance(taken, AppendEntriesResponse):
             self._send(leader, taken)
@@ -673,13 +697,16 @@ class Server:
             if found is not None:
                 self._send(sender, found)
             return
+
         if message.nonce:
             stop_permission.handle_restart(state, sender)
+
         answer = discovery.handle_discovery_message(
             state, sender, addressed.cluster, message, now_us
         )
         if answer is not None:
             self._send(sender, answer)
+
         newcomers.handle_discovery_message(state, sender, message, now_us)
 
     def _on_discovery_response(
@@ -708,6 +735,7 @@ class Server:
             if newcomers.is_abandoned(state, now_us):
                 transitions.end(state, "it has no data, and its leader does not answer")
             return
+
         transitions.become_pre_candidate(state, now_us)
         timeouts.note_ballot(state, now_us)
         if election.has_won(state):  # the only member is a quorum by itself
@@ -950,6 +978,7 @@ class Server:
         if leadership.transfer is not None:
             # With more entries, the new leader might never have the whole log.
             return Refusal.TRANSFERRING
+
         if max(map(len, commands)) > COMMAND_BYTES_MAXIMUM:
             return Refusal.TOO_LARGE
         if leadership.uncommitted_bytes + sum(map(len, commands)) > UNCOMMITTED_BYTES_MAXIMUM:
@@ -982,6 +1011,7 @@ class Server:
         if state.commit_index < state.as_leader.first_index_of_term:
             self._answer(token, Refusal.NOT_READY)
             return
+
         assert state.cluster is not None
         index = state.log.opening(state.cluster)
         if index is None:
@@ -995,6 +1025,7 @@ class Server:
                 replication.append_commands(state, [first_command])
             entry = Entry(state.current_term, EntryKind.OPEN, state.cluster)
             index = replication.append(state, [entry])
+
         term = state.log.term_at(index)
         self._outputs.proposals.append(Proposal(token, None, index, term))
 
@@ -1010,8 +1041,10 @@ class Server:
         refusal = self._commands_refusal([b""])
         member = ""
         find_obstacle = levels.obstacle_for_quorum if is_forced else levels.obstacle
+
         if refusal is Refusal.NOT_OPEN and state.cluster and state.cluster.epoch > FIRST_EPOCH:
             refusal = None if state.as_leader.transfer is None else Refusal.TRANSFERRING
+
         if refusal is None and not levels.is_committed(state, level):
             refusal = Refusal.NOT_READY
             if state.log.level < level:
@@ -1020,6 +1053,7 @@ class Server:
                     replication.append(state, [Entry(state.current_term, EntryKind.LEVEL, level)])
                 else:
                     refusal, member = obstacle
+
         self._outputs.proposals.append(Proposal(token, refusal, member=member))
 
     def _use_machine(self, token: Hashable, command: bytes, now_us: int) -> None:
@@ -1067,9 +1101,11 @@ class Server:
             return None
         if cluster.cluster_id != mine.cluster_id or cluster.epoch <= mine.epoch:
             return Refusal.OTHER_EPOCH
+
         self._refuse_pending_requests()
         member = Member(state.identity.name, state.address, state.identity.instance_id)
         transitions.adopt_epoch(state, cluster, member, now_us)
+
         if first_command:
             self._fire_timers(now_us)  # the only member is elected at once
             if state.role is Role.LEADER:
@@ -1102,6 +1138,7 @@ class Server:
             question = stop_permission.ask(state, now_us)
             if question is not None:
                 self._send(*question)
+
         if state.role is Role.EMPTY:
             return
         if (leadership := state.leadership) is not None:
@@ -1158,21 +1195,25 @@ class Server:
             ):
                 self._send(*answer)
             return
+
         if leadership.may_commit:
             replication.advance_commit_index(state, leadership)
         if state.skipping.failed_index and skipping.may_decide(state):
             self._skip_failed()
+
         heartbeat = now_us >= leadership.heartbeat_deadline_us
         if heartbeat:
             if (noop := leadership_transfer.watch_own_disk(state, now_us)) is not None:
                 replication.append(state, [noop])
             self._update_membership(now_us)
+
         asked: Collection[ServerId] | None = None
         has_new_reads = leadership.unindexed_reads and reading.index(state, leadership)
         if has_new_reads or (leadership.waiting_reads and now_us >= leadership.read_deadline_us):
             asked = reading.choose_followers(state, leadership, now_us)
         if leadership.unconfirmed_answers and membership_change.needs_round(state):
             asked = leadership.progress
+
         for follower, message in replication.flush(state, leadership, heartbeat, asked, now_us):
             self._send(follower, message)
         if heartbeat:
@@ -1180,6 +1221,7 @@ class Server:
             self._send_timeout_now()
             for receiver, discovery_message in discovery.messages_of_leader(state, now_us):
                 self._send(receiver, discovery_message)
+
         outputs = self._outputs
         outputs.serves_snapshot = snapshotting.is_served(state, leadership)
         if outputs.serves_snapshot:
@@ -1187,6 +1229,7 @@ class Server:
             outputs.wants_snapshot = snapshotting.is_wanted(state)
         else:
             leadership.own_snapshot = None  # the runtime drops it too, because of `serves_snapshot`
+
         if leadership.waiting_reads:
             outputs.reads.extend(reading.confirmed(state, leadership))
         if leadership.unconfirmed_answers:
@@ -1199,17 +1242,21 @@ class Server:
         state = self._state
         levels.forget_levels_of_too_old(state, now_us)
         levels.note_outdated(state)
+
         for receiver, challenge in newcomers.update(state, now_us):
             self._send(receiver, challenge)
+
         removal = membership_change.own_removal(state)
         if removal is not None and state.as_leader.transfer is None:
             for token in removal.tokens:
                 self._answer(token, Refusal.TRANSFERRING)
             removal.tokens.clear()
             leadership_transfer.begin(state, None, now_us)
+
         change = membership_change.next_change(state, now_us)
         if change is not None:
             self._change_membership(change)
+
         for answer in membership_change.answers_due(state, now_us):
             self._answer(*answer)
 
@@ -1217,6 +1264,7 @@ class Server:
         state = self._state
         last = min(state.commit_index, state.delivered_index + COMMITTED_PER_STEP_MAXIMUM)
         outputs.committed = state.log.between(state.delivered_index + 1, last)
+
         for index, entry in enumerate(outputs.committed, outputs.first_committed):
             if type(entry.data) is bytes:
                 continue  # a command or a NOOP
@@ -1234,6 +1282,7 @@ class Server:
             elif type(entry.data) is Skip:
                 state.note(Action.SKIP, detail=str(entry.data.skipped), index=index)
         state.delivered_index = last
+
         leadership = state.leadership
         if (
             leadership is not None
@@ -1268,10 +1317,13 @@ class Server:
             if change.membership.member(member.name) is None:
                 # Otherwise a newcomer with the removed name would be added as a new member.
                 leadership.newcomers.pop(member.name, None)
+
         entry = Entry(state.current_term, EntryKind.MEMBERSHIP, change.membership)
         index = replication.append(state, [entry])
         transitions.refresh_role(state)
         state.note(change.action, change.about, index=index)
+
+        # The members must come first in `progress`, and in their order, so it is built anew.
         known = leadership.progress
         leadership.progress = {}
         wanted = [*state.others(), *(n.identity for n in leadership.newcomers.values())]
@@ -1279,6 +1331,7 @@ class Server:
             if identity in known or state.membership.is_filled_by(identity):
                 fresh = known.get(identity) or state.new_progress(identity, state.log.last_index)
                 leadership.progress[identity] = fresh
+
         leadership.stopping = {
             i: at for i, at in leadership.stopping.items() if i in leadership.progress
         }
@@ -1308,6 +1361,7 @@ class Server:
         leadership = state.leadership
         if leadership is None:
             return
+
         self._outputs.reads.extend(reading.abandon(leadership))
         for token in leadership.membership_tokens:
             self._answer(token, Refusal.PENDING_LOST)
@@ -1318,6 +1372,7 @@ class Server:
             refusal = Refusal.PENDING_LOST if is_appended else Refusal.NOT_LEADER
             for token in removal.tokens:
                 self._answer(token, refusal)
+
         leadership.membership_tokens.clear()
         leadership.unconfirmed_answers.clear()
 

@@ -72,6 +72,7 @@ class SnapshotTransfer:
         """The snapshot's number in the messages."""
         self.index = index
         """The last index that the snapshot includes."""
+
         self.flight = Flight(path)
         self.received_below = 0
         """The follower has all pieces below this number."""
@@ -80,6 +81,7 @@ class SnapshotTransfer:
         """The highest `round` in the follower's reports so far. Only a report with a higher one is
         known to be newer than all of them.
         """
+
         self._is_to_probe = False
         """Whether to resend one piece only to make the follower report what it has. A heartbeat
         sets this flag if nothing is in flight, lost or newly acknowledged.
@@ -131,12 +133,15 @@ class SnapshotTransfer:
             return
         if message.received_below < self.received_below:
             return  # an old answer
+
         self._answered_round = max(self._answered_round, message.round)
         # The follower may have pieces of an earlier transfer of this snapshot.
         known.sent_below = max(known.sent_below, message.received_below)
+
         reported = [range(self.received_below, message.received_below)]
         reported += map(range, message.runs[::2], message.runs[1::2])
         arrived = [new for numbers in reported for new in known.acknowledge(numbers)]
+
         self.received_below = message.received_below
         self._is_moving = self._is_moving or bool(arrived)
         self.flight.arrived(arrived, now_us)
@@ -185,11 +190,13 @@ class IncomingSnapshot:
         numbers = range(max(numbers.start, below), min(numbers.stop, below + ahead))
         if not numbers:
             return []
+
         # A duplicate is reported too: the leader has missed the first report.
         if self._runs and self._runs[-1][1] == numbers.start:
             self._runs[-1][1] = numbers.stop
         else:
             self._runs.append([numbers.start, numbers.stop])
+
         added = self._arrived.add(numbers)
         if numbers.start == below:
             self.received_below = self._arrived.first.stop

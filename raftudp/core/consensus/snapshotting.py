@@ -70,6 +70,7 @@ def flush(state: State, heartbeat: bool, now_us: int) -> list[PieceToSend]:
     own = leadership.own_snapshot
     if own is None or not _is_useful(state):
         return []
+
     runs = []
     for follower, progress in leadership.progress.items():
         if progress.mode is Mode.SNAPSHOT and progress.can_read(state.log.level):
@@ -77,9 +78,11 @@ def flush(state: State, heartbeat: bool, now_us: int) -> list[PieceToSend]:
             if progress.snapshot is None or progress.snapshot.snapshot != cut.snapshot:
                 progress.end_snapshot()
                 progress.snapshot = SnapshotTransfer(cut.snapshot, own.index, progress.path)
+
             progress.snapshot.find_losses(now_us)
             if heartbeat:
                 progress.snapshot.heartbeat()
+
             fields = state.current_term, state.replication.round, own.index, cut.snapshot
             ready = own.pieces(cut.piece_bytes)
             for numbers in _runs_for(state, progress, cut.piece_bytes, ready, now_us):
@@ -120,10 +123,12 @@ def _runs_for(
     transfer = progress.snapshot
     path = progress.path
     assert transfer is not None
+
     ahead = pieces_ahead(piece_bytes)
     must_yield = _is_quorum_waiting(state)
     runs = []
     leadership = state.as_leader
+
     while transfer.has_more(ready, ahead):
         room_bytes = path.room_bytes(now_us)
         if must_yield and not path.may_probe:
@@ -136,6 +141,7 @@ def _runs_for(
             leadership.send_deadline_us = min(leadership.send_deadline_us, path.next_send_us())
             break
         runs.append(transfer.take_next(piece_bytes + ENVELOPE_BYTES_MAXIMUM, room_bytes, now_us))
+
     leadership.send_deadline_us = min(leadership.send_deadline_us, transfer.flight.deadline_us())
     return runs
 
@@ -208,6 +214,7 @@ def handle_pieces(
         ):
             state.snapshots.incoming = None
         return _accepted(state, message.round, message.index)
+
     incoming = state.snapshots.incoming
     if incoming is None or (incoming.leader, incoming.snapshot) != (leader, message.snapshot):
         if incoming is not None and incoming.leader == leader:
@@ -216,6 +223,7 @@ def handle_pieces(
         incoming = state.snapshots.incoming = IncomingSnapshot(
             leader, message.snapshot, message.index
         )
+
     state.snapshots.has_new_pieces = True
     added = incoming.receive(numbers, message.round, pieces_ahead(piece_bytes))
     return [PieceReceived(leader, only(received, new)) for new in added]
@@ -249,9 +257,11 @@ def install(
         arrived.snapshot,
     ):
         return None
+
     state.snapshots.incoming = None
     if head.index != incoming.index or head.index <= state.commit_index:
         return None
+
     state.log.install(head)
     state.commit_index = state.delivered_index = head.index
     state.is_open = head.opened is not None and head.opened == state.cluster

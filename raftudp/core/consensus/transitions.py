@@ -71,6 +71,7 @@ def resume(state: State, recovered: RecoveredState, now_us: int) -> None:
     reports it.
     """
     assert state.role is Role.EMPTY and state.cluster is None
+
     state.cluster = recovered.cluster
     state.current_term, state.voted_for = recovered.hard_state
     state.timeouts.first_term = state.current_term
@@ -78,9 +79,11 @@ def resume(state: State, recovered: RecoveredState, now_us: int) -> None:
     state.commit_index = state.delivered_index = recovered.base.index
     state.is_open = recovered.base.opened == recovered.cluster
     state.was_member = recovered.was_member
+
     state.role = Role.FOLLOWER
     refresh_role(state)
     _reset_election_timer(state, now_us)
+
     state.rollback.is_resumed = True
     state.rollback.check = RollbackCheck(state.random.getrandbits(NONCE_BITS) + 1, now_us)
     state.discovery.deadline_us = now_us
@@ -97,11 +100,13 @@ def adopt_epoch(state: State, cluster: Cluster, member: Member, now_us: int) -> 
     assert before is not None and before.cluster_id == cluster.cluster_id
     assert before.epoch < cluster.epoch, "epochs only rise"
     assert (member.name, member.instance_id) == state.identity
+
     become_follower(state, now_us)
     state.cluster = cluster
     state.current_term += 1
     state.voted_for = None
     _renew_stop_request(state, now_us)
+
     state.leader = None
     state.is_open = False
     state.opened_at = 0
@@ -110,8 +115,10 @@ def adopt_epoch(state: State, cluster: Cluster, member: Member, now_us: int) -> 
     state.joined_members.clear()
     state.replication.reported_commit_index = state.commit_index
     state.quorum_loss = QuorumLossState()
+
     alone = Membership((member,), allowed(state.membership, member.name).dismissed)
     state.log.append([Entry(state.current_term, EntryKind.MEMBERSHIP, alone)])
+
     state.role = Role.FOLLOWER
     refresh_role(state)
     state.election.deadline_us = now_us
@@ -164,6 +171,7 @@ def become_follower(state: State, now_us: int) -> None:
         rollback_detection.record_followers(state)
         state.note(Action.STEP_DOWN)
         state.leader = None
+
     state.role = Role.FOLLOWER if state.is_member else Role.LEARNER
     state.leadership = None
     # The votes go too: a server that has followed the leader of this term must never win it.
@@ -176,6 +184,7 @@ def recognise_leader(state: State, leader: ServerId, now_us: int) -> None:
     assert state.role not in (Role.EMPTY, Role.LEADER), "a term has one leader"
     if state.role in (Role.CANDIDATE, Role.PRE_CANDIDATE):
         become_follower(state, now_us)
+
     if state.leader != leader:
         state.leader = leader
         state.discovery.leader_seen = None
@@ -186,6 +195,7 @@ def recognise_leader(state: State, leader: ServerId, now_us: int) -> None:
         state.quorum_loss = QuorumLossState()
         rollback_detection.record(state, leader, ObservedState(state.current_term, leader, 0))
         state.note(Action.FOLLOW, leader)
+
     state.election.heard_from_leader_us = now_us
     state.election.deadline_us = now_us + state.election.timeout_us
 
@@ -225,18 +235,22 @@ def become_candidate(state: State, now_us: int, asked_by: ServerId | None = None
     """Start an election in a new term, and vote for this server (section 5.2)."""
     assert state.role in (Role.FOLLOWER, Role.PRE_CANDIDATE)
     assert state.membership.is_filled_by(state.identity), "only a member may campaign"
+
     state.role = Role.CANDIDATE
     state.leader = None
     state.current_term += 1
     state.voted_for = state.identity
     state.candidacy = Candidacy(voted_us=now_us)
+
     state.replication.drop_buffered()
     _renew_stop_request(state, now_us)
     _begin_ballot(state, now_us)
+
     if state.discovery.has_wrong_address:
         # Servers that learn of a leader tell its address to clients. So followers must know the
         # address before: once this server leads, its entries are sent first.
         state.discovery.deadline_us = now_us
+
     # TIMEOUT is the name in traces for "became a candidate".
     state.note(Action.TIMEOUT, asked_by, "" if asked_by is None else HANDOVER)
 
@@ -273,6 +287,7 @@ def become_leader(state: State, now_us: int) -> None:
     """
     assert state.role is Role.CANDIDATE
     assert state.voted_for == state.identity
+
     state.role = Role.LEADER
     state.leader = state.identity
     state.candidacy = None  # a term is won only once
@@ -280,10 +295,12 @@ def become_leader(state: State, now_us: int) -> None:
     state.timeouts.pre_votes.clear()
     state.snapshots.incoming = None
     state.quorum_loss = QuorumLossState()
+
     next_index = state.log.last_index + 1
     state.log.append([Entry(state.current_term, EntryKind.NOOP, b"")])
     if state.log.level < state.floor and not state.is_new_cluster:
         state.log.append([Entry(state.current_term, EntryKind.LEVEL, state.floor)])
+
     state.leadership = Leadership(
         progress={other: state.new_progress(other, next_index) for other in state.others()},
         first_index_of_term=state.log.last_index,

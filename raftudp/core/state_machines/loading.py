@@ -24,16 +24,19 @@ def find_machine(name: str) -> Callable[[], StateMachine]:
     module_name, colon, class_name = name.partition(":")
     if not colon or not class_name.isidentifier() or not _is_module_name(module_name):
         raise ConfigurationError(f"{name!r} names no class; {HOW}")
+
     # The working directory comes last, so that a file such as queue.py does not replace a module of
     # Python.
     here = str(Path.cwd())
     if here not in sys.path:
         sys.path.append(here)
+
     module = _import(module_name)
     found = getattr(module, class_name, None)
     if not isinstance(found, type):
         place = getattr(module, "__file__", None) or module_name
         raise ConfigurationError(f"{name}: {place} has no class {class_name}; {HOW}")
+
     _check(name, found)
     return found
 
@@ -65,6 +68,7 @@ def _check(name: str, found: type[Any]) -> None:
         raise ConfigurationError(
             f"{name} lacks {', '.join(missing)}; add what raftudp.StateMachine has"
         )
+
     try:
         saved = found().save()
         found().load(saved if isinstance(saved, bytes) else b"".join(saved))

@@ -133,11 +133,13 @@ class Sessions:
         session = self.by_client.get(client_id)
         if session is None or session.opened_at != opened_at:
             return Result(Outcome.SESSION_EXPIRED, index)
+
         if self._frozen is not None:
             self._frozen.save_before_change(client_id, session)
         self.by_client.move_to_end(client_id)
         if first_incomplete > session.first_incomplete:
             self.drop_results_below(session, first_incomplete)
+
         if sequence < session.first_incomplete:
             return Result(Outcome.SEQUENCE_FORGOTTEN, index)
         if sequence >= session.first_incomplete + SESSION_OUTSTANDING_MAXIMUM:

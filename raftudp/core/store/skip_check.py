@@ -58,12 +58,14 @@ class SkipCheck(ReplicatedState):
         client_id, _, sequence, _, operation = command
         smallest = self._smallest
         largest = self._largest
+
         if (client_id in smallest.by_client) != (client_id in largest.by_client):
             self._copies_agree = False
         if type(operation) is BeginRestore and operation.machine:
             self._copies_agree = False  # it fails with the skip, so later writes are not refused
         if type(operation) is SwitchRestore and self._restores_machine:
             self._copies_agree = False  # it fails too, so later writes are refused
+
         if isinstance(operation, OpenSession):
             smallest.open(client_id, index)
             largest.open(client_id, index)

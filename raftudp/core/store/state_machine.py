@@ -120,6 +120,7 @@ class ReplicatedState:
         """
         self.level = 0
         """The feature level of the entries that were applied."""
+
         self._decode = decode
         self.store = KeyValueStore(history_limits)
         """The key-value store, which callers must only read. `swap` and a restore replace the
@@ -129,6 +130,7 @@ class ReplicatedState:
         self._sessions = Sessions()
         self.own_machine = OwnMachine(machine)
         """The user's own state machine."""
+
         self.restore: PendingRestore | None = None
         """The restore that has begun and has not replaced the data yet; None if there is none."""
         self.kept_changes: KeptChanges | None = None
@@ -144,6 +146,7 @@ class ReplicatedState:
         """The stores that restores have replaced, and the data of abandoned restores. The caller
         frees them in steps.
         """
+
         self._parts = CommandParts()
         self._skipped = 0
         """The log index of the command that is being skipped, until its SKIP entry is applied;
@@ -185,6 +188,7 @@ class ReplicatedState:
             return 0, 0
         if APPLIER is None or self._parts.term or self._sessions.call_results:
             return 0, 0  # the native module would not drop results of calls
+
         revisions = self.store.revisions
         only_puts = self.level < SERVING_LEVEL or not revisions.since
         count, work = APPLIER.apply(
@@ -201,6 +205,7 @@ class ReplicatedState:
             allowance,
             applied,
         )
+
         self.last_applied += count
         return count, work
 
@@ -223,6 +228,7 @@ class ReplicatedState:
         again.
         """
         assert index == self.last_applied + 1, "entries are applied in order, each once"
+
         command = None
         size_bytes = len(data)
         try:
@@ -232,9 +238,11 @@ class ReplicatedState:
                 command = self._decode(data)
         except DecodeError:
             pass  # it changes nothing
+
         if command and 0 < self._skipped < index and type(command[4]) in _FOR_MACHINES:
             self._sessions.admit(command, index)  # later writes of keys depend on the session
             command = None
+
         self.is_applying = True
         try:
             if command is None:
@@ -248,6 +256,7 @@ class ReplicatedState:
             # `Sessions.admit` has run. Running it again for the same command changes nothing more.
             self.own_machine.report_out_of_memory(error, index)
             raise
+
         if self._parts.term:
             self._parts = CommandParts()
         self.last_applied = index
@@ -552,10 +561,12 @@ class ReplicatedState:
             result = self._apply_at_once(command, index)
             if result is not None:
                 return result
+
         # What a leader appends by itself is in no session.
         session = self._sessions.admit(command, index) if sequence else None
         if isinstance(session, Result):
             return session
+
         if self.restore is not None and self.refuses(operation):
             outcome = Outcome.RESTORING  # the session keeps it, so no late copy is executed
         elif is_short(operation):
@@ -572,6 +583,7 @@ class ReplicatedState:
         else:
             assert isinstance(operation, Call | RestoreMachine), "all others are applied at once"
             outcome = self._call(operation, index)
+
         if session is not None:
             self._sessions.record(session, sequence, outcome, index)
         return Result(outcome, index)
@@ -619,6 +631,7 @@ class ReplicatedState:
         restore = self.restore
         if restore is None or operation.restore_id not in (0, restore.begin.restore_id):
             return Outcome.ABSENT
+
         match operation:
             case RestoreBlock():
                 if operation.number in restore.blocks:
@@ -637,6 +650,7 @@ class ReplicatedState:
         saved_by = UseMachine(begin.machine, begin.machine_version)
         if begin.machine and (self._skipped or saved_by != self.own_machine.in_use):
             return Outcome.WRONG_MACHINE
+
         is_closed = (
             (begin.expects_empty or (self.restore is not None and self.restore.is_closed))
             and not has_data(self.store, begin.source)
@@ -644,6 +658,7 @@ class ReplicatedState:
         )
         if begin.expects_empty and not is_closed:
             return Outcome.DIFFERENT
+
         revoked = () if self.restore is None else self.restore.revoked
         self._drop_restore()
         self.restore = PendingRestore(begin, index, is_closed, revoked)
@@ -656,6 +671,7 @@ class ReplicatedState:
         # All that can fail comes first. Readers see only the last step.
         if not (yield from restore.is_complete(switch.blocks)):
             return Outcome.DIFFERENT
+
         begin = restore.begin
         machine = None
         if begin.machine:
@@ -663,9 +679,11 @@ class ReplicatedState:
             saved_by = UseMachine(begin.machine, begin.machine_version)
             if self._skipped or (machine := self.own_machine.loaded(saved_by, pieces)) is None:
                 return Outcome.WRONG_MACHINE
+
         store = yield from Switch(self.store, restore, switch, index).build()
         if machine is not None:
             self.own_machine.continue_with(machine)
+
         prefixes = () if restore.is_closed else begin.keeping.prefixes
         self.kept_changes = KeptChanges(self.store, prefixes, index) if prefixes else None
         self.dropped.parts.append(self.store)
@@ -717,8 +735,10 @@ class FrozenState:
         """The `last_applied` at the freeze."""
         self.level = level
         """The log's feature level at the freeze."""
+
         self._store = store
         self._sessions = sessions
+
         has_times_to_live, has_versions, *_ = format_at(level)
         self._frozen_keys = store.freeze()
         self._frozen_ttls = store.ttls.freeze(for_backup=only_data) if has_times_to_live else None
@@ -726,6 +746,7 @@ class FrozenState:
             store.leases.times.freeze(for_backup=only_data) if has_versions else None
         )
         self._frozen_sessions = sessions.freeze()
+
         self._with_sessions = not only_data
         self._extra = extra
         self._last: deque[Slice] = deque([parts])
@@ -747,6 +768,7 @@ class FrozenState:
                 return sessions
         if (extra := next(self._extra, None)) is not None:
             return extra
+
         records = self._frozen_keys.read(SNAPSHOT_SLICE_BYTES)
         if records is not None:
             return records

@@ -79,6 +79,7 @@ def _has_large_field(part: object) -> bool:
     """
     if type(part) is Txn:
         return any(map(_has_large_field, (*part.compares, *part.success, *part.failure)))
+
     key_maximum = KEY_BYTES_OLD
     value_maximum = VALUE_BYTES_OLD
     if type(part) is Transaction:
@@ -90,6 +91,7 @@ def _has_large_field(part: object) -> bool:
         values = [getattr(part, name, b"") for name in ("value", "expected", "operand")]
         if hasattr(part, "end"):
             key_maximum += 1  # a range may begin or end just above the longest key
+
     if type(part) is PutWithTtl and part.token_minimum is not None:
         if len(part.value) + TOKEN_BYTES_MAXIMUM > value_maximum:
             return True

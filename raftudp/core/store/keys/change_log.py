@@ -73,6 +73,7 @@ class Block:
         """The record of each key before its change; an empty record means that the key was absent.
         None after these records were dropped to save memory.
         """
+
         self.ranges: tuple[int, ...] = ()
         """The positions in `keys` of the entries that stand for a whole deleted range. A search
         returns them whichever keys it asks for.
@@ -81,6 +82,7 @@ class Block:
         """The block's last revision, its memory without previous records, and the size of those
         records. All three are set when the block is complete.
         """
+
         self._sorted_keys: tuple[bytes, ...] = ()
         self._order: Sequence[int] = ()
         """The position in `keys` of each key of `_sorted_keys`."""
@@ -99,6 +101,7 @@ class Block:
             self._sorted_keys = sorted_keys
             indexed = len(keys)
             passed += 2 * indexed
+
         found: list[int] = []
         if len(keys) - first > UNSORTED_MAXIMUM:
             low = bisect_left(self._sorted_keys, start)
@@ -109,6 +112,7 @@ class Block:
             unsorted = range(indexed, len(keys))
         else:
             unsorted = range(first, len(keys))
+
         if unsorted:
             found += [at for at in unsorted if start <= keys[at] < end]
         if self.ranges:
@@ -142,6 +146,7 @@ class ChangeLog:
         """The size in bytes that completes a block, even if it has fewer changes."""
         self.begins_after = begins_after
         """The log index after which this `ChangeLog` has all changes."""
+
         self.blocks: Final[list[Block]] = []
         """The complete blocks, oldest first."""
         self.size_bytes = 0
@@ -152,6 +157,7 @@ class ChangeLog:
         """The number of blocks at the start of `blocks` whose replaced records (`Block.previous`)
         were dropped.
         """
+
         self._begin_block(0)
 
     def _begin_block(self, first: int) -> None:
@@ -199,10 +205,12 @@ class ChangeLog:
         block.size_bytes = self.open_bytes - block.previous_bytes
         block.size_bytes += CHANGE_OVERHEAD_BYTES * len(self.keys)
         block.last_revision = index_of(self.records[-1])
+
         blocks.append(block)
         self.size_bytes += block.size_bytes
         self.previous_bytes += block.previous_bytes
         self._begin_block(self.end)
+
         for _ in range(DROPPED_BLOCKS_MAXIMUM):
             is_latest = blocks[0].last_revision == block.last_revision
             if is_latest or self.size_bytes <= self.bytes_maximum:

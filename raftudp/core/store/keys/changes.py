@@ -69,5 +69,6 @@ def change_of(event: StoredEvent) -> KeyChange:
             lease=0,
             previous=before,
         )
+
     _, value, create_revision, _, version, lease = key_value_of(key, record)
     return KeyChange(key, value, revision, create_revision, version, lease, before)

@@ -27,6 +27,7 @@ class DeletedRange:
         """The key under which `ChangeHistory` keeps this range: the record of its deletion, which
         encodes the log index and the bounds.
         """
+
         self.size_bytes = 0
         """The size of the keys and records that `Leftovers.visit` has counted so far. Once the
         values are dropped, only the keys count.

@@ -55,11 +55,13 @@ def read_events(
         return [], place  # this replica may be behind the one that was asked before
     if all(_is_one_old_key(store, interval, place.after) for interval in intervals):
         return [], Place(last)
+
     while True:
         if place.after < history.begins_after:
             place = yield from _skip_forgotten(store, intervals, place)
             if place.after >= last:
                 return [], Place(last)
+
         found = _Events(history, intervals, with_previous, bytes_maximum)
         try:
             reached = yield from found.read(place, end)
@@ -93,17 +95,20 @@ def read_revisions(
     while not whole or whole[0].revision > place.after:
         if size_bytes > REVISION_BYTES_MAXIMUM and len(whole) > TRANSACTION_KEYS_MAXIMUM:
             raise ChangesMissing(whole[0].revision)
+
         events, place = yield from read_events(
             store, intervals, place, with_previous=False, bytes_maximum=bytes_maximum
         )
         if whole and place.after > whole[0].revision:
             place = Place(whole[0].revision)  # a large revision is alone in its answer
+
         if not events:
             break
         whole += events
         size_bytes += sum(
             [len(key) + (len(record) or REVISION_BYTES) for _, key, record, _ in events]
         )
+
     return [event for event in whole if event.revision <= place.after], Place(place.after)
 
 
@@ -137,6 +142,7 @@ class _Events:
         first = position = self._history.position_of(place)
         low = self._intervals[0][0]
         high = self._intervals[-1][1]
+
         while position < end:
             self.position = position
             block, entries, position, work = log.find(position, low, high)
@@ -152,16 +158,20 @@ class _Events:
                     kept = previous if with_previous else b""
                     if kept is None:
                         raise ChangesMissing(revision)
+
                     size_bytes = len(key) + len(record) + len(kept) + ITEM_OVERHEAD_BYTES
                     self._room -= size_bytes
                     if events and (self._room < 0 or len(events) == LIST_ITEMS_MAXIMUM):
                         reached = self._place_before(block, at, revision)
                         yield work
                         return reached
+
+                    # The highest bit marks the record of a deletion.
                     stored = b"" if record[0] & 0x80 else record
                     events.append(StoredEvent(revision, key, stored, kept))
                     self._latest = block.first + at
                     work += work_of(2, size_bytes)
+
                 if work >= STEP_WORK:
                     yield work
                     work = 0
@@ -220,9 +230,11 @@ def _skip_forgotten(
         changed_at = yield from _next_change(history.changes, history.begins_after, interval, True)
         if changed_at is not None:
             until = min(until, changed_at - 1)
+
     missing = ChangesMissing(history.begins_after)
     if place != Place(place.after) or until < history.begins_after:
         raise missing
+
     for first, end in intervals:
         start = first
         while start < end:
@@ -231,6 +243,7 @@ def _skip_forgotten(
                 raise missing
         if items and end == first + b"\0":
             continue  # a key that was deleted and written again would have a later revision
+
         if place.after < history.deletions.begins_after:
             raise missing
         deleted_at = yield from _next_change(history.deletions, place.after, (first, end), False)

@@ -143,6 +143,7 @@ class _Comparisons:
             if not succeeds:
                 break
         self.succeeded.append(succeeds)
+
         steps: list[Step] = []
         for step in txn.success if succeeds else txn.failure:
             if isinstance(step, Txn):
@@ -162,6 +163,7 @@ class _Comparisons:
         is_empty = True
         value_bytes = len(compare.operand) + 1 if isinstance(compare.operand, bytes) else 0
         yield COMPARISON_WORK
+
         for first, last in USER_KEYS.of_range(compare.key, compare.end):
             start = first
             while start < last:
@@ -232,6 +234,7 @@ class KeyspaceExecutor:
             before = self.store.revision
             failure, number = yield from self._execute_other(operation, index)
             receipt = Receipt(failure, before, self.store.revision, numbers=(number,))
+
         self.keep_receipt(index, receipt)
 
     def keep_receipt(self, index: int, receipt: Receipt) -> None:
@@ -412,6 +415,7 @@ class KeyspaceExecutor:
         steps = yield from comparisons.steps_of(txn)
         if failure := self._failure_of(steps):
             return Receipt(failure, before, before)
+
         succeeded = tuple(comparisons.succeeded)
         changes = []
         numbers = []
@@ -424,6 +428,7 @@ class KeyspaceExecutor:
                 deleted = yield from self._delete_intervals(USER_KEYS.of_range(*step), index)
             numbers.append(deleted)
             changes.append(store.history.changes.end - first)
+
         return Receipt(failure, before, store.revision, succeeded, tuple(changes), tuple(numbers))
 
     def _failure_of(self, steps: list[Step]) -> Failure:
@@ -443,6 +448,7 @@ class KeyspaceExecutor:
                 keeps_values |= step.keeps_value
             elif isinstance(step, Refuse):
                 refusal = refusal or step.failure
+
         if not refusal and keeps_values and self._kept_bytes(steps) > KEPT_VALUES_BYTES_MAXIMUM:
             return Failure.TOO_LARGE
         return refusal
@@ -528,9 +534,11 @@ class KeyspaceExecutor:
         key, by, new_lease, ttl_ms = operation
         if not USER_KEYS.shows(key):
             return Failure.RESERVED_KEY, 0
+
         record = store.records.get(key)
         if (number := sum_of(record, by)) is None:
             return Failure.DIFFERENT, 0
+
         lease = 0 if record is None else lease_of(record)
         has_own_time = store.ttls.records.get(key) is not None
         if not (new_lease and ttl_ms):
@@ -545,6 +553,7 @@ class KeyspaceExecutor:
             if store.leases.get(lease) is not None:
                 return Failure.LEASE_EXISTS, 0
             store.leases.times.begin(lease_name(lease), index, ttl_ms)
+
         store.put(key, b"%d" % number, index, lease, keeps_ttl=True)
         return Failure.NONE, to_receipt(number)
 
@@ -564,6 +573,7 @@ class KeyspaceExecutor:
         lease = leases.get(operation.lease)
         if lease is None:
             return Failure.LEASE_NOT_FOUND, 0
+
         if isinstance(operation, KeepLease | LogRenewal):
             leases.times.begin(name, index, lease.ttl_ms)
         elif isinstance(operation, RevokeLease) or operation.renewed_at == lease.renewed_at:
@@ -576,6 +586,7 @@ class KeyspaceExecutor:
                 # A full step may have found only deleted keys.
                 yield self._work_of_leased(len(keys) if first is None else DELETED_PER_STEP)
             leases.times.end(name)
+
         return Failure.NONE, lease.ttl_ms
 
     def _advance_epoch(self, operation: AdvanceEpoch, index: int) -> Stepwise[None]:
@@ -583,9 +594,11 @@ class KeyspaceExecutor:
         minimum, epoch, confirmed = operation
         if epoch <= store.revisions.epoch:
             return  # a leader may propose it twice
+
         more = confirmed is not None and confirmed < store.changed_at
         store.advance_revision(index, minimum, epoch)
         store.clock.recovered_us = store.clock.reading_us
+
         after = None
         # The history can't say which keys these are, because replicas differ in it.
         while more and confirmed is not None:
@@ -626,6 +639,7 @@ class KeyspaceExecutor:
                 if USER_KEYS.shows(after):
                     checksum = checksum_with(checksum, key_value_of(after, record))
                 yield work_of(CHECKED_KEY_WORK, len(after) + len(record))
+
         is_same = checksum == operation.checksum
         store.revisions = store.revisions.after_restore(index, operation.revision if is_same else 0)
         store.changed_at = index
@@ -638,6 +652,7 @@ class KeyspaceExecutor:
         if lease and store.leases.get(lease) is None:
             store.delete(key, index)  # the lease has expired during the restore
             return Failure.NONE
+
         revision = index + store.revisions.offset
         revision = min(kept or revision, revision)
         item = KeyValue(key, value, min(create_revision, revision), revision, version, lease)

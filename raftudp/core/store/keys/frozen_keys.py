@@ -38,6 +38,7 @@ class FrozenKeys:
         """
         self._covered: list[Interval] = []
         """The intervals of `_deleted`, joined where they touch."""
+
         self._read_up_to: bytes | None = None
         self._is_read = False
         self._slices: deque[RecordsSlice] = deque()
@@ -69,15 +70,18 @@ class FrozenKeys:
         """
         if self._is_read:
             return
+
         start, end = interval
         first = bisect_left(self._covered, start, key=_END)
         last = bisect_right(self._covered, end, key=_START)
         earlier = self._covered[first:last]
+
         for low, high in zip(
             [start, *map(_END, earlier)], [*map(_START, earlier), end], strict=True
         ):
             if low < high:
                 insort(self._deleted, (low, high, deleted), key=_START)
+
         if earlier:
             start = min(start, earlier[0][0])
             end = max(end, earlier[-1][1])
@@ -116,9 +120,11 @@ class FrozenKeys:
         """
         merged = dict(zip(keys, records, strict=True))
         end = keys[-1] if has_more else None
+
         saved_keys, saved_records, has_more_saved = self._saved.page(self._read_up_to)
         if has_more_saved:
             end = saved_keys[-1] if end is None else min(end, saved_keys[-1])
+
         first = b"" if self._read_up_to is None else self._read_up_to + b"\0"
         del self._deleted[: bisect_right(self._deleted, first, key=_END)]
         room = BLOCK_KEYS_MAXIMUM // 2
@@ -131,6 +137,7 @@ class FrozenKeys:
             if not room:
                 end = items[-1][0] if end is None else min(end, items[-1][0])
                 break
+
         merged.update(zip(saved_keys, saved_records, strict=True))
         known = sorted(merged if end is None else [key for key in merged if key <= end])
         return known, [merged[key] for key in known], end is not None

@@ -97,12 +97,14 @@ class ChangeHistory:
         """The log of deleted keys, without their values. Together with the revisions of the
         existing keys, it can prove that a range has not changed since a given revision.
         """
+
         self._old_values_bytes_maximum = 2 * fifth
         self._ranges: OrderedDict[bytes, DeletedRange] = OrderedDict()
         """The large deleted ranges that are still kept, oldest first, by `DeletedRange.name`."""
         self._ranges_bytes = 0
         """The memory of the ranges in `_ranges` that `count_range` has counted."""
         self._range_deleted_at = 0
+
         self.given_up = 0
         """The revision up to which the latest `Compact` command compacted, as a log index. The
         replica may free the changes below it.

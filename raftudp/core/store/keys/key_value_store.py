@@ -56,6 +56,7 @@ class KeyValueStore:
         a deletion of a key ends its time to live.
         """
         self.leases: Final = Leases(self.records, self.clock)
+
         self.counts_versions = False
         """Whether writes record versions and create revisions. False below feature level 5, where a
         record has only the log index and the value.
@@ -64,6 +65,7 @@ class KeyValueStore:
         """Whether a counter can have its own time to live (`TimeToLive.is_window`). False below
         feature level 10, where a counter that expires gets a lease.
         """
+
         self.revisions = Revisions()
         self.changed_at = 0
         """The log index of the current revision. No key has changed since."""
@@ -71,6 +73,7 @@ class KeyValueStore:
         """The total size of the extra header fields (revisions, version and lease) in the records
         that have them. `size_bytes` subtracts it.
         """
+
         self._history_limits = history_limits
         self._single_deletions = history_limits.single_deletions
         self._leftovers = Leftovers()
@@ -148,10 +151,12 @@ class KeyValueStore:
         """
         if self._frozen is not None:
             self._frozen.save_before_change(key)
+
         records = self.records
         position = bisect_right(records.lower_bounds, key) - 1
         block = records.blocks[position]
         previous = block.get(key)
+
         if not self.counts_versions:
             record = index.to_bytes(REVISION_BYTES) + value
         elif not record:
@@ -159,8 +164,10 @@ class KeyValueStore:
         block[key] = record
         self.changed_at = index
         self.history.changes.add(key, record, previous or b"")
+
         if self.ttls.records.size_bytes and not keeps_ttl:
             self.ttls.end(key)
+
         if previous is None:
             records.count_new_key(position, len(key) + len(record))
         else:
@@ -223,6 +230,7 @@ class KeyValueStore:
             for key in list(self.records.keys_between(start, end)):
                 self.delete(key, index)
             return count
+
         deleted = DeletedRange(self.records.cut(start, end))
         if self._frozen is not None:
             self._frozen.save_range((start, end), deleted.records)

@@ -89,6 +89,7 @@ class Leases:
             yield FIND_WORK
             if entry is None:
                 return True
+
             key = entry[LEASE_ID_BYTES:]
             if key.startswith(prefixes):
                 start = name + prefix_end(min(filter(key.startswith, prefixes)))

@@ -40,6 +40,7 @@ class OrderedRecords:
         """The lowest key that belongs into each dict of `blocks`. A key is in the last dict whose
         bound is not above it.
         """
+
         self.key_count = 0
         self.size_bytes = 0
         """The total size of all keys and records. It includes those removed by `cut`, until the
@@ -180,13 +181,16 @@ class OrderedRecords:
         taken = OrderedRecords(self.block_keys)
         taken.blocks = self.blocks[first : last + 1]
         taken.lower_bounds = self.lower_bounds[first : last + 1]
+
         for edge in sorted({first, last}):
             block = self.blocks[edge]
             inside = {key: block.pop(key) for key in _inside(block, start, end)}
             taken.blocks[edge - first] = untracked(inside)
         del self.blocks[first + 1 : last], self.lower_bounds[first + 1 : last]
+
         taken.key_count = sum(map(len, taken.blocks))
         self.key_count -= taken.key_count
+
         self._drop_empty(first + 1, first)
         taken._drop_empty(last - first, 0)
         return taken

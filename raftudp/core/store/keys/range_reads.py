@@ -62,6 +62,7 @@ def read_page(
     is_alone = bytes_maximum is None
     room = LIST_BYTES_MAXIMUM if bytes_maximum is None else bytes_maximum
     limit = LIST_ITEMS_MAXIMUM if fetch.limit is None else min(fetch.limit, LIST_ITEMS_MAXIMUM)
+
     if not fetch.end and place.after >= store.changed_at:  # the most frequent read
         found = store.records.get(fetch.key) if view.shows(fetch.key) else None
         if found is None:
@@ -70,6 +71,7 @@ def read_page(
         if limit and not fetch.keys_only and (is_alone or size_bytes <= room):
             yield work_of(1, size_bytes)
             return Page(1, (fetch.key,), (found,))
+
     total = 0
     wanted = limit if counts else limit + 1
     keys: list[bytes] = []
@@ -83,6 +85,7 @@ def read_page(
             del items[limit - len(keys) :]
             more_keys = [key for key, _ in items]
             more_records = [record for _, record in items]
+
             if fetch.keys_only:
                 more_records = [record[: head_bytes(record)] for record in more_records]
             count, room = _fitting(more_keys, more_records, room)
@@ -90,8 +93,10 @@ def read_page(
                 count = max(count, 1)
             keys += more_keys[:count]
             records += more_records[:count]
+
         if start < end and counts:
             total += yield from _count_at(store, start, end, place)
+
     yield work_of(0, sum(map(len, keys + records)))
     return Page(total if counts else min(total, len(keys) + 1), tuple(keys), tuple(records))
 
@@ -137,12 +142,14 @@ def window_at(
         if is_old or place.after >= store.changed_at:
             yield 1
             return KeyWindow([] if record is None else [(start, record)], end)
+
     is_current = place.after >= store.changed_at
     count = min(wanted, WINDOW_KEYS) if is_current else WINDOW_KEYS
     items = list(islice(live.items_between(start, end), count + 1))
     if len(items) > count:
         end = items.pop()[0]
     work = len(items) + (0 if is_single else SEEK_WORK)
+
     if not is_current:
         yield work
         try:
@@ -156,6 +163,7 @@ def window_at(
             merged = dict(live.items_between(start, end)) | earlier
             items = sorted([item for item in merged.items() if item[1]])
             work += len(merged)
+
     yield work
     return KeyWindow(items, end)
 
@@ -197,6 +205,7 @@ def _undo(
     is_single = end == start + b"\0"
     earlier: dict[bytes, bytes] = {}
     position = history.position_of(place)
+
     while True:
         block, entries, position, work = history.changes.find(position, start, end)
         keys = block.keys
@@ -209,8 +218,10 @@ def _undo(
                     yield SEEK_WORK + len(some) + len(earlier) // PASSED_PER_KEY
             elif key not in earlier and key < end:
                 earlier[key] = _previous(block, at)[at]
+
         work += (2 * len(entries) + len(earlier)) // PASSED_PER_KEY
         earlier, end = _cut(earlier, end)
+
         # The caller reads the present keys in the same step, so no later change may be missed.
         if position == history.changes.end or (is_single and earlier):
             return earlier, end, work
@@ -232,9 +243,11 @@ def _count_at(store: KeyValueStore, start: bytes, end: bytes, place: Place) -> S
     position = history.changes.end
     if place.after < store.changed_at:
         position = history.position_of(place)
+
     while position < history.changes.end:
         yield work
         block, entries, position, work = history.changes.find(position, start, end)
+
         records = block.records
         single = entries
         if block.ranges:
@@ -247,11 +260,13 @@ def _count_at(store: KeyValueStore, start: bytes, end: bytes, place: Place) -> S
                 if not previous[at]:  # the change created the key
                     lost -= 1
         work += 2 * len(entries) // PASSED_PER_KEY
+
         if block.ranges:
             for at in sorted(set(entries).difference(single)):
                 if (deleted := history.deleted_between(records[at], start, end)) is not None:
                     lost += deleted.count(start, end)
                     yield 2 * SEEK_WORK
+
     count = store.records.count(start, end) + lost
     yield work + 2 * SEEK_WORK
     return count

@@ -51,6 +51,7 @@ class PendingRestore:
         Their records are not taken from the backup.
         """
         self._revoked_bytes = sum(map(len, self.revoked))
+
         self.blocks: dict[int, RestoreBlock] = {}
         """The parts of the backup that have arrived, by `RestoreBlock.number`, in the order of the
         log.
@@ -62,6 +63,7 @@ class PendingRestore:
         self.highest_revision = 0
         self._with_leases: set[bytes] = set()
         """The first key of each slice in which a key has a lease."""
+
         self.new_store: KeyValueStore | None = None
         """The store that `SwitchRestore` is building from the backup; otherwise None. It is kept
         here so that it can be freed in steps if a snapshot interrupts that command.

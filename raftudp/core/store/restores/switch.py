@@ -120,17 +120,20 @@ class Switch:
         """Returns the new store. The restore has no blocks afterwards."""
         new = self._new
         restore = self._restore
+
         # All times begin again. An expiry from before the switch then deletes no key.
         if self._keeping.leases is not LeaseRule.NONE:
             for leases in (yield from restore.slices_of(LeasesSlice)):
                 times = new.leases.times.restarted(leases.records, self._index, has_windows=False)
                 new.leases.times.records.append(leases.names, times)
                 yield 1 + len(leases.names) // 2
+
         times_to_live = yield from restore.slices_of(TtlsSlice)
         for own in times_to_live:
             times = new.ttls.restarted(own.records, self._index, has_windows=new.has_windows)
             new.ttls.records.append(own.keys, times)
             yield 1 + len(own.keys) // 2
+
         for one in restore.take_slices():
             if isinstance(one, RecordsSlice):
                 for part in _in_steps(one):
@@ -138,11 +141,13 @@ class Switch:
             yield 1
         while times_to_live:
             yield from self._end_unused(times_to_live.pop().keys)
+
         yield from self._carry_over()
         if self._keeping.has_living_leases:
             yield from self._keep_leases()
         for prefix in self._keeping.prefixes:
             yield from self._keep_prefix(prefix)
+
         restore.new_store = None
         return new
 
@@ -163,14 +168,17 @@ class Switch:
         new = self._new
         keys = saved.keys
         keeping = self._keeping
+
         ended = {key for key, lease in leased if not self._returns(key, lease)}
         if any(keys[0][: len(prefix)] <= prefix <= keys[-1] for prefix in keeping.prefixes):
             ended |= {key for key in keys if has_kept_prefix(key, keeping)}
         if ended:
             self._note_difference()
+
         if keys[0] < _RESERVED_END and keys[-1] >= RESERVED_PREFIX:
             ended |= {key for key in keys if key.startswith(RESERVED_PREFIX) and _has_ttl(new, key)}
             ended.update(filter(self._restore.revoked.__contains__, keys))
+
         if not ended:
             return saved
         left = {key: record for key, record in zip(*saved, strict=True) if key not in ended}
@@ -237,6 +245,7 @@ class Switch:
         for name, time_to_live in present.leases.times.records.items():
             self._new.leases.times.records.put(name, time_to_live)
             yield 2
+
         # The index may still have deleted keys, and loses them between the steps.
         entry = None
         has_more = True

@@ -42,6 +42,7 @@ class OwnMachine:
         """The class name and version of the user's state machine that the log has put in force;
         None before the first `UseMachine`.
         """
+
         self._pieces: list[bytes] = []
         """The saved state, while it is being loaded."""
         self._restored: list[bytes] = []
@@ -54,6 +55,7 @@ class OwnMachine:
         """The number of commands executed so far, and the count at which a failed save may be tried
         again.
         """
+
         self.has_new_results = False
         """Whether a command was executed since `compare` last computed the digest of results that
         is checked against the leader's.
@@ -141,6 +143,7 @@ class OwnMachine:
         digest = whole[-DIGEST_BYTES:]
         if hashlib.sha256(data).digest() != digest:
             return CallAnswer(CallStatus.REJECTED, b"another restore ran at the same time")
+
         assert self.in_use is not None, "checked before"
         saved_by = UseMachine(piece.name, piece.version)
         if saved_by != self.in_use:
@@ -149,6 +152,7 @@ class OwnMachine:
                 f" {described(self.in_use)}. Restore it into replicas with the same version"
             )
             return CallAnswer(CallStatus.REJECTED, text.encode())
+
         self._saved = None
         return self._running().replace(self.in_use, data, piece.expected)
 
@@ -190,6 +194,7 @@ class OwnMachine:
             if digest != leader.digest:
                 self.differs_at = compared_at
                 runner.report_difference(compared_at)
+
         if is_skipping:
             self._has_all_results = False
         elif leader.with_state and self.is_savable():
@@ -198,6 +203,7 @@ class OwnMachine:
         elif leader.with_state:
             self._has_all_results = False  # the others may be able to save theirs
         self.compared = index, self._results.digest() if self._has_all_results else b""
+
         self._results = hashlib.sha256()
         self._has_all_results = True
         self.has_new_results = False

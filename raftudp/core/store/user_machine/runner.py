@@ -144,11 +144,13 @@ class MachineRunner:
         journal = self._journal
         if not journal.is_complete:
             raise MachineError(f"{self.latest.name}.save has failed")
+
         new = MachineRunner(self._new()._machine)
         if journal.version is not None:
             new.use(journal.version)
         if journal.saved is not None:
             new.load(list(journal.saved))
+
         for step in journal.steps:
             if isinstance(step, UseMachine):
                 new.use(step)
@@ -174,6 +176,7 @@ class MachineRunner:
                 raise error.__cause__ from None  # as in `_answer`
             self._report("load", error)
             return CallAnswer(CallStatus.FAILED, b"MachineError")
+
         self._object = new._object
         self._journal = new._journal
         return CallAnswer(CallStatus.DONE, RESTORED)
@@ -234,6 +237,7 @@ class MachineRunner:
                 f"the cluster uses the state machine {described(wanted)}, and this replica has"
                 f" {described(latest)}. Start it with the code that the other replicas run"
             )
+
         if hasattr(self._class, CHANGE_VERSION):
             try:
                 if self._object is not None:
@@ -246,6 +250,7 @@ class MachineRunner:
                 f" has {described(latest)}, which has no method {CHANGE_VERSION} and so can't"
                 f" execute earlier commands. Start it with version {wanted.version} of the code"
             )
+
         self._version = wanted
         self._journal.add(wanted)
 
