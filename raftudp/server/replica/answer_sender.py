@@ -101,6 +101,7 @@ class AnswerSender:
         self._body_bytes = body_bytes
         self._budget = budget
         self._history_release = history_release
+
         self.responses = ResponseBatcher(body_bytes)
         self.reports: list[RequestReport] = []
         """The reports of failed and slow requests that the next `send` logs. Each comes with an
@@ -125,11 +126,13 @@ class AnswerSender:
         if self.large_messages.is_due(now_us):
             parts, work = self._take_parts(allowance, now_us)
             answers += parts
+
         if answers:
             try:
                 self._transport.send_answers(answers)
             except EncodeError:
                 self._send_singly(answers)
+
         for report in self.reports:
             self._observer.handle_request(with_plain_number(report), now_us)
         self.reports.clear()
@@ -180,6 +183,7 @@ class AnswerSender:
         large_messages = self.large_messages
         if not _may_be_large(answer, body_bytes):
             return False
+
         try:
             body = _checked_body(origin, answer)
         except EncodeError as error:
@@ -187,6 +191,7 @@ class AnswerSender:
             return True
         if len(body) <= body_bytes:
             return False
+
         if isinstance(answer, ReadAnswer):
             # Repeated requests may share an answer with new ones, and with themselves.
             new = {

@@ -61,6 +61,7 @@ class Applier:
         state_machine = self._state_machine
         digests = self._snapshots.digests
         self.work = 0
+
         first = state_machine.last_applied + 1
         end = first + len(entries)
         while (index := state_machine.last_applied + 1) < end and self.work < allowance:
@@ -75,6 +76,7 @@ class Applier:
                     index, list(entries[index - first : stop - first]), allowance, now_us
                 )
                 continue
+
             is_awaited = state_machine.is_half_applied or self._snapshots.awaits_pause
             if self._continue(allowance, now_us) and is_awaited and allowance != AT_ONCE:
                 self.has_paused = True
@@ -86,6 +88,7 @@ class Applier:
         writes = self._writes
         # Results are collected only if a client waits here. On a follower, none does.
         applied: list[AppliedWrite] | None = [] if writes.pending else None
+
         position = 0
         while position < len(entries) and self.work < allowance:
             count, work = state_machine.apply_small_writes(
@@ -99,6 +102,7 @@ class Applier:
                 self.work += work_of(work, size_bytes)
                 position += count
                 continue
+
             term, kind, data = entries[position]
             self.work += 1
             if kind is EntryKind.COMMAND:
@@ -124,6 +128,7 @@ class Applier:
         steps = self._command
         assert steps is not None
         self._command = None  # also after an exception
+
         before = self.work
         try:
             self.work += next(steps)
@@ -135,6 +140,7 @@ class Applier:
             if command is not None and self._writes.pending:
                 self.work += self._writes.applied(command, result, now_us)
             return True
+
         self._snapshots.note_work(self.work - before)
         self._command = steps
         return False

@@ -44,6 +44,7 @@ class CommittedEntries:
         self._renewals = service.switch_renewals
         self._housekeeping = housekeeping
         self._budget = budget
+
         self._applier = Applier(state_machine, service.writes, snapshots)
         self._committed: Index = 0
         """The last index that the core has handed out as committed."""

@@ -80,6 +80,7 @@ class Dispatcher:
         self._lock_queues = lock_queues
         self._administration = administration
         self._self_report = self_report
+
         self.intake = Intake(budget, log_work, self._handle, self._accept_small_writes)
         self._has_writes = False
         """Whether a request of this iteration is a Write."""
@@ -122,8 +123,10 @@ class Dispatcher:
         try:
             if isinstance(origin, UnversionedOrigin) or type(request) in TRANSLATED:
                 origin, request = self._translator.translate(origin, request, now_us)
+
             if type(request) is Write:
                 return self._write(origin, request, cluster, now_us, may_be_long)
+
             permitted = (
                 self._rights.permitted_part(origin, request) if origin.is_application else request
             )

@@ -69,16 +69,19 @@ def _summary(entry: Entry, previous_term: int) -> str:
 def _of_command(data: bytes) -> str:
     if (kind := operation_type(data)) is None:
         return ""
+
     letters = (f" {one.lower()}" if one.isupper() else one for one in kind.__name__)
     verb = _VERBS.get(kind) or "".join(letters).lstrip()
     if key := operation_key(data):
         return f"{verb} {_shown(key)}"
     if len(data) > SUMMARY_DECODED_BYTES:
         return f"{verb} ({len(data):,} bytes)"
+
     try:
         operation = decode_command(data).operation
     except DecodeError:
         return ""
+
     match operation:
         case DeletePrefix(prefix):
             return f"{verb} {_shown(prefix)}"

@@ -40,8 +40,10 @@ class Housekeeping:
         self._switched_at = state_machine.switched_at
         self._release = service.history_release
         self._clean_up = Alarm(self._clean_up_deadline_us)
+
         for proposer in (self._ttl_expiry, self._lease_expiry, self._ticks):
             schedule.expiry.add(proposer.alarm, partial(self._propose, proposer))
+
         stage = schedule.housekeeping
         stage.add(self._clean_up, self._free_some)
         stage.add(snapshots.alarm, lambda _, now_us: snapshots.step(now_us))
@@ -55,6 +57,7 @@ class Housekeeping:
         store = self._state_machine.store
         if self._state_machine.switched_at != self._switched_at:
             self._note_switch()
+
         if store.ttls.has_renewed or self._ttl_expiry.is_loading:
             self._ttl_expiry.note_renewals(now_us)
             self._ticks.alarm.reset()
@@ -64,6 +67,7 @@ class Housekeeping:
         if self._state_machine.level != self._level:
             self._level = self._state_machine.level
             self._ticks.alarm.reset()
+
         if store.history.given_up != self._release.given_up:
             self._release.note_compact()
         if store.needs_clean_up or self._state_machine.dropped.parts:

@@ -69,6 +69,7 @@ class MachinePacing:
         work = 0
         entries, is_skipped = self._server.applicable(store.last_applied)
         handover: list[Input] = []
+
         if is_skipped:
             with store.skipping_next():
                 self._applier.apply(entries, AT_ONCE, now_us)
@@ -80,10 +81,12 @@ class MachinePacing:
             except MachineOutOfMemory:
                 handover = self._handle_failure(now_us)
             work = self._applier.work
+
         self.next_deadline_us = NEVER
         if self._server.applicable(store.last_applied).entries:
             self.next_deadline_us = self._retry_us if self.stopped_at else now_us
         work += self._continue_skip_check(allowance - work, now_us)
+
         applied = EntriesApplied(store.last_applied, has_failed=bool(self.stopped_at))
         if applied == self._reported:
             return handover, work
@@ -113,9 +116,12 @@ class MachinePacing:
         doubled_us = min(2 * self._retry_interval_us, RETRY_US_MAXIMUM)
         self._retry_interval_us = doubled_us if is_repeated else RETRY_US_MINIMUM
         self._retry_us = now_us + self._retry_interval_us
+
         status = self._server.status(now_us)
         if not is_repeated or self._server.snapshot_head(self._failed_at).term == status.term:
             return []
+
+        # The next member is the first one after this one by name, or else the first of all.
         running = [
             (follower.name < status.identity.name, follower.name)
             for follower in status.followers

@@ -114,6 +114,7 @@ class Replica:
             snapshot_files,
             data_bytes_maximum,
         )
+
         self._transport = transport
         self._observer = observer
         self._now_us = identity.started_us
@@ -123,6 +124,7 @@ class Replica:
         """
         self._facts = ProcessFacts(self._inputs)
         self._barrier = WriteBarrier(storage, transport, self._inputs)
+
         self.expects_cluster = False
         """Whether the marker file says that a cluster was created. The loop keeps it current."""
         self.misaddressed = 0
@@ -132,6 +134,7 @@ class Replica:
         self._is_ending = False
         self.budget: Final = WorkBudget(identity.started_us, share_work)
         self._events = EventHistory()
+
         self._begin_instance()
 
     def _begin_instance(self) -> None:
@@ -142,10 +145,12 @@ class Replica:
         self.instances_started += 1
         inputs.clear()
         self._facts.repeat()
+
         self.latest_status = self._server.status(self._now_us)
         """The server's status after the latest event that the core reported. Role, term, leader and
         membership are current; the rest may be older.
         """
+
         schedule = self._schedule = Schedule()
         snapshots = self._snapshots = SnapshotWork(
             server,
@@ -157,6 +162,7 @@ class Replica:
             report=lambda fault: self._observer.handle_format_fault(fault, self._now_us),
         )
         schedule.loading.add(snapshots.load_alarm, lambda allowance, _: snapshots.load(allowance))
+
         self.self_report = SelfReport(
             server,
             state,
@@ -183,6 +189,7 @@ class Replica:
             budget=self.budget,
             time_of_day_us=settings.time_of_day_us,
         )
+
         self._housekeeping = Housekeeping(state, self.service, snapshots, schedule, inputs)
         self._housekeeping.note_changes(self._now_us)  # the store may come from a disk
         self._committed = CommittedEntries(
@@ -194,6 +201,7 @@ class Replica:
             housekeeping=self._housekeeping,
             budget=self.budget,
         )
+
         self._transport.take_identity(self.latest_status.identity)
         self._observer.handle_instance(self.latest_status.identity, self._now_us)
 
@@ -210,6 +218,7 @@ class Replica:
         """
         self._now_us = now_us
         self.budget.begin_iteration()
+
         if self._is_ending:
             requests = self.service.announce_end(requests)
         else:
@@ -217,10 +226,12 @@ class Replica:
         self._receive_from_clients(requests)
         if self._inputs or now_us >= self._committed.next_step_us():
             self._step()  # the core, then storage, messages and the store
+
         self.budget.grant_background(is_idle=not (addressed_messages or requests))
         if self._schedule.is_due(now_us):
             self._run_housekeeping()
             self._make_answers()
+
         self._send_answers()
 
     def handle_durable(self, count: int, now_us: int) -> None:
@@ -377,22 +388,27 @@ class Replica:
         if outputs.instance_ended:
             self._restart_empty()
             return False
+
         persisted = self._barrier.write_and_send(outputs, self._now_us)
+
         snapshots = self._snapshots
         is_urgent = False
         has_snapshot = outputs.wants_snapshot or outputs.pieces_received or outputs.installed
         if has_snapshot or snapshots.is_transferring:
             is_urgent = self._transfer_snapshots(outputs)
+
         is_urgent |= self._committed.apply(outputs, self._now_us)  # also makes answers to writes
         if outputs.proposals or outputs.reads:
             self.service.handle_core_answers(outputs.proposals, outputs.reads, self._now_us)
         self.misaddressed += outputs.misaddressed
         if outputs.trace or outputs.role_or_leader_changed:
             self._update_status()
+
         if snapshots.begin_due(self._now_us):
             self._housekeeping.note_changes(self._now_us)
         if outputs.entries or snapshots.is_log_long:
             self.budget.housekeeping -= snapshots.compact(self.budget.share // 4 or 1, self._now_us)
+
         if persisted is None or self.latest_status.role is not Role.LEADER:
             return is_urgent
         self._inputs.append(persisted)
@@ -406,14 +422,17 @@ class Replica:
         if outputs.installed is not None:
             self._committed.abandon()
             self.service.drop_reading()
+
         self.budget.housekeeping -= self._snapshots.handle_outputs(
             outputs, self.budget.housekeeping, self._now_us
         )
         self._load_snapshot()
+
         if outputs.pieces:
             identity = self.latest_status.identity
             cluster = self.latest_status.cluster
             self._transport.send_messages(self._snapshots.fill(outputs.pieces, identity, cluster))
+
         if outputs.installed is not None:
             self.service.note_changes(self._now_us)
         self._housekeeping.note_changes(self._now_us)

@@ -161,6 +161,7 @@ class ResponseBatcher:
         self.has_large = False
         taken = self._answers
         self._answers = []
+
         for (origin, client_id), written in self._write_results.items():
             if len(written) == 1:
                 one = WriteAnswer(client_id, (written[0],))
@@ -169,8 +170,10 @@ class ResponseBatcher:
             room = self._body_bytes(origin) - ANSWER_OVERHEAD_BYTES
             for some in _cut(written, [WRITE_RESULT_BYTES] * len(written), room):
                 taken.append(AnswerTo(origin, WriteAnswer(client_id, some)))
+
         for (origin, _), calls in self._calls.items():
             taken += [AnswerTo(origin, answer) for answer in self._group_calls(origin, calls)]
+
         for (origin, applied_index), gotten in self._read_results.items():
             if len(gotten) == 1:
                 found_one = ReadAnswer(applied_index, (gotten[0],))
@@ -178,9 +181,11 @@ class ResponseBatcher:
                 continue
             for found in _group_values(gotten, self._body_bytes(origin) - ANSWER_OVERHEAD_BYTES):
                 taken.append(AnswerTo(origin, ReadAnswer(applied_index, found)))
+
         self._write_results.clear()
         self._calls.clear()
         self._read_results.clear()
+
         if self._write_refused or self._refused:
             taken += self._take_refusals(leader)
         return taken
@@ -195,10 +200,12 @@ class ResponseBatcher:
             ):
                 refusal = WriteRefused(client_id, attempt, reason, leader, group)
                 taken.append(AnswerTo(origin, refusal))
+
         for (origin, reason), numbers in self._refused.items():
             room = self._body_bytes(origin) - REFUSAL_OVERHEAD_BYTES
             groups = _cut(numbers, [NUMBER_BYTES] * len(numbers), room)
             taken += [AnswerTo(origin, RequestRefused(group, reason, leader)) for group in groups]
+
         self._write_refused.clear()
         self._refused.clear()
         return taken
@@ -218,6 +225,7 @@ def encoding_work(answer: Answer) -> int:
     if type(answer) is RangePage:
         _, keys, records = answer.page
         return work_of(len(keys) // 2, sum(map(len, keys + records)))
+
     match answer:
         case (
             WatchPage(changes=data)

@@ -158,6 +158,7 @@ class SelfReport:
             told = summarised(before + entries)[len(before) :]
         else:
             told = [LogEntry(entry.term, entry.kind.name.lower()) for entry in entries]
+
         return HistoryAnswer(
             request.request,
             self._server.status(now_us).commit_index,

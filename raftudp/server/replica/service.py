@@ -85,6 +85,7 @@ class ClientService:
         self._state_machine = state_machine
         self._core_inputs = core_inputs
         self._budget = budget
+
         self._lag = Lag()
         self.reading = WorkQueues(budget, PENDING_READS_MAXIMUM)
         """The work queues of the reads, watches and command results that are read from the store
@@ -92,9 +93,11 @@ class ClientService:
         self.log_work = LogWork(budget.share)
         self.history_release = HistoryRelease(state_machine)
         self._machine_comparison = MachineComparison(state_machine)
+
         self._keyspace = KeyspaceRequests(state_machine, self.log_work, time_of_day_us)
         self._keyspace.note_status(status)
         self.availability = Availability(state_machine, status, self._keyspace.must_wait)
+
         sender = self.sender = AnswerSender(
             state_machine,
             transport,
@@ -104,6 +107,7 @@ class ClientService:
             budget=budget,
             history_release=self.history_release,
         )
+
         self._make_handlers(
             self_report.identity.process, latest_entries, backups, data_limit, time_of_day_us
         )
@@ -114,6 +118,7 @@ class ClientService:
             sender.reports,
             self._keyspace.advance_for,
         )
+
         self._dispatcher = Dispatcher(
             core_inputs,
             self.availability,
@@ -128,6 +133,7 @@ class ClientService:
             self_report=self_report,
         )
         self.intake = self._dispatcher.intake
+
         self._register(schedule)
 
     def _make_handlers(
@@ -144,6 +150,7 @@ class ClientService:
         sender = self.sender
         release = self.history_release
         unapplied = UnappliedCommands(state_machine, latest_entries)
+
         self.lock_queues = LockQueues(state_machine, sender.responses, budget)
         self.ttl_expiry = TtlExpiry(state_machine, self.log_work)
         self.writes = WriteRequests(
@@ -164,6 +171,7 @@ class ClientService:
         )
         self.lease_expiry = self._keyspace.expiry
         self.ticks = Ticks(state_machine, (self.ttl_expiry, self.lease_expiry))
+
         self.reads = Reads(
             state_machine,
             sender.responses,
@@ -177,6 +185,7 @@ class ClientService:
             unapplied=unapplied,
             release=release,
         )
+
         self.watches = Watches(
             state_machine,
             sender.responses,
@@ -185,6 +194,7 @@ class ClientService:
             release,
             refusal=self.availability.refusal_of_quiet,
         )
+
         self.switch_renewals = SwitchRenewals(
             state_machine,
             unapplied,
@@ -312,9 +322,11 @@ class ClientService:
         if status.is_open:
             self.administration.opened()
         self._keyspace.note_status(status)
+
         work = 0
         if status.cluster != before.cluster:
             work = self.watches.refuse_all(RefusalReason.OTHER_EPOCH)
+
         has_new_role_or_term = status.role != before.role or status.term != before.term
         if before.role is Role.LEADER and has_new_role_or_term:
             self.writes.refuse_pending(now_us)
@@ -325,6 +337,7 @@ class ClientService:
             self.lease_expiry.stop()
             self.ticks.stop()
             self.lock_queues.refuse_all(RefusalReason.NOT_LEADER)
+
         if status.role is Role.LEADER and has_new_role_or_term:
             if status.is_open:  # otherwise the cluster is new, or has not served for a while
                 self.lock_queues.lead(now_us)

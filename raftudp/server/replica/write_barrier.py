@@ -76,6 +76,7 @@ class WriteBarrier:
         if outputs.entries:
             last = outputs.first_index + len(outputs.entries) - 1
             persisted = EntriesPersisted(last, outputs.entries[-1].term)
+
         has_to_write = (
             persisted is not None
             or outputs.hard_state is not None
@@ -84,6 +85,7 @@ class WriteBarrier:
             or outputs.joined_cluster is not None
         )
         has_term_or_vote = outputs.hard_state is not None or outputs.joined_cluster is not None
+
         messages = outputs.messages
         if (
             messages
@@ -103,12 +105,14 @@ class WriteBarrier:
                     for addressed in messages
                     if not isinstance(addressed.message, INDEPENDENT_OF_LOG)
                 ]
+
         durable = self._storage.write(outputs) if has_to_write else not self._awaiting_sync
         if durable:
             assert not self._awaiting_sync, "writes become durable in order"
             if messages:
                 self._transport.send_messages(messages)
             return persisted
+
         if self._awaiting_sync and messages:
             self._give_sign_of_life(messages, now_us)
         if has_term_or_vote:
@@ -150,6 +154,7 @@ class WriteBarrier:
             self.unfinished_writes -= 1
             if self.unfinished_writes >= len(self._awaiting_sync):
                 continue  # the write belongs to an earlier instance
+
             addressed_messages, persisted, has_term_or_vote, _ = self._awaiting_sync.popleft()
             if addressed_messages:
                 self._transport.send_messages(addressed_messages)
@@ -157,6 +162,7 @@ class WriteBarrier:
                 self._votes_awaiting_sync -= 1
                 self._core_inputs.append(VoteSaving(self._votes_awaiting_sync > 0))
                 is_urgent = True
+
             # Only a leader's core must know which of its own writes are durable. Writes from before
             # it became the leader are covered by its later ones.
             if persisted is not None and leader is not None:

@@ -139,10 +139,12 @@ class Administration:
             self._responses.add_refused(origin, RefusalReason.CHALLENGE, admin.request)
             self._report(origin, admin, RefusalReason.CHALLENGE)
             return []
+
         known.origin = origin
         if known.used_for is not None:
             self._send(known)
             return []
+
         known.used_for = admin
         if isinstance(admin.action, SkipCommand):
             if refusal := self.skip_refusal(admin.action.skipped, now_us):
@@ -225,6 +227,7 @@ class Administration:
         known = self._challenges.get(proposal.token)
         if known is None or known.used_for is None or known.answer is not None:
             return
+
         if proposal.refusal is not None and member is not None:
             reason = RefusalReason(proposal.refusal)
             known.answer = RequestRefused((known.used_for.request,), reason, leader, member)

@@ -62,6 +62,7 @@ class SkipRequests:
         count = min(self._goal - check.last_applied, max(allowance, 1))
         work = 0
         first, entries = self._server.latest_entries(check.last_applied + count, count)
+
         for index, (term, kind, data) in enumerate(entries, first):
             if kind is EntryKind.COMMAND:
                 assert isinstance(data, bytes)

@@ -59,11 +59,13 @@ def range_answer(
     count = readable_count(keys, records)
     if keys and not count:
         return _refusal(page.request)
+
     is_last = page.is_last or count < len(keys)
     keys = keys[:count]
     records = records[:count]
     if isinstance(request, old.RangeRequest):
         return old.RangeAnswer(page.request, page.failure, page.current, Page(total, keys, records))
+
     if page.failure:
         return None
     number_of = index_of if page.has_indexes else revision_of
@@ -74,6 +76,7 @@ def range_answer(
     answer = old.ListAnswer(page.request, page.revision, tuple(items), total > count)
     if isinstance(request, old.List):
         return answer
+
     is_first = page.start == range_after(request.prefix, request.after)[0]
     return old.ListPage(*answer, request.after if is_first else page.start[:-1], is_last)
 

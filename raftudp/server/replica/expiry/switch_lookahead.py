@@ -72,18 +72,21 @@ class SwitchLookahead:
         """Whether `follow` has stopped, because the entry after `index` is a command whose effects
         this class can't predict.
         """
+
         self.copies: Final = state_machine.store.successor(self.switch)
         """A separate store with copies of the locks and leases that were looked up so far, in their
         state after the log entry `index`.
         """
         self.copies.revisions = restore.new_store.revisions
         self.copies.ttls.latest_token = restore.new_store.ttls.latest_token
+
         self._executor = KeyspaceExecutor(self.copies)
         self._present = state_machine.store
         self._sessions = state_machine.copy_sessions(is_shallow=True)
         self._unshared: set[bytes] = set()
         self._keeps_leases = restore.begin.keeping.has_living_leases
         self._kept_prefixes = (RESERVED_PREFIX, *restore.begin.keeping.prefixes)
+
         self.inherited_index: Index = self.switch
         """The last log index at the time when this replica became the leader. The caller keeps it
         current.
@@ -96,6 +99,7 @@ class SwitchLookahead:
         """The IDs of the leases that commands after the `SwitchRestore` may have ended. Requests
         for these leases, and for `_changed_keys`, get no early answer.
         """
+
         self.work = (
             len(self._sessions) // _SESSIONS_PER_KEY
             + len(self._sessions.call_results) // _CALL_RESULTS_PER_KEY
@@ -130,6 +134,7 @@ class SwitchLookahead:
                     result = self._follow(command, self.index + 1)
                     if result is not None and (self.knows_revision or not command.sequence):
                         results[command.client_id, command.opened_at, command.sequence] = result
+
             if self.is_stopped:
                 break
             self.index += 1
@@ -174,6 +179,7 @@ class SwitchLookahead:
         # The session decides whether a command is executed, as in the store.
         if type(command.operation) is commands.OpenSession:
             return EarlyResult(self._sessions.open(command.client_id, index).revision)
+
         if command.sequence:
             if command.client_id not in self._unshared:
                 self._unshared.add(command.client_id)
@@ -182,6 +188,7 @@ class SwitchLookahead:
             if isinstance(session, Result):
                 return None
             self._sessions.record(session, command.sequence, Outcome.DONE, index)
+
         result = self._execute(command.operation, index)
         if self.copies.changed_at == index:
             self._unknown_at = 0
@@ -221,6 +228,7 @@ class SwitchLookahead:
             case _:
                 self.is_stopped = type(operation) not in _UNRELATED
                 return None
+
         self._note_revision(operation, index)
         return None
 

@@ -65,14 +65,17 @@ class Ticks:
         the units of work used."""
         if work := sum(expiry.forget_ended_long() for expiry in self._expiries):
             return [], work
+
         if not self._is_needed():
             self._since_us = None
             self._due_us = NOW
             return [], 1
+
         self._due_us = now_us + TICK_INTERVAL_US
         if self._since_us is None:
             self._since_us = now_us
             return [], 1
+
         reading_us = self._state_machine.store.clock.reading_us
         # If the clock is behind the latest tick, that tick was refused or is still on its way, and
         # is proposed again. A copy changes nothing.

@@ -85,6 +85,7 @@ class TtlExpiry:
     def __init__(self, state_machine: ReplicatedState, log_work: LogWork) -> None:
         self._log_work = log_work
         self._state_machine = state_machine
+
         self._ends: dict[bytes, int] = {}
         """The earliest time at which the expiry of each key may be proposed, or proposed again, by
         key.
@@ -109,6 +110,7 @@ class TtlExpiry:
         """An ordered set (all values are 0) of the user keys whose time to live is above
         `LONG_TTL_MS`. It may still contain keys for which that is no longer true.
         """
+
         self.inherited_index: Index = 0
         """The last log index at the time when this replica became the leader."""
         self._epoch = FIRST_EPOCH
@@ -178,9 +180,11 @@ class TtlExpiry:
         """Stop tracking times to live, because this replica is no longer the leader."""
         self._is_leading = self.is_loading = False
         self._loaded = None
+
         used = (self._ends, self._queue, self._lock_queue, self._queued, self._long)
         self._unused += [one for one in used if one]
         self._unused += self._unswept
+
         self._ends = {}
         self._queue = []
         self._queued = {}
@@ -188,6 +192,7 @@ class TtlExpiry:
         self._lock_queue = []
         self._unswept = []
         self._long = {}
+
         self._leadership += 1
         self.alarm.reset()
 
@@ -244,15 +249,18 @@ class TtlExpiry:
         """
         expired: list[bytes] = []
         work = 1
+        # Choose the first heap with a key that is due, so that locks expire first.
         for queue in (self._lock_queue, *self._unswept, self._queue):
             if queue and queue[0][0] <= now_us:
                 break
+
         while queue and queue[0][0] <= now_us and work < SMALL_WORK:
             due_us, key = heappop(queue)
             work += 1
             if self._queued.get(key) != due_us:
                 continue
             del self._queued[key]
+
             # A renewal moves the end and leaves the heap as it is. Such a key is only queued again.
             if self._ends[key] <= now_us:
                 ttl = self._ttls.get(key)
@@ -263,6 +271,7 @@ class TtlExpiry:
                 expired += commands
                 work += proposing
             self._enqueue(key)
+
         if self._unswept and self._first_end_us() > now_us:  # due times go first
             work += self._sweep()
         proposals: list[Input] = [CommandsProposed(PROPOSAL, expired)] if expired else []
@@ -283,6 +292,7 @@ class TtlExpiry:
                 self._forget(key)
             else:
                 self._enqueue(key)
+
         if not heap:
             self._unswept.pop()
         return 2 * count

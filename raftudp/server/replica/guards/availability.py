@@ -85,11 +85,13 @@ class Availability:
             return RefusalReason.OTHER_EPOCH
         if self.loss is RefusalReason.TOTAL_LOSS:
             return RefusalReason.TOTAL_LOSS
+
         is_watch = isinstance(request, wire.ChangesRequest)
         if self.status.cluster is None:
             return RefusalReason.EMPTY if is_watch else None
         if self.status.is_left_behind and (is_watch or getattr(request, "stale", False)):
             return RefusalReason.NOT_LEADER  # after NOT_READY, clients would ask here again
+
         # Other reads wait for a read index, which only an open cluster with the floor gives.
         is_readable = self._was_readable or self._is_readable()
         if not is_readable and (is_watch or getattr(request, "stale", False)):

@@ -112,9 +112,11 @@ class DataLimit:
         state_machine = self._state_machine
         if type(operation) is BeginRestore or type(operation) is RestoreBlock:
             return not self._leads or self._fits_alone(operation)
+
         growth = state_machine.growth_of(operation) if self._leads else 0
         if growth <= 0:
             return True
+
         size_bytes = state_machine.memory_bytes + self._pending_bytes + growth
         # Writes that an earlier leader accepted are not in `pending`, but will add data too.
         if state_machine.last_applied < self._inherited:
@@ -123,6 +125,7 @@ class DataLimit:
         if excess_bytes > 0 and excess_bytes > _reserve_for(operation, self.bytes_maximum):
             self.refused += 1
             return False
+
         self.pending[command] = growth
         self._pending_bytes += growth
         return True
@@ -167,6 +170,7 @@ def _reserve_for(operation: Operation, bytes_maximum: int) -> int:
         return for_workers // 2
     if isinstance(operation, Txn) and _is_claim(operation):
         return for_workers
+
     # Any token can cause records of requests and logins. So they get only half of the reserve.
     key = operation.key if isinstance(operation, Put | CompareAndSet | PutWithTtl) else b""
     if key == RESTORE_LOCK:  # a restore must be possible however far the data is above the limit

@@ -26,6 +26,7 @@ def refuses_read(state: ReplicatedState, read: object) -> bool:
     """Whether a read or a watch gets the refusal RESTORING."""
     if state.restore is None or not state.restore.is_closed:
         return False
+
     store = state.store
     match read:
         case wire.GetRequest(key=key) | wire.LifetimeRequest(key=key):

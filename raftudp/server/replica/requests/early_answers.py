@@ -116,9 +116,11 @@ class EarlyAnswers:
             or (budget := self._budget_of(origin.process, now_us)) is None
         ):
             return
+
         name = (origin.process, request.key)
         late_us = now_us + budget.wait_us(None, now_us)
         quiet_at = None if has_news else self._state_machine.store.changed_at
+
         self._forget(name)
         sent = self._sent[name] = _Sent(origin, request, answer, budget, now_us, late_us, quiet_at)
         heappush(self._times, (late_us, next(self._order), name, sent))
@@ -173,11 +175,13 @@ class EarlyAnswers:
         times = self._times
         while work < allowance and self.parked and self._matters(next(iter(self.parked))):
             work += self._repeat(self.parked.popitem(last=False)[0], now_us)
+
         while work < allowance and times:
             due_us, order, name, sent = times[0]
             is_open = self._sent.get(name) is sent
             if is_open and now_us < due_us:
                 break
+
             heappop(times)
             work += 1
             if is_open and due_us > sent.late_us:

@@ -61,6 +61,7 @@ class GroupCommit:
         writes = [one for one in requests if type(one.request) is Write]
         if not writes and now_us < self.due_us:
             return requests
+
         earlier = self._group
         group = self._group + writes
         clients = {one.origin.process for one in group}
@@ -73,6 +74,7 @@ class GroupCommit:
             self._group = group
             self.due_us = min(self.due_us, now_us + WAIT_US_MAXIMUM)
             return [one for one in requests if type(one.request) is not Write]
+
         self._note_round(clients, now_us)
         self._group = []
         self.due_us = NEVER

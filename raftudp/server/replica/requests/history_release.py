@@ -109,8 +109,10 @@ class HistoryRelease:
         if now_us >= self._recent[1]:
             self._settled = min(self._recent[0], self.given_up)
             self._recent = self.given_up, now_us + LATEST_KEPT_US
+
         held = [after for after, until_us, _ in self._readers.values() if until_us > now_us]
         unread = min([self.given_up, *held])
+
         changes = store.history.changes
         # A watch may still start with the changes of the revision that `Compact` has named.
         work = (
@@ -118,6 +120,7 @@ class HistoryRelease:
             or changes.drop_up_to(min(self._settled - 1, unread), 0)
             or store.drop_old_values(min(self._settled, unread))
         )
+
         if not work:
             is_done = self._settled == unread == self.given_up and not store.needs_clean_up
             self._next_step_us = NEVER if is_done else now_us + INTERVAL_US

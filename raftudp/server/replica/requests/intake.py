@@ -79,6 +79,7 @@ class Intake:
         self._budget = budget
         self._log_work = log_work
         self._handle = handle
+
         self._arrived = WorkQueues(budget, WAITING_WORK_MAXIMUM)
         """The requests that were postponed because an iteration of the event loop had no work
         budget left for them, or because others were waiting.

@@ -174,6 +174,7 @@ class KeyspaceRequests:
         is_known = receipt.before > store.revisions.before_advance
         pages: list[Page | None] = []
         yield 2 * len(receipt.changes)  # to find the fetches, and to encode the receipt
+
         for fetch, entries in fetches:
             room -= _PAGE_OVERHEAD_BYTES
             page = None
@@ -185,6 +186,7 @@ class KeyspaceRequests:
                 room -= ITEM_OVERHEAD_BYTES * len(page.keys)
             pages.append(page)
             yield 1
+
         result = encode_result(receipt, pages)
         yield len(receipt.changes) // 2 + len(pages)
         return result
@@ -241,7 +243,9 @@ class KeyspaceRequests:
         found = store.leases.get(lease)
         if found is None:
             return LeaseAnswer(number, Failure.LEASE_NOT_FOUND, store.revision, 0, 0, (), False)
+
         left_us = max(0, (self.expiry.left_us(lease_name(lease), now_us) or 0) - LEASE_MARGIN_US)
+
         keys: list[bytes] = []
         revision = store.revision
         count = _lease_page_keys(request)
@@ -251,6 +255,7 @@ class KeyspaceRequests:
             visited = len(keys) if first_key is None else count
             count = LIST_ITEMS_MAXIMUM
             yield work_of(SEEK_WORK + 2 * visited, sum(map(len, keys)))
+
         count = bisect_right(list(accumulate(map(len, keys))), LIST_BYTES_MAXIMUM)
         more = first_key is not None or count < len(keys)
         keys = keys[:count]

@@ -129,6 +129,7 @@ class LargeMessages:
         self._receiver = receiver or PartReceiver()
         self._unacknowledged: Unacknowledged[Origin] = unacknowledged or Unacknowledged()
         self._first_transfer = first_transfer
+
         self._clients: OrderedDict[bytes, _Client] = OrderedDict()
         """The state of each client, by process, the least recently used first."""
         self._timers: list[tuple[int, bytes]] = []
@@ -241,20 +242,24 @@ class LargeMessages:
         served: list[_Client] = []
         timers = self._timers
         room = allowance
+
         while timers and timers[0][0] <= now_us and room > 0:
             due_us, process = heapq.heappop(timers)
             client = self._clients.get(process)
             if client is None or client.due_us != due_us:
                 continue
+
             client.due_us = NEVER
             served.append(client)
             self._note_ended(client, now_us)
             room -= RUN_WORK
+
             self._resize(client, now_us)
             if client.wants_page and may_read:
                 room -= self._add_page(client, room, now_us)
             if client.sender:
                 client.sender.is_throttled = not self._uplink.admits(client.sender.path, now_us)
+
             size = client.sender.body_bytes
             bytes_maximum = room * BYTES_PER_KEY * size // (size + DATAGRAM_WORK * BYTES_PER_KEY)
             parts = client.sender.take_parts(
@@ -263,9 +268,11 @@ class LargeMessages:
             self._note_ended(client, now_us)
             if not client.sender:
                 self._uplink.release(client.sender.path)
+
             # A run stands for its parts.
             taken += [AnswerTo(client.origin, cast("Part", one)) for one in parts]
             room -= sum(map(parts_work, parts))
+
         self.alarm.reset()
         for client in served:
             due_us = now_us if client.wants_page else client.sender.next_deadline_us()
@@ -323,6 +330,7 @@ class LargeMessages:
         request, pages = client.lists.popitem(last=False)
         if not self._has_room(client, MESSAGE_BYTES_MAXIMUM):
             return 0
+
         work = 0
         for step in pages:
             if not isinstance(step, int):

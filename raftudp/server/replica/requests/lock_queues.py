@@ -94,6 +94,7 @@ class LockQueues:
         self._state_machine = state_machine
         self._responses = responses
         self.early: Final = EarlyAnswers(state_machine, responses)
+
         self.by_key: dict[bytes, _Queue] = {}
         """The queue of each lock, by its key."""
         self._failed_us: OrderedDict[bytes, int] = OrderedDict()
@@ -140,20 +141,24 @@ class LockQueues:
             # uses. The first turn may also have been lost, so the client gets it again.
             self._responses.add(origin, LockTurn(request.request))
             return
+
         if not self.early.admit(origin, request, now_us):
             return
         if self._count >= WATCHES_MAXIMUM:
             self._budget.dropped += 1
             self._responses.add_refused(origin, RefusalReason.OVERLOADED, request.request)
             return
+
         if not self.by_key:
             self._searched = self._state_machine.last_applied
         if queue is None:
             queue = self.by_key[request.key] = _Queue()
+
         until_us = now_us + request.wait_ms * 1_000
         if place not in queue.waiting:
             self._count += 1
         queue.waiting[place] = _Waiting(origin, request, until_us)
+
         self._due.setdefault(request.key, False)
         self._look_at(request.key, until_us if request.wait_ms else 0)
         self.alarm.set()
@@ -227,6 +232,7 @@ class LockQueues:
         due.update((key, False) for key in self._changed(2 * allowance) if key not in due)
         for tick_us in [tick_us for tick_us in self._ticks if tick_us <= now_us]:
             due.update(dict.fromkeys(self._ticks.pop(tick_us), True))
+
         end = self._work + allowance
         while due and self._work < end:
             key, has_ticked = due.popitem(last=False)
@@ -235,6 +241,7 @@ class LockQueues:
                 self._end_waiting(key, now_us)
             elif key in self.by_key:
                 self._tell_next(key, now_us)
+
         if not self.by_key:
             self._ticks.clear()
 
@@ -270,13 +277,16 @@ class LockQueues:
         if now_us < self._rejoined_us:
             self._look_at(key, self._rejoined_us)
             return
+
         first = min(queue.waiting.values(), key=attrgetter("request.after"))
         place = (first.origin.process, first.request.request)
         self._work += len(queue.waiting) // PASSED_PER_KEY
+
         del queue.waiting[place]
         queue.turns[place] = _Turn(first.request.wait_ms, now_us)
         while next(iter(queue.turns.values())).told_us + KEPT_US <= now_us:
             queue.turns.popitem(last=False)
+
         self.early.send(first.origin, first.request, LockTurn(place[1]), now_us, has_news=True)
         self._count -= 1
         queue.next_us = now_us + ATTEMPT_US
@@ -288,12 +298,15 @@ class LockQueues:
         queue = self.by_key.get(key)
         if queue is None:
             return
+
         self._tell_next(key, now_us)  # first, or a client whose time ends now would miss its turn
+
         self._work += len(queue.waiting) // PASSED_PER_KEY
         ended = [place for place, each in queue.waiting.items() if each.until_us <= now_us]
         if len(ended) > STEP_WORK // CHANGE_WORK:
             del ended[STEP_WORK // CHANGE_WORK :]
             self._due[key] = True
+
         for place in ended:
             origin = queue.waiting[place].origin
             request = queue.waiting[place].request
@@ -302,6 +315,7 @@ class LockQueues:
             self._work += CHANGE_WORK
             empty = WatchPage(place[1], Loss.NONE, request.after, Place(request.after), b"")
             self.early.send(origin, request, empty, now_us, has_news=False)
+
         if not queue.waiting:
             # An empty queue is kept for a moment. A new one would tell the next client at once,
             # while the attempt of the previous one is still on its way.

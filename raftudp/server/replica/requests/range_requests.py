@@ -58,6 +58,7 @@ def series(
     while True:
         page = yield from _read(state, view, wanted, counts=counts)
         _keep_history(release, state, origin, wanted, page)
+
         total, keys, records = page.page
         limit = wanted.fetch.limit and wanted.fetch.limit - len(keys)
         size_bytes = page_bytes(keys, records)
@@ -65,6 +66,7 @@ def series(
         yield page._replace(is_last=is_last)
         if is_last:
             return
+
         after = keys[-1]
         counts = False
         wanted = wanted._replace(
@@ -128,6 +130,7 @@ def _read(
     own = revisions.continued(revision) if wanted.for_etcd else revision
     has_indexes = offset != revisions.offset
     index = own - offset
+
     failure = Failure.NONE
     if revision > current:
         failure = Failure.FUTURE_REVISION
@@ -143,6 +146,7 @@ def _read(
             page = yield from read_page(store, fetch, place, view=view, counts=counts)
         except ChangesMissing:
             failure = Failure.COMPACTED
+
     return RangePage(
         wanted.request, failure, revision, current, fetch.key, page, has_indexes, is_last=True
     )

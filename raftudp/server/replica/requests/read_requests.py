@@ -158,6 +158,7 @@ class Reads:
         self._has_saved_backup = False
         self._ttl_expiry = ttl_expiry
         self._responses = responses
+
         self.batches: dict[int, _Batch] = {}
         """The batches of reads that wait for their read index or until it is applied, by the token
         of their `ReadRequested`.
@@ -177,6 +178,7 @@ class Reads:
         """
         self._pending = 0
         """The number of reads that wait in batches."""
+
         self._reports = reports
         self.served = 0
         """The number of reads that this instance has served, including lease renewals but not
@@ -189,6 +191,7 @@ class Reads:
         their batch until the read index was applied. For urgent reads, such as lease renewals, the
         time ends when the read index is granted.
         """
+
         self.round_alarm: Final = Alarm(self._round_deadline_us)
         """The alarm that says when `start_round` must be called. Unlike other alarms, it never
         fires before the work is due.
@@ -249,6 +252,7 @@ class Reads:
             else:
                 self._gather(origin, [request], now_us)
             return 0
+
         block = self._backups.answer(request, now_us)
         if block is None:
             self._refuse(origin, request, RefusalReason.NO_BACKUP, 0)
@@ -277,11 +281,13 @@ class Reads:
                 is_urgent = one.key.startswith(RIGHTS_PREFIXES)
             else:
                 is_urgent = type(one) in (Renewal, LeaseCheck)
+
             reserve = RENEWALS_RESERVE if is_urgent else 0
             if self._pending >= room + reserve:
                 self._budget.dropped += 1
                 self._refuse(origin, one, RefusalReason.OVERLOADED, 0)
                 continue
+
             if self._gathering is None:
                 self._gathering = _Batch(now_us)
                 self.round_alarm.set(self._next_round_us)
@@ -327,11 +333,13 @@ class Reads:
         assert isinstance(grant.token, int), "the core returns the token of ReadRequested"
         batch = self.batches[grant.token]
         batch.read_index = grant.read_index
+
         # The latest round has ended, so the reads that arrived meanwhile need not wait longer.
         if grant.token == self._next_token:
             self._next_round_us = now_us
             if self._gathering is not None:
                 self.round_alarm.set(now_us)
+
         if grant.refusal is not None:
             del self.batches[grant.token]
             batch.wanted[:0] = batch.urgent
@@ -369,6 +377,7 @@ class Reads:
             for token, batch in self.batches.items()
             if batch.read_index is not None and batch.read_index <= applied
         ]
+
         is_recovered = self._keyspace.epoch > FIRST_EPOCH
         for token in due:
             batch = self.batches.pop(token)
@@ -393,8 +402,10 @@ class Reads:
         work = 0
         revision = self._state_machine.revision
         is_restoring = self._state_machine.restore is not None
+
         while self._with_urgent and work < allowance:
             work += self._take_urgent(allowance - work, now_us)
+
         allowance = 0 if self._state_machine.is_half_applied else allowance + work
         while due and work < allowance:
             origin, one = due.popleft()
@@ -436,6 +447,7 @@ class Reads:
         copies = lookahead.copies
         if refuses_read(machine, one):
             return None
+
         match one:
             case GetRequest(request, key) if lookahead.has_lock(key):
                 return self._answer_get(origin, request, copies.records[key], copies.revision)
@@ -473,13 +485,16 @@ class Reads:
         is_searched = batch.read_index <= self._unapplied.searched
         if is_early and not is_searched and self._state_machine.level >= SERVING_LEVEL:
             return self._unapplied.search(batch.read_index, allowance)
+
         read = batch.urgent.popleft()
         origin, one = read
         if not batch.urgent:
             self._with_urgent.popleft()
+
         work: int | None = REFUSAL_WORK
         if self._state_machine.restore is None or not self._is_refused(origin, one):
             work = self._answer_urgent(origin, one, is_early, now_us)
+
         if work is None and is_early:
             batch.wanted.append(read)
             return CHECK_WORK
@@ -500,6 +515,7 @@ class Reads:
         if self._keyspace.epoch > FIRST_EPOCH and (reason := self._keyspace.refusal_of_all()):
             self._refuse(origin, one, reason, 0)
             return REFUSAL_WORK
+
         if isinstance(one, GetRequest):
             record = machine.store.records.get(one.key)
             if len(record or b"") > SMALL_VALUE_BYTES:
@@ -507,6 +523,7 @@ class Reads:
             if is_early and self._unapplied.may_change_token(one.key):
                 return None
             return self._answer_get(origin, one.request, record, machine.revision)
+
         if isinstance(one, Renewal):
             return self._renew(origin, one, self._unapplied if is_early else None, now_us)
         assert isinstance(one, LeaseCheck), "no other read is urgent"
@@ -541,6 +558,7 @@ class Reads:
         if record is None:
             self._responses.add_value(origin, revision, GetResult(request, value=None, revision=0))
             return GET_WORK
+
         modified = self._state_machine.store.revisions.of_record(record)
         result: GetResult | LongGetResult
         if not record[0] & LONG_FLAG:
@@ -549,6 +567,7 @@ class Reads:
             value = record[LONG_HEAD_BYTES:]
             numbers = record[NUMBERS_AT:LONG_HEAD_BYTES]
             result = LongGetResult(request, value, modified, numbers)
+
         self._responses.add_value(origin, revision, result)
         return GET_WORK + len(record) // BYTES_PER_KEY
 
@@ -618,6 +637,7 @@ class Reads:
             steps = self._keyspace.answer(one, now_us)
         else:
             steps = self._ask(origin, one)
+
         try:
             estimate = next(steps)
             yield estimate
@@ -633,6 +653,7 @@ class Reads:
         except EncodeError as error:  # only a transaction's answer is encoded while it is read
             self._responses.add_failure(origin, TxnAnswer(one.request, b""), error)
             return 0
+
         if answer is None:
             return 0
         self.served += 1

@@ -94,6 +94,7 @@ def search_before_switch(
     after = request.place.after
     if kept is None or now.continued(after) > now.before_advance:
         return None
+
     switch = kept.index + now.offset
     then = kept.store.revisions
     if now.before_advance + 1 != switch or after < then.before_advance:
@@ -101,6 +102,7 @@ def search_before_switch(
     if request.for_etcd and request.is_new and not searched:
         if after + 1 < then.compacted or now.compacted > switch:
             return None
+
     search = search_of(request, origin, then, searched)
     is_known = kept.store.history.begins_after <= search.place.after < kept.index
     return search._replace(kept=kept) if is_known and kept.covers(search.intervals) else None
@@ -136,8 +138,10 @@ def find(machine: ReplicatedState, search: Search, asked: Place) -> Stepwise[Wat
     if form is EventsAnswer:
         current = machine.store.revision
         revision_of = revisions.offset.__add__
+
     if place.after < (known := revisions.first_known):
         return WatchResult(_lacking(form, Loss.DROPPED, revision_of(known)))
+
     try:
         if is_whole:
             events, reached = yield from read_revisions(store, intervals, place, WATCH_ANSWER_BYTES)
@@ -156,6 +160,7 @@ def find(machine: ReplicatedState, search: Search, asked: Place) -> Stepwise[Wat
         return WatchResult(
             _lacking(form, _loss_of(machine, place, missing), revision_of(begins_after))
         )
+
     if has_more := reached.after < changed_at:
         end = reached._replace(after=revision_of(reached.after))
     elif kept:
@@ -165,10 +170,12 @@ def find(machine: ReplicatedState, search: Search, asked: Place) -> Stepwise[Wat
     if revisions.offset:
         events = [StoredEvent(revision_of(event[0]), *event[1:]) for event in events]
     quiet_until = None if events or kept else changed_at
+
     if form is EventsAnswer:
         return WatchResult(
             EventsAnswer(0, Failure.NONE, current, end, tuple(events)), quiet_until, has_more
         )
+
     changes = list(map(change_of, events))
     data = encode_page(changes)
     yield work_of(len(changes), len(data)) * (3 if is_whole else 1)  # it is translated too

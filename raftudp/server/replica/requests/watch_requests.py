@@ -89,6 +89,7 @@ class Watches:
         self.early: Final = EarlyAnswers(state_machine, responses)
         self._turns = turns
         self._budget = budget
+
         self.pending: dict[tuple[bytes, int], _Watch] = {}
         """The unanswered watches, by the client's process and the number of the request."""
         self._without_changes: dict[bytes, dict[_Watch, None]] = {}
@@ -128,6 +129,7 @@ class Watches:
         """Register a watch request. If its keys have changed, a job in `WorkQueues` answers it."""
         if not self.early.admit(origin, request, now_us):
             return
+
         watch = self.pending.get((origin.process, request.request))
         if watch is not None and watch.request[:-1] == request[:-1]:
             # A repetition, perhaps from a new address. The search so far is not lost.
@@ -145,6 +147,7 @@ class Watches:
             watch = _Watch(origin, request, common_prefix(request.key, request.end))
             self.pending[origin.process, request.request] = watch
             self._add_turn(watch, now_us)
+
         watch.until_us = now_us + request.wait_ms * 1_000
         if request.wait_ms:
             tick_us = -(-watch.until_us // TICK_US) * TICK_US
@@ -177,9 +180,11 @@ class Watches:
         """
         if self._state_machine.is_half_applied:
             return 0
+
         work = self._find_changed(2 * allowance)
         if (tick_us := min(self._ends, default=NEVER)) <= now_us:
             work += self._end_waiting(tick_us, now_us)
+
         for _ in range(max(1, allowance // CHANGE_WORK)):
             if not self._woken:
                 break
@@ -190,6 +195,7 @@ class Watches:
                 by_prefix[prefix] = group
             elif not by_prefix:
                 self._woken.popleft()
+
             watch.after = max(watch.after, since)  # equal for all, so that they share one search
             if not watch.is_answered:
                 self._add_turn(watch, now_us)
@@ -205,9 +211,11 @@ class Watches:
         self._searched = self._state_machine.last_applied
         if since == self._searched:
             return 0
+
         self._shared.clear()
         if not self._without_changes:
             return 0
+
         lookups_maximum = allowance * PASSED_PER_KEY
         keys = self._state_machine.history.keys_after(since, lookups_maximum // len(self._lengths))
         if keys is None:  # after a snapshot, or very many changes: each watch uses the index
@@ -215,6 +223,7 @@ class Watches:
             self._without_changes = {}
             self._lengths = {}
             return 0
+
         work = len(keys) * len(self._lengths) // PASSED_PER_KEY
         waiting = self._without_changes
         changed = [key[:length] for length in self._lengths for key in keys]
@@ -277,10 +286,12 @@ class Watches:
         request = watch.request
         after = max(watch.after, index_after(request, machine.store.revisions))
         yield min(machine.store.changed_at - after, LIST_ITEMS_MAXIMUM)
+
         while not watch.is_answered:
             answer, quiet_until, _ = yield from self._search(watch)
             if watch.is_answered:
                 break
+
             if quiet_until is not None and self._turns.now_us < watch.until_us:
                 watch.after = quiet_until
                 if watch.after < machine.store.changed_at:
@@ -288,6 +299,7 @@ class Watches:
                     continue  # the store has changed between the steps
                 self._let_wait(watch)
                 break
+
             if quiet_until is not None and (refusal := self._refusal_of_quiet(request)):
                 self._refuse(watch, refusal)
             else:
@@ -305,6 +317,7 @@ class Watches:
         switched_at = machine.switched_at
         search = search_before_switch(machine, request, watch.origin, watch.after)
         search = search or search_of(request, watch.origin, machine.store.revisions, watch.after)
+
         found = failure_of(machine, request, search) or self._shared.get(search)
         if found is None:
             found = yield from find(machine, search, request.place)
@@ -314,6 +327,7 @@ class Watches:
                 if len(self._shared) >= SHARED_RESULTS_MAXIMUM:
                     self._shared.clear()
                 self._shared[search] = found
+
         if found.has_more and self._release is not None:
             self._release.note_watch(search.place.after)
         return found

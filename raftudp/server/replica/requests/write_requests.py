@@ -189,6 +189,7 @@ class WriteRequests:
         self._process = process
         self._state_machine = state_machine
         self._responses = responses
+
         self.pending: dict[CommandKey, ProposedWrite] = {}
         """The request to answer for each command that is proposed, or about to be, and has no
         result yet.
@@ -205,6 +206,7 @@ class WriteRequests:
         """The serial number of the proposal for which writes are being collected. It grows when the
         core has accepted or refused that proposal.
         """
+
         self._log_work = log_work
         self._turns = turns
         self._budget = budget
@@ -216,6 +218,7 @@ class WriteRequests:
         self._keyspace = keyspace
         self._ttl_expiry = ttl_expiry
         self._time_of_day_us = time_of_day_us
+
         self.served = 0
         """The number of results that this instance has sent for commands, including repeated ones.
         """
@@ -237,9 +240,11 @@ class WriteRequests:
         is_restoring = self._state_machine.restore is not None
         if is_restoring or self.data_limit.is_near or self._keyspace.refusal_of_all():
             return requests, 0
+
         others = []
         work = 0
         behind: set[Origin] = set()  # a client's requests keep their order
+
         for received in requests:
             origin, write, named = received
             if (
@@ -253,6 +258,7 @@ class WriteRequests:
                     work += needed
                     continue
                 work += len(write.commands) // 2  # the failed check was work too
+
             others.append(received)
             behind.add(origin)
         return others, work
@@ -266,10 +272,12 @@ class WriteRequests:
         work = CHANGE_WORK * (1 + len(commands)) + sum(map(len, commands)) // _BYTES_PER_WORK
         if work > allowance or not (small := self._state_machine.new_small_writes(commands)):
             return 0
+
         keys, parts = small
         # Python may have to apply the transactions, and the log must not grow faster than it is
         # applied.
         work += COMMAND_WORK * len(parts) + (BRANCH_PART_WORK + CHANGE_WORK) * sum(parts)
+
         # The last room goes to all kinds of writes, in the order of their arrival.
         room = UNCHECKED_TRANSACTIONS_MAXIMUM if parts else PENDING_WRITES_MAXIMUM // 2
         if (
@@ -279,6 +287,7 @@ class WriteRequests:
             or b"".join(commands).find(TOKEN_RECORD_PREFIX) >= 0
         ):
             return 0
+
         proposed = ProposedWrite(origin, write.attempt, now_us, self._proposal, keys)
         for key in keys:
             pending[key] = proposed
@@ -312,10 +321,12 @@ class WriteRequests:
         is_level_too_low = state_machine.level < SERVING_LEVEL
         may_refuse_all = is_level_too_low or self._keyspace.epoch > FIRST_EPOCH
         refusal_of_new = self._keyspace.refusal_of_all() if may_refuse_all else None
+
         commands, work = self._read_commands(write)
         rest = write.commands[len(commands) :]
         postponed = [Postponed(write._replace(commands=rest), is_long=False)] if rest else []
         work += CHANGE_WORK * len(commands) if is_application else 0
+
         for (key, operation), data in zip(commands, write.commands, strict=False):
             if may_refuse and (reason := _forbidden(origin, data, operation) or refusal):
                 self._refuse(origin, key, write.attempt, reason, 0)
@@ -353,6 +364,7 @@ class WriteRequests:
                     pending[key] = proposed
                     keys.append(key)
                     work += self._gather(origin, key, data, operation, apply_work, now_us=now_us)
+
         if keys:
             self._proposed.append(proposed)
         return postponed, work
@@ -423,14 +435,17 @@ class WriteRequests:
         if len(self.pending) >= PENDING_WRITES_MAXIMUM + reserve:
             self._budget.dropped += 1
             return RefusalReason.OVERLOADED
+
         if type(operation) in OF_LEADERS or (
             type(operation) is RestoreMachine and not self._is_portable(operation.name)
         ):
             return RefusalReason.INVALID
+
         # The store would refuse the command too. But in the log it would delay the restore.
         if self._state_machine.restore is not None and self._keyspace.is_current_leader:
             if self._state_machine.refuses(operation or decode_command(data).operation):
                 return RefusalReason.RESTORING
+
         data_limit = self.data_limit
         if (data_limit.is_near or type(operation) in _OF_MANY_KEYS) and not data_limit.admits(
             key, operation or decode_command(data).operation
@@ -522,12 +537,15 @@ class WriteRequests:
         pending = self.pending.pop(key, None)
         if pending is None:
             return 0
+
         self.data_limit.forget(key)
         if self._audit.pending:
             self._audit.end(key, "done" if result.outcome is Outcome.DONE else "not done")
         if result.outcome is Outcome.DIFFERENT and type(command.operation) is PutWithTtl:
             self._lock_queues.note_failed_attempt(command.operation.key, now_us)
+
         work = self._answer(pending.origin, key, result, now_us, command.operation)
+
         duration_us = now_us - pending.received_us
         self.durations.note(duration_us)
         is_slow = duration_us > SLOW_US and type(command.operation) not in _ALWAYS_SLOW
@@ -551,6 +569,7 @@ class WriteRequests:
         if not sequence:
             self._answer(origin, key, Result(Outcome.DONE, revision), now_us)
             return
+
         self.served += 1
         if receipt is None:
             written = WriteResult(sequence, Outcome.DONE, revision)
@@ -572,6 +591,7 @@ class WriteRequests:
         if self._audit.pending:
             for key, _, _ in applied:
                 self._audit.end(key, "done")
+
         written: list[tuple[Origin, bytes, WriteResult]] = []
         by_duration: dict[int, int] = {}
         done = Outcome.DONE
@@ -579,6 +599,7 @@ class WriteRequests:
             pending = self.pending.pop(key, None)
             if pending is None:
                 continue
+
             client_id, _, sequence = key
             if receipt is None:
                 written.append((pending.origin, client_id, WriteResult(sequence, done, revision)))
@@ -586,10 +607,12 @@ class WriteRequests:
                 data = encode_result(receipt, ())
                 called = Called(client_id, sequence, revision, CallStatus.DONE, data)
                 self._responses.add_called(pending.origin, called)
+
             duration_us = now_us - pending.received_us
             by_duration[duration_us] = by_duration.get(duration_us, 0) + 1
             if duration_us > SLOW_US:
                 self._report(pending.origin, key, done.name, duration_us)
+
         self.served += sum(by_duration.values())
         self._responses.add_written(written)
         for duration_us, count in by_duration.items():
@@ -624,6 +647,7 @@ class WriteRequests:
         outcome, index = result
         if outcome is Outcome.ANSWERED:
             return self._answer_call(origin, key, index)
+
         machine = self._state_machine
         is_done = outcome is Outcome.DONE
         if is_done and not sequence:
@@ -631,6 +655,7 @@ class WriteRequests:
             version = used.version if used and used == machine.own_machine.latest else None
             self._responses.add(origin, SessionOpened(client_id, index, machine.level, version))
             return 0
+
         revision = machine.revision_at(index)
         if is_done and type(operation) is not PlainPut and is_keyspace_operation(operation):
             try:

@@ -78,6 +78,7 @@ class WorkBudget:
         `answers` does not cover. See `grant_background`."""
         self.housekeeping = 0
         """The units of work that this iteration has left for snapshots, and for freeing memory."""
+
         self._granted = 3 * share
         self.dropped = 0
         self.longest_wait = RecentMaximum(now_us)

@@ -67,6 +67,7 @@ class WorkQueues:
         self._budget = budget
         self._size_maximum = size_maximum
         self._size = 0
+
         self.jobs: dict[Hashable, _Job] = {}
         """All unfinished jobs, by the `name` given to `add`, which identifies the request."""
         self._queues: dict[tuple[Hashable, bool], _Queue] = {}
@@ -117,6 +118,7 @@ class WorkQueues:
         """
         if self.repeat(name, now_us):
             return True
+
         own = [
             queue.size
             for is_long in (False, True)
@@ -127,6 +129,7 @@ class WorkQueues:
         if is_full or sum(own) >= most // WAITING_PER_CALLER_DIVISOR:
             self._budget.dropped += 1
             return False
+
         job = self.jobs[name] = _Job(name, steps, size, on_drop, now_us)
         self._size += size
         self._enqueue((caller, False), job, COMMAND_WORK)
@@ -138,6 +141,7 @@ class WorkQueues:
         done = 0
         order = self._order
         self.now_us = now_us
+
         while order and done < allowance:
             self._done, _, key = heappop(order)
             queue = self._queues[key]
@@ -147,10 +151,12 @@ class WorkQueues:
             turn = min(SMALL_WORK, allowance - done) if is_long else 2 * SMALL_WORK
             work = self._take_turn(key, queue, turn, now_us)
             done += work
+
             if queue.jobs:
                 heappush(order, (self._done + work, next(self._numbers), key))
             else:
                 del self._queues[key]
+
         self.alarm.reset()
         return done
 
@@ -177,6 +183,7 @@ class WorkQueues:
             if job.on_drop is not None:
                 job.on_drop()
             return 1
+
         try:
             if not job.has_begun:
                 job.has_begun = True

@@ -90,11 +90,13 @@ class Backups:
         started.
         """
         self.expire(now_us)
+
         # A restore that is run again must not wait long for the download of its killed predecessor.
         lock = self._state_machine.store.records.get(RESTORE_LOCK)
         gives_way = lock not in (None, self._restore_lock) and now_us >= self._asked_us + SILENCE_US
         if self.token is not None and not (self._is_fetched or gives_way):
             return False
+
         self.drop()
         self.token = token
         self._asked_us = now_us
@@ -112,6 +114,7 @@ class Backups:
         self._asked_us = now_us
         if self.with_log:
             self._wake()
+
         number = request.number
         index = 0 if self._head is None else self._head.index
         is_whole = self._head is not None and not self.is_producing
@@ -119,8 +122,10 @@ class Backups:
         if number >= len(self._blocks):
             is_too_far = is_whole and number >= blocks + BACKUP_BLOCKS_AHEAD
             return None if is_too_far else BackupBlock(request.request, index, 0, 0, b"")
+
         received = max(0, number - BACKUP_BLOCKS_AHEAD)
         self._blocks[:received] = [b""] * received
+
         data = self._blocks[number]
         if not data:
             return None

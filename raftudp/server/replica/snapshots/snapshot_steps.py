@@ -75,14 +75,17 @@ class SnapshotSource:
         """Returns the next bytes. After the last ones the state machine is released."""
         head = b"" if self._begun else self._encoder.head(self.head)
         self._begun = True
+
         taken = self._frozen.read()
         self.content = None if head else taken
         if isinstance(taken, RecordsSlice):
             check_sizes(taken)  # a snapshot that can't be loaded must not replace the log
+
         if taken is not None:
             data = head + self._encoder.slice(taken)
             self.work = work_of(SEEK_WORK + slice_work(taken), len(data))
             return data
+
         self.is_read = True
         self.work = 1
         self._frozen.release()
@@ -161,6 +164,7 @@ class OutgoingSnapshots:
         self.work = 1
         if source is None:
             return None if self._head is None else self._produced()
+
         data = source.read()
         content = source.content
         if content is None or self._state_machine.restore is None:
@@ -169,6 +173,7 @@ class OutgoingSnapshots:
             self._blocks.append(RecordsSlice(tuple(content.keys), tuple(content.records)))
         else:
             self._blocks.append(content)
+
         self._offsets.append(self.size_bytes + len(data))
         self.work = source.work
         if source.is_read:
@@ -277,12 +282,14 @@ class _Transfer:
         if message.index != self.index or (message.count and self.count not in {0, message.count}):
             raise DecodeError("pieces of two snapshots with the same number")
         self.count = message.count or self.count
+
         # The sender stays within one window. But its pieces may have to wait here until another
         # window is loaded, so twice as many are allowed.
         if numbers.stop > self._next + 2 * SNAPSHOT_PIECES_AHEAD_MAXIMUM:
             raise DecodeError("a piece too far ahead of the others")
         if 0 < self.count == self._next:
             raise DecodeError("an incomplete snapshot")
+
         for new in self._kept.add(numbers):
             data = piece_of(only(received, new))[0].data
             self._waiting[new.start] = new.stop, memoryview(data)
@@ -303,11 +310,13 @@ class _Transfer:
                 self._next = end
             self._waiting_bytes -= len(data)
             self.work += work_of(1, len(data))
+
             if self.stream is not None:
                 self.stream.write(data)
             for each in self._decoder.feed(data):
                 self.state_machine.load(self._shared(each))
                 self.work += slice_work(each)
+
         head = self._decoder.head
         if head is not None and head.index != self.index:
             raise DecodeError("the index of the snapshot differs from that of its pieces")
@@ -400,8 +409,10 @@ class IncomingSnapshots:
             transfer = self._transfer = _Transfer(
                 piece.leader, message, self._make_state_machine(), stream, self._present
             )
+
         if transfer.arrived is not None:
             return None
+
         try:
             transfer.keep(piece.message)
         except DecodeError as error:

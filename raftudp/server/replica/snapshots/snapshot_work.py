@@ -69,6 +69,7 @@ class SnapshotWork:
         self._server = server
         self._core_inputs = core_inputs
         self._state_machine = state_machine
+
         # The term is in the high bits. A server that restarts and leads again has a higher term, so
         # the numbers of snapshots never repeat.
         number = server.status(0).term << SNAPSHOTS_PER_PROCESS_BITS
@@ -79,6 +80,7 @@ class SnapshotWork:
         """The time until which no snapshot is saved or sent, because one could not be encoded; 0 if
         there is no such pause.
         """
+
         self.backups = Backups(state_machine, self._wake)
         """The backup that a client downloads."""
         self.digests = Digests(state_machine)
@@ -94,6 +96,7 @@ class SnapshotWork:
         """The file of the snapshot that is being saved."""
         self._save_us = NOW
         """When the next part of the snapshot may be written to its file."""
+
         self.is_log_long = True
         """Whether the log was long enough for compaction at the latest call of `compact`; True
         before the first call. If so, `compact` must be called even if the log has not grown.
@@ -104,6 +107,7 @@ class SnapshotWork:
         """
         self.is_transferring = False
         """Whether a snapshot is being sent or received, or a follower waits for one to begin."""
+
         self.alarm: Final = Alarm(self._deadline_us)
         """The alarm that says when `step` must be called."""
         self.load_alarm: Final = Alarm(lambda: NOW if self._incoming.has_work else NEVER)
@@ -142,6 +146,7 @@ class SnapshotWork:
         """
         if self.backups.with_log and self.backups.is_wanted:
             self._back_up(now_us)  # without a quorum, the core may take no step for long
+
         if self._may_save:
             work = self._encode(self._save, now_us)
         elif self._outgoing.is_producing:
@@ -152,6 +157,7 @@ class SnapshotWork:
             work = self.digests.compute()
         else:
             work = self._incoming.free_some() if self._incoming.has_retired else 1
+
         self._save_us = NOW if self._stream is None or self._may_save else now_us + DISK_WAIT_US
         return work
 
@@ -191,6 +197,7 @@ class SnapshotWork:
         if outputs.installed is not None:
             self._install(outputs.installed)
         self._core_inputs += filter(None, map(self._incoming.receive, outputs.pieces_received))
+
         was_wanted = self._is_wanted
         self._is_wanted = False
         work = 0
@@ -202,6 +209,7 @@ class SnapshotWork:
                 work = self._encode(self._produce, now_us)
         elif not outputs.serves_snapshot:
             self._outgoing.release()
+
         self._announce()
         return work
 
@@ -243,6 +251,7 @@ class SnapshotWork:
         if self.is_transferring and self._incoming.is_overtaken(applied):
             # Another leader has sent the entries. The core never installs this snapshot now.
             self.drop_incoming()
+
         restore = self._state_machine.restore
         if restore is not None and restore.new_store is not None:
             restore = None  # its switch has begun
@@ -250,6 +259,7 @@ class SnapshotWork:
         self._restore = restore
         if has_ended:  # the snapshots of a restore would keep a third copy of the data in memory
             self._drop_own()
+
         if 0 < self._retry_us <= now_us:
             self._retry_us = 0
         if (
@@ -259,6 +269,7 @@ class SnapshotWork:
             and not self._retry_us
         ):
             self._begin_saving(self._files)
+
         if has_backup:
             self._back_up(now_us)
         if self.digests.next_index == applied:
@@ -281,6 +292,7 @@ class SnapshotWork:
         self.is_log_long = self._compaction.is_due(entries, size_bytes)
         if not self.is_log_long:
             return 0
+
         first = server.first_log_index
         applied = self._state_machine.last_applied
         first_needed_index = server.first_needed_index(now_us)
@@ -295,6 +307,7 @@ class SnapshotWork:
         )
         if last < first:
             return 0
+
         self._core_inputs.append(LogCompacted(last))
         return (last + 1 - first) // PASSED_PER_KEY
 
@@ -394,14 +407,17 @@ class SnapshotWork:
         if self._retry_us:
             self._is_wanted = True
             return
+
         index = self._outgoing.index
         if index is None or index < self._server.first_log_index - 1:
             if self._state_machine.is_applying:
                 self._is_wanted = True
                 return
+
             self._abandon_saving()  # a follower that needs a snapshot has priority
             self.backups.drop_unfinished()
             self.digests.abandon()
+
             if not self._state_machine.own_machine.is_savable():
                 self._outgoing.release()
                 return
