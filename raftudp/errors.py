@@ -65,8 +65,10 @@ class RaftudpError(Exception):
         error, its `finding` and its flags are copied too.
         """
         if isinstance(why, RaftudpError):
-            self.finding, self.outcome = why.finding, f"{self}{why.outcome}"
-            self.is_overload, self._is_final = why.is_overload, why._is_final
+            self.finding = why.finding
+            self.outcome = f"{self}{why.outcome}"
+            self.is_overload = why.is_overload
+            self._is_final = why._is_final
         self.args = (f"{self}{why}",)
         return self
 

@@ -96,7 +96,8 @@ def expect_run() -> _SharedCluster:
     """
     shared = pytest_run.runs[-1] if pytest_run.runs else None
     if not isinstance(shared, _SharedCluster) or shared.is_configured:
-        pytest_run.runs.append(shared := _SharedCluster())
+        shared = _SharedCluster()
+        pytest_run.runs.append(shared)
     return shared
 
 
@@ -205,7 +206,10 @@ def _reset(cluster: LocalCluster) -> bool:
         cluster.heal()
     try:
         for name in cluster.names:
-            (cluster.start if name in ended else cluster.resume)(name)
+            if name in ended:
+                cluster.start(name)
+            else:
+                cluster.resume(name)
         cluster.wait_until_ready(timeout=READY_TIMEOUT_S)
         with cluster.client() as client:
             after = None

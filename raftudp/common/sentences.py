@@ -20,5 +20,6 @@ class Names(tuple[str, ...]):
 
     def __format__(self, forms: str) -> str:
         if forms:
-            return forms.split("|")[len(self) != 1]
+            index = 0 if len(self) == 1 else 1
+            return forms.split("|")[index]
         return listed(self) if self else ""

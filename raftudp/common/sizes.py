@@ -31,5 +31,10 @@ def size_text(size_bytes: int) -> str:
     while size >= 1_023.5 and power < len(_PREFIXES) - 1:
         size /= 1_024
         power += 1
-    digits = 2 if size < 9.995 else 1 if size < 99.95 else 0
+    if size < 9.995:
+        digits = 2
+    elif size < 99.95:
+        digits = 1
+    else:
+        digits = 0
     return f"{size:.{digits}f} {_PREFIXES[power]}iB"

@@ -266,8 +266,8 @@ class Download:
             if block.blocks and number >= block.blocks:
                 raise DecodeError(f"{server} sends more blocks than the backup has")
             writer.write(block.data)
-            number = number + 1
-            fetched_bytes = fetched_bytes + len(block.data)
+            number += 1
+            fetched_bytes += len(block.data)
             self._deadline_s = self._settings.clock() + self._settings.timeout_s
             self._tell(fetched_bytes, block.size_bytes)
         self._token = token

@@ -359,7 +359,8 @@ class _Contents:
             self._revision = taken.changed_at + taken.revisions.offset
         elif isinstance(taken, MachineSlice) and taken.version:
             if not self._machine:
-                self._machine, self._machine_version = taken.name, taken.version
+                self._machine = taken.name
+                self._machine_version = taken.version
                 self._machine_digest.update(f"{taken.name} {taken.version}\n".encode())
             self._machine_digest.update(taken.data)
 

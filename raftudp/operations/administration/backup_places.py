@@ -371,7 +371,9 @@ class ReadOnce:
     def _copy_more(self, copy: TemporaryCopy) -> bool:
         """Append the next block of the stream to `copy`. Returns False at the end of the stream."""
         try:
-            copy.write(data := self._read_in_time(self._timeout_s if copy.size_bytes else inf))
+            timeout_s = self._timeout_s if copy.size_bytes else inf
+            data = self._read_in_time(timeout_s)
+            copy.write(data)
         except OSError as error:
             where = f"{copy.directory}: " if copy.directory else ""
             raise self._not_copied(f"{where}{error.strerror}") from None

@@ -44,9 +44,10 @@ class ChangeCount:
         """Count the next keys."""
         if not keys:
             return
+        earlier = self._folder
         if not self.keys:
             self._group_below(_common_folder(min(keys), max(keys)))
-        elif not all(map(bytes.startswith, keys, repeat(earlier := self._folder))):
+        elif not all(map(bytes.startswith, keys, repeat(earlier))):
             self._group_below(_common_folder(min(earlier, *keys), max(earlier, *keys)))
             self._groups = Counter({group_of(earlier, self._pattern): self.keys})
         self.keys += len(keys)
@@ -58,7 +59,8 @@ class ChangeCount:
             self._groups = Counter({**largest, last: self._groups[last]})
 
     def _group_below(self, folder: bytes) -> None:
-        self._folder, self._pattern = folder, group_pattern(folder)
+        self._folder = folder
+        self._pattern = group_pattern(folder)
 
     @property
     def names(self) -> str:
@@ -103,6 +105,10 @@ def count_changes(all_changes: Iterable[ConditionalChange]) -> list[ChangeCount]
     """How many keys are added, changed and deleted."""
     added, changed, deleted = map(ChangeCount, ("add", "change", "delete"))
     for change in all_changes:
-        kind = added if change.before is None else deleted if change.after is None else changed
-        kind.add(change.key)
+        if change.before is None:
+            added.add(change.key)
+        elif change.after is None:
+            deleted.add(change.key)
+        else:
+            changed.add(change.key)
     return [added, changed, deleted]

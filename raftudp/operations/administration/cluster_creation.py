@@ -135,9 +135,11 @@ class _MemberProgress(NamedTuple):
     def unheard(self) -> list[str]:
         """The names of the running members that have never answered the leader."""
         leader = self.evidence.leader
+        if leader is None:
+            return []
         return [
             one.name
-            for one in (() if leader is None else leader.followers)
+            for one in leader.followers
             if one.last_heard_us is None and one.name not in (*self.gone, *self.silent)
         ]
 
@@ -313,7 +315,9 @@ class _Creation(AdministrativeCommand):
         before_creation()
         confirm(lost, self._confirmation_lines(content))
         # In a later recovery epoch than the first, revisions begin above those of the lost cluster.
-        epoch = content.cluster.epoch + (content.state is not MarkerState.CREATING)
+        epoch = content.cluster.epoch
+        if content.state is not MarkerState.CREATING:
+            epoch += 1
         fresh = self._new_content(self._require_all_empty(content), epoch)
         if not self._marker.replace(content, fresh):
             return self._earlier()
@@ -345,7 +349,9 @@ class _Creation(AdministrativeCommand):
         )
         if self.stays_empty:
             lines.append(CLIENTS_CONTINUE)
-        return [*([note] if note else []), *lines, last]
+        if note:
+            lines.insert(0, note)
+        return [*lines, last]
 
     # -- the first membership ---------------------------------------------------------------------
 

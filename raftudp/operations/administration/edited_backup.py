@@ -52,7 +52,8 @@ class EditedBackup:
                 start = 0
                 for key in waiting[:due]:
                     after = bisect_right(keys, key)
-                    end = after - (after > 0 and keys[after - 1] == key)
+                    is_in_slice = after > 0 and keys[after - 1] == key
+                    end = after - 1 if is_in_slice else after
                     if start < end:
                         yield RecordsSlice(keys[start:end], records[start:end])
                     yield from self._new([key])

@@ -133,7 +133,8 @@ class _Received:
         self.restart()
 
     def restart(self) -> None:
-        self._tail, self._snapshot = TailDecoder(), SnapshotDecoder()
+        self._tail = TailDecoder()
+        self._snapshot = SnapshotDecoder()
         self._replay: Replay | None = None
         self._size_bytes = 0
 

@@ -126,8 +126,10 @@ class ProgramKeys:
         )
 
     def _left_out(self, edits: Edits, found: Folders) -> dict[str, list[bytes]]:
+        if not edits:
+            return {}
         left_out: dict[str, list[bytes]] = {}
-        for key, record in records_of(self._backup) if edits else ():
+        for key, record in records_of(self._backup):
             if key not in edits:
                 continue
             new = edits[key]
@@ -176,7 +178,8 @@ class ProgramKeys:
                 continue
             undecided = [one for one in folders if not one.startswith(self._chosen)]
             shown = ", ".join(map(shown_key, undecided[:EXAMPLES]))
-            shown += " and others" * (len(undecided) > EXAMPLES)
+            if len(undecided) > EXAMPLES:
+                shown += " and others"
             what = f"keys of {program.name} below {shown}"
             if not undecided:
                 yield f"Found keys of {program.name}. Because of --keep, they are not restored."
@@ -261,13 +264,17 @@ def _still_guarded(running: Folders, present: CheckedBackup) -> Iterator[bytes]:
         for folder, one in running.items()
         for name, value in one.guard
     }
-    for key, record in records_of(present) if guards else ():
+    if not guards:
+        return
+    for key, record in records_of(present):
         if key in guards and key_value_of(key, record).value == guards[key][1]:
             yield guards[key][0]
 
 
 def _without_keys(data: CheckedBackup, prefixes: tuple[bytes, ...]) -> tuple[bytes, ...]:
-    for key, _ in records_of(data) if prefixes else ():
+    if not prefixes:
+        return ()
+    for key, _ in records_of(data):
         if key.startswith(prefixes):
             prefixes = tuple(one for one in prefixes if not key.startswith(one))
     return prefixes

@@ -175,7 +175,8 @@ def restore(
             backup = stack.enter_context(open_backup(path))
             if (etcd := backup.facts.etcd) is not None and etcd.refusal:
                 raise BackupError(etcd.refusal)
-            for warning in etcd.warnings if etcd else backup.facts.data_warnings:
+            warnings = etcd.warnings if etcd else backup.facts.data_warnings
+            for warning in warnings:
                 settings.progress(warning)
             settings.show_work("asking the servers", None)
             if options.resumes:
@@ -583,8 +584,9 @@ class _Run:
                 return present
             case ShowPreview(lines):
                 self._warn_of_other_options()
-                for line in () if self._is_previewed else lines:
-                    self._settings.progress(line)
+                if not self._is_previewed:
+                    for line in lines:
+                        self._settings.progress(line)
             case AskToReplace(present, lines):
                 self._warn_of_other_options()
                 self._present.check_place(present, is_resumed=self._is_resumed)

@@ -42,7 +42,8 @@ class UnusedPrefixes:
             at = 0
             for _ in range(min(_CANDIDATES_PER_SECTION, CANDIDATES_MAXIMUM - len(candidates))):
                 if at < len(keys):
-                    candidates.add(candidate := _cut_like(prefix, keys[at]))
+                    candidate = _cut_like(prefix, keys[at])
+                    candidates.add(candidate)
                     at = bisect_left(keys, prefix_end(candidate))
 
     def warnings(self) -> list[str]:
@@ -61,5 +62,7 @@ class UnusedPrefixes:
 
 def _cut_like(prefix: bytes, key: bytes) -> bytes:
     """Cut `key` after as many slash-separated components as `prefix` has."""
-    parts = 1 + prefix.strip(b"/").count(b"/") + key.startswith(b"/")
+    parts = 1 + prefix.strip(b"/").count(b"/")
+    if key.startswith(b"/"):
+        parts += 1
     return key.removesuffix(b"".join(key.split(b"/", parts)[parts:]))

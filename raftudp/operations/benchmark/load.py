@@ -178,14 +178,15 @@ class LoadGenerator:
         The results are recorded in `level` as they arrive. `tick` is called regularly. `among`
         selects the clients.
         """
-        self._operations, self._level = operations, level
+        self._operations = operations
+        self._level = level
         self._is_over = False
         level.began_us = level.ended_us = sweep_us = monotonic_us()
         end_us = None if seconds is None else level.began_us + int(seconds * 1e6)
         clients = self._clients[among]
         share, rest = divmod(level.outstanding, len(clients))
         for place, client in enumerate(clients):
-            client.idle = share + (place < rest)
+            client.idle = share + 1 if place < rest else share
             client.failed = 0
             self._turn(client)
         timeout = SWEEP_US / (1e6 if IS_LINUX else 1e3)  # `poll` takes milliseconds
@@ -286,7 +287,8 @@ class LoadGenerator:
                 client.failed += 1
             else:
                 tally.latencies.record(time_us - began_us)
-                tally.done += not is_over
+                if not is_over:
+                    tally.done += 1
                 client.idle += 1
         self._under_way -= len(completions)
 

@@ -91,7 +91,9 @@ class DiskLog:
         `tail`: the records after the latest of `snapshots`. `level`: the feature level in the
         manifest.
         """
-        self._identity, self._log_state, self._level = identity, replace(log_state), level
+        self._identity = identity
+        self._log_state = replace(log_state)
+        self._level = level
         self._last_index_before = dict(segments)
         self._snapshots = list(snapshots)
         self._roll(
@@ -106,7 +108,9 @@ class DiskLog:
         if self._segment is not None:
             self._segment.close()
             self._segment = None
-        self._last_index_before, self._snapshots, self._level = {}, [], 0
+        self._last_index_before = {}
+        self._snapshots = []
+        self._level = 0
         set_all_aside(self._files)
         write_manifest(self._files, Manifest(self._server))
 

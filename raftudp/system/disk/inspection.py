@@ -183,7 +183,9 @@ def replay_directory(files: Files, found: Inspection, replay: Replay) -> Snapsho
 
 
 def _levels_in(log: LogContent | None) -> Iterator[int]:
-    for _, kind, data in [] if log is None else log.entries:
+    if log is None:
+        return
+    for _, kind, data in log.entries:
         if kind is EntryKind.LEVEL and isinstance(data, int):
             yield data
 

@@ -209,7 +209,9 @@ class LogWorker(Worker):
         self.durations.note(took_us)
         if took_us > SLOW_WRITE_US:
             took_us = self.pauses.running_us(began_us, self.written_us)
-        self.latest_write_us, self.writing_since_us = took_us, 0
+        # In this order, another thread that sees no write in progress also sees its duration.
+        self.latest_write_us = took_us
+        self.writing_since_us = 0
         if took_us > SLOW_WRITE_US:
             recent = (each for each in self.slow_writes if began_us - each[0] < RECENT_WRITE_US)
             self.slow_writes = (*recent, (self.written_us, took_us))

@@ -262,7 +262,8 @@ class AddressBook:
                 new = self._places[name] = _Place(host_port)
                 if place is not None:
                     new.resolved = place.resolved
-                    new.heard_from, new.heard_us = place.heard_from, place.heard_us
+                    new.heard_from = place.heard_from
+                    new.heard_us = place.heard_us
                 self._ask(name, now_us)
 
     def add_if_unknown(self, name: str, host_port: str, now_us: int) -> None:
@@ -279,7 +280,8 @@ class AddressBook:
         place = self._places.get(sender.name)
         if place is None:
             return
-        place.heard_from, place.heard_us = address, now_us
+        place.heard_from = address
+        place.heard_us = now_us
         self._sources[sender] = (address, now_us)
         self._sources.move_to_end(sender)
         if len(self._sources) > IDENTITIES_REMEMBERED_MAXIMUM:

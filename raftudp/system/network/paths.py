@@ -101,7 +101,8 @@ class SizeSearch:
         `number` grows from round to round. `route_bytes` is the largest datagram that this
         machine's route to the receiver allows. Most paths carry exactly that size.
         """
-        self._round, self._route_bytes = number, route_bytes
+        self._round = number
+        self._route_bytes = route_bytes
         self.datagram_bytes = min(self.datagram_bytes, route_bytes)
         if route_bytes < self._passed_bytes:
             self._start_again()
@@ -134,7 +135,8 @@ class SizeSearch:
         if size_bytes > self._passed_bytes or self.is_settled:
             self._losses = 0
         if size_bytes > self._passed_bytes:
-            self._passed_bytes, self.is_settled = size_bytes, False
+            self._passed_bytes = size_bytes
+            self.is_settled = False
         if self._lost_bytes is not None and size_bytes >= self._lost_bytes:
             self._lost_bytes = None
         self._unanswered = [size for size in self._unanswered if size > size_bytes]
@@ -159,13 +161,17 @@ class SizeSearch:
                 self._settle()
 
     def _settle(self) -> None:
-        self.datagram_bytes, self.is_settled, self._losses = self._passed_bytes, True, 0
+        self.datagram_bytes = self._passed_bytes
+        self.is_settled = True
+        self._losses = 0
 
     def _start_again(self) -> None:
         """Restart the search, because the path no longer carries a size that passed before."""
         self.datagram_bytes = min(self.datagram_bytes, DATAGRAM_BYTES_MINIMUM)
-        self._passed_bytes, self._lost_bytes = SMALL_PROBE_BYTES, None
-        self.is_settled, self._losses = False, 0
+        self._passed_bytes = SMALL_PROBE_BYTES
+        self._lost_bytes = None
+        self.is_settled = False
+        self._losses = 0
         self._first_valid_round = self._round
 
 
@@ -322,7 +328,8 @@ class Paths(Generic[ReceiverT]):
     def _begin_round(self, receiver: ReceiverT, path: _Path, now_us: int) -> None:
         if path.round and not path.is_answered:
             path.timeout_us = min(2 * path.timeout_us, TIMEOUT_US_MAXIMUM)
-        path.round, path.began_us = next(self._numbers), now_us
+        path.round = next(self._numbers)
+        path.began_us = now_us
         path.is_used = path.is_answered = False
         self._paths.move_to_end(receiver)
         self._wake(receiver, path, now_us + path.timeout_us)
@@ -337,9 +344,8 @@ class Paths(Generic[ReceiverT]):
         sizes = path.search.begin_round(path.round, max(route_bytes, SMALL_PROBE_BYTES), now_us)
         for size_bytes in (*sizes, SMALL_PROBE_BYTES):
             data = bytes(size_bytes - overhead_bytes)
-            if probe := self._encrypt(
-                receiver, Part(first + size_bytes, 0, 2, len(data) + 1, data)
-            ):
+            part = Part(first + size_bytes, 0, 2, len(data) + 1, data)
+            if probe := self._encrypt(receiver, part):
                 self._socket.send_whole(*probe)
 
     def _wake(self, receiver: ReceiverT, path: _Path, when_us: int) -> None:

@@ -393,9 +393,8 @@ class UdpSocket:
             if own in self._usual_addresses:
                 self._pairs[key] = peer
                 return peer
-            self.tells_addresses = (
-                True  # the address was added after the start, or exists only in a route
-            )
+            # The address was added after the start, or exists only in a route.
+            self.tells_addresses = True
             self._pairs.clear()
             if self._native is not None:
                 self._native.forget_senders()

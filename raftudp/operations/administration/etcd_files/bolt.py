@@ -176,7 +176,8 @@ class _Walk:
         is_leaf = kind == _LEAF
         read_bytes = len(data)
         table = data[at:free] if free <= read_bytes else self._read(start + at, free - at)
-        for fields in (_LEAF_ELEMENT if is_leaf else _BRANCH_ELEMENT).iter_unpack(table):
+        layout = _LEAF_ELEMENT if is_leaf else _BRANCH_ELEMENT
+        for fields in layout.iter_unpack(table):
             flags, distance, key_bytes, value_bytes = fields if is_leaf else (0, *fields[:2], 0)
             # Keys and values follow the elements without gaps. So a wrong count or size shows.
             key_at = free

@@ -15,8 +15,10 @@ from raftudp.errors import DecodeError
 from raftudp.limits import LEASE_TTL_MS_MAXIMUM
 
 Fields: TypeAlias = list[Any]
-_NUMBER, _BYTES = 0, 2
-"""The wire types of protobuf that etcd's records have."""
+_NUMBER = 0
+"""Protobuf's wire type for the numbers in etcd's records."""
+_BYTES = 2
+"""Protobuf's wire type for their other fields."""
 _REVISION: Final = struct.Struct(">Qc8x")
 """The layout of a key in etcd's bucket `key`, which has one record per change: the main revision,
 `_`, and the number of the change in that revision (skipped here). The key of a deletion has a `t`
@@ -115,7 +117,9 @@ def _fields(record: bytes, absent: Fields) -> Fields:
     size_bytes = len(record)
     try:
         while at < size_bytes:
-            field, kind, number = record[at] >> 3, record[at] & 7, record[at + 1]
+            field = record[at] >> 3
+            kind = record[at] & 7
+            number = record[at + 1]
             at += 2
             if number >= 0x80:
                 number, at = _varint(record, at - 1)
@@ -123,7 +127,8 @@ def _fields(record: bytes, absent: Fields) -> Fields:
                 raise DecodeError("a field is repeated, or has a wrong type")
             last = field
             if kind == _BYTES:
-                fields[field - 1] = record[at : (at := at + number)]
+                fields[field - 1] = record[at : at + number]
+                at += number
             else:
                 fields[field - 1] = number - 2**64 if number >= 2**63 else number
     except IndexError:

@@ -182,7 +182,8 @@ class EtcdSnapshot:
         rows = list[_Row]()
         size_bytes = 0
         for row in self._index.execute("SELECT * FROM keys ORDER BY key"):
-            size_bytes += (row_bytes := len(row[0]) + LONG_HEAD_BYTES + row[_VALUE_BYTES])
+            row_bytes = len(row[0]) + LONG_HEAD_BYTES + row[_VALUE_BYTES]
+            size_bytes += row_bytes
             if size_bytes > SNAPSHOT_SLICE_BYTES and rows:
                 yield self._slice_of(rows)
                 rows = []
@@ -347,8 +348,10 @@ class EtcdSnapshot:
         for text, condition in _REFUSED:
             if count := self._count(condition):
                 names = list(map(shown_key, islice(self._keys_where(condition), NAMES_MAXIMUM)))
-                names += ["..."] * (count > NAMES_MAXIMUM)
-                lines.append(f"- {count} key{'s' * (count > 1)} {text}: {', '.join(names)}")
+                if count > NAMES_MAXIMUM:
+                    names.append("...")
+                noun = "keys" if count > 1 else "key"
+                lines.append(f"- {count} {noun} {text}: {', '.join(names)}")
         if not lines:
             return ""
         first = f"{self} can't be restored, because raftudp can't store these keys:"
