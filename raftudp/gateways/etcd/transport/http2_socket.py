@@ -33,10 +33,10 @@ LINGER_S: Final = 1.0
 and the caller could lose the last frames.
 """
 MANY_CALLS: Final = 128
+"""Number of calls on one connection at which its parsing is throttled."""
 CROWD_CALLS: Final = 1_024
 """Number of open calls at which the whole gateway counts as crowded. A crowded gateway throttles
-the parsing of a connection that has `SOME_CALLS` calls. Otherwise throttling begins at
-`MANY_CALLS`.
+the parsing of a connection that has only `SOME_CALLS` calls.
 """
 UNPAID_S: Final = 2.0
 """How long the cost of a connection's last parsing step is remembered. The scheduler charges that
@@ -47,6 +47,7 @@ LARGE_CALLS_MAXIMUM: Final = 16
 time.
 """
 WRITE_WORK: Final = work_of(OUTPUT_BYTES, 16)
+"""The cost of one write to the socket, in the scheduler's units of work."""
 
 
 class StreamCall(ABC):
@@ -58,11 +59,14 @@ class StreamCall(ABC):
         self._stream = stream
         self.task: asyncio.Task[None] | None = None
         self.earlier_calls = len(socket.calls) - socket.lasting_calls
+        """Number of short calls that were running on the connection when this one began."""
         self.large_calls = socket.large_calls
         self.is_lasting = False
         """Whether the call may stay open for ever, such as a watch."""
         self._arrival: asyncio.Future[None] | None = None
+        """The future on which the call waits for more of its request."""
         self._departure: asyncio.Future[None] | None = None
+        """The future on which the call waits until its queued data is sent."""
 
     @abstractmethod
     async def answer(self) -> None:
@@ -121,13 +125,16 @@ class StreamCall(ABC):
         while stream.unsent_bytes:
             unsent_bytes = stream.unsent_bytes
             sent_bytes = sender.sent_bytes
+
             self._departure = self._socket.loop.create_future()
             try:
                 async with StallTimer(HTTP_TRANSFER_TIMEOUT_S):
                     await self._departure
             except TimeoutError:
                 # A full socket has its own limit, and other streams may have had their turns.
-                is_others_turn = self._socket.is_paused or sender.sent_bytes != sent_bytes
+                is_others_turn = (
+                    self._socket.is_write_buffer_full or sender.sent_bytes != sent_bytes
+                )
                 is_waiting = stream.send_window > 0 and is_others_turn
                 if stream.unsent_bytes == unsent_bytes and not is_waiting:
                     self._socket.end_stalled(stream, with_others=not is_others_turn)
@@ -136,6 +143,17 @@ class StreamCall(ABC):
 class Http2Socket:
     """Connects a socket with its calls in HTTP/2. `new_call` makes the call for each new stream.
     `on_stall` is called when streams are reset because the caller does not read them.
+
+    `http2` holds the protocol's state and buffers, and does no I/O. This class decides when it
+    parses and when its output is written. Work that does not fit into this event-loop iteration
+    continues in a task, in steps that the fair scheduler (`Turns`) allows.
+
+    A connection ends in these steps:
+
+    1. Either side announces the end with GOAWAY, the gateway in `stop`. Running calls go on.
+    2. When no call is left, `_flush` closes `http2`. A protocol error closes it at once.
+    3. `_flush` writes the last frames, and `_end` closes the socket, after `LINGER_S` at most.
+    4. The transport reports `connection_lost`. This can also happen at any earlier time.
     """
 
     def __init__(
@@ -146,37 +164,56 @@ class Http2Socket:
         limits: CallLimits,
         on_stall: Callable[[], None],
     ) -> None:
-        self._on_stall = on_stall
-        self._events = events
-        self._limits = limits
-        self.large_calls = asyncio.Semaphore(LARGE_CALLS_MAXIMUM)
         self._connection = connection
         self._transport = connection.transport
         self._new_call = new_call
+        self._events = events
+        self._limits = limits
+        self._on_stall = on_stall
         self.loop = asyncio.get_running_loop()
         self.http2 = Http2Connection(ETCD_CALLS_MAXIMUM, ETCD_HEAD_BYTES_MAXIMUM)
+
+        # Calls
         self.calls: dict[Stream, StreamCall] = {}
         self.lasting_calls = 0
-        self.is_paused = False
-        """Whether the transport's write buffer is full. No frames are parsed meanwhile, because
-        each new request would add an answer.
-        """
+        """Number of long-lived calls among `calls`."""
+        self.large_calls = asyncio.Semaphore(LARGE_CALLS_MAXIMUM)
+
+        # Reading
         self._is_reading = True
+        """Whether the transport reads from the socket. It pauses while too much is unparsed."""
         self._parsing: asyncio.Task[None] | None = None
-        self._writing: asyncio.Task[None] | None = None
-        """The task that writes the remaining data when one write was not enough, in steps that the
-        fair scheduler (`Turns`) allows. None otherwise.
-        """
-        self._will_flush = False
-        self._is_stopping = False
-        self._has_ended = False
+        """The task that parses frames which had to wait for the scheduler. None otherwise."""
         self._unpaid_work = 0
+        """The cost of that task's last parsing step, which is charged before its next step."""
         self._unpaid_until_s = 0.0
-        self._timer: asyncio.TimerHandle | None = None
-        self._sent_bytes = 0
+        """The event-loop time after which `_unpaid_work` is no longer charged."""
+
+        # Writing
+        self.is_write_buffer_full = False
+        """Whether the transport has called `pause`, and not yet `resume`. No frames are parsed
+        meanwhile, because each new request would add an answer.
+        """
+        self._is_flush_scheduled = False
+        self._writing: asyncio.Task[None] | None = None
+        """The task that writes the remaining data when one write was not enough. None otherwise."""
+
+        # The delayed acknowledgement of `GO_PING`
+        self._ping_timer: asyncio.TimerHandle | None = None
+        """The timer that acknowledges the ping after `GO_PING_DELAY_S`."""
+        self._sent_bytes_at_ping = 0
         """The value of `Sender.sent_bytes` when `GO_PING` was last acknowledged before its delay
         ended. If that counter has grown since, a pending ping is acknowledged with the next write.
         """
+
+        # The end
+        self._has_announced_end = False
+        """Whether `stop` was called. The client's GOAWAY sets only `http2.is_ending`."""
+        self._has_stopped_writing = False
+        """Whether the last frame was written, or the connection was lost."""
+        self._linger_timer: asyncio.TimerHandle | None = None
+        """The timer that closes the socket `LINGER_S` after the last frame."""
+
         self.flush_soon()
 
     # -- reading ----------------------------------------------------------------------------------
@@ -189,7 +226,7 @@ class Http2Socket:
     def _parse_or_wait(self) -> None:
         turns = self._connection.urgent_share.turns
         while self._parsing is None and self._can_parse():
-            if turns.take_now(0):
+            if turns.take_now(0):  # this only asks, because the cost is not known yet
                 turns.take_now(self._parse())
             else:
                 self._parsing = self.loop.create_task(self._parse_in_turns())
@@ -211,7 +248,9 @@ class Http2Socket:
         self._control_reading()
 
     def _can_parse(self) -> bool:
-        return self.http2.has_frames and not (self.is_paused or self._transport.is_closing())
+        return self.http2.has_frames and not (
+            self.is_write_buffer_full or self._transport.is_closing()
+        )
 
     def _parse(self) -> int:
         """Parse some frames, and return their cost in the scheduler's units of work.
@@ -224,11 +263,13 @@ class Http2Socket:
         calls = len(self.calls)
         work = http2.parse(self.loop.time())
         self._handle_changes()
+
         is_crowd = len(self.calls) >= SOME_CALLS and self._limits.open_calls >= CROWD_CALLS
         if (calls >= MANY_CALLS or is_crowd) and not self.lasting_calls:
             work += CALL_WORK * max(len(self.calls) - calls, 0)
-        if http2.owes_ping and self._timer is None:
-            self._timer = self.loop.call_later(GO_PING_DELAY_S, self._answer_ping)
+
+        if http2.owes_ping and self._ping_timer is None:
+            self._ping_timer = self.loop.call_later(GO_PING_DELAY_S, self._answer_ping)
         if http2.sender.has_output or http2.is_ending:
             self.flush_soon()
         return work
@@ -247,7 +288,7 @@ class Http2Socket:
                 call.wake()
 
     def _answer_ping(self) -> None:
-        self._timer = None
+        self._ping_timer = None
         self.http2.answer_ping()
         self.flush_soon()
 
@@ -287,10 +328,12 @@ class Http2Socket:
         not long-lived, the connection's other overdue short calls are then reset too. Otherwise
         each of them would in turn take the freed memory and stall.
         """
-        if (call := self.calls.get(stream)) is None or (
-            call.is_lasting and self._events.has_room()
-        ):
+        call = self.calls.get(stream)
+        if call is None:
             return
+        if call.is_lasting and self._events.has_room():
+            return
+
         stalled = {stream: call}
         since_s = self.loop.time() - HTTP_TRANSFER_TIMEOUT_S
         if with_others and not call.is_lasting:
@@ -299,6 +342,7 @@ class Http2Socket:
                 for other, each in self.calls.items()
                 if other.has_all and other.opened_s <= since_s and not each.is_lasting
             }
+
         for other, each in stalled.items():
             # Go's client resumes its watches after an internal error, but not after a cancel.
             self.http2.reset(other, Reason.INTERNAL_ERROR if each.is_lasting else Reason.CANCEL)
@@ -317,27 +361,29 @@ class Http2Socket:
 
     def flush_soon(self) -> None:
         """Write after this event-loop iteration, so that its answers share a system call."""
-        if not self._will_flush:
-            self._will_flush = True
+        if not self._is_flush_scheduled:
+            self._is_flush_scheduled = True
             self.loop.call_soon(self._flush)
 
     def _flush(self) -> None:
-        self._will_flush = False
+        self._is_flush_scheduled = False
         http2 = self.http2
         if http2.is_ending and not (self.calls or http2.has_frames):
             http2.close()
-        if self._has_ended or self._transport.is_closing():
+        if self._has_stopped_writing or self._transport.is_closing():
             return
-        if http2.is_closed or not self.is_paused:
+
+        if http2.is_closed or not self.is_write_buffer_full:
             self._write()
+
         if http2.is_closed:
             self._end()
         elif self._writing is None and self._can_write():
             self._writing = self.loop.create_task(self._write_in_turns())
 
     def _write(self) -> None:
-        if self.http2.owes_ping and self.http2.sender.sent_bytes != self._sent_bytes:
-            self._sent_bytes = self.http2.sender.sent_bytes
+        if self.http2.owes_ping and self.http2.sender.sent_bytes != self._sent_bytes_at_ping:
+            self._sent_bytes_at_ping = self.http2.sender.sent_bytes
             self.http2.answer_ping()
         if data := self.http2.take_output():
             self._transport.write(data)
@@ -352,15 +398,17 @@ class Http2Socket:
         self._writing = None
 
     def _can_write(self) -> bool:
-        return self.http2.sender.has_data and not (self.is_paused or self._transport.is_closing())
+        return self.http2.sender.has_data and not (
+            self.is_write_buffer_full or self._transport.is_closing()
+        )
 
     def pause(self) -> None:
         """Stop parsing and writing frames, because the socket's write buffer is full."""
-        self.is_paused = True
+        self.is_write_buffer_full = True
 
     def resume(self) -> None:
         """Resume parsing and writing frames, because the socket's write buffer has room again."""
-        self.is_paused = False
+        self.is_write_buffer_full = False
         self._parse_or_wait()
         self.flush_soon()
 
@@ -370,23 +418,26 @@ class Http2Socket:
         """Tell the client with GOAWAY to start no more calls on this connection, and close the
         connection when its running calls have ended.
         """
-        if not self._is_stopping:
-            self._is_stopping = True
+        if not self._has_announced_end:
+            self._has_announced_end = True
             self.http2.announce_end()
             self.flush_soon()
 
     def _end(self) -> None:
-        self._has_ended = True
+        """Report a faulty client, and begin to close the socket. The last frame is written."""
+        self._has_stopped_writing = True
         reason, text = self.http2.closed_for
         if reason is not Reason.NO_ERROR:
             self._connection.report_end(
                 "flood" if reason is Reason.ENHANCE_YOUR_CALM else "protocol",
                 f"HTTP/2 {reason.name}: {text}",
             )
-        self._control_reading()
-        if self._timer is not None:
-            self._timer.cancel()
-        self._timer = self.loop.call_later(LINGER_S, self._transport.close)
+
+        self._control_reading()  # what still arrives is read and discarded
+        if self._ping_timer is not None:
+            self._ping_timer.cancel()
+        self._linger_timer = self.loop.call_later(LINGER_S, self._transport.close)
+
         if not self._transport.can_write_eof():
             self._transport.close()  # TLS waits for the caller's last message itself
         elif not self._transport.is_closing():
@@ -397,9 +448,9 @@ class Http2Socket:
 
     def connection_lost(self) -> None:
         """End all calls."""
-        self._has_ended = True
+        self._has_stopped_writing = True
         self.http2.close()
         self._handle_changes()
-        for work in (self._parsing, self._writing, self._timer):
+        for work in (self._parsing, self._writing, self._ping_timer, self._linger_timer):
             if work is not None:
                 work.cancel()
