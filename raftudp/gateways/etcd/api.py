@@ -54,6 +54,7 @@ class EtcdApi(Application):
         self._batches = Batches(self._submissions)
         self._streams = StreamLimits()
         self._metrics = EtcdMetrics(gateway)
+
         routes = [Route(path, _JsonEndpoint(self), methods=["POST"]) for path in BY_JSON_PATH]
         routes += probe_routes(gateway)
         shared = self.shared
@@ -113,12 +114,14 @@ class EtcdApi(Application):
             large_calls=stream.large_calls if stream else None,
             is_http2=stream is not None,
         )
+
         call = JsonCall(request, send, method.request, is_stream=method.stream is not None)
         scope["state"]["route"] = method.path
         if not method.is_lasting:  # nobody would read the answer
             origin.connection.task_to_cancel = asyncio.current_task()
         elif stream is not None:
             stream.keep()
+
         try:
             await call.run(
                 self._answer_json(method, call, origin, stream.earlier_calls if stream else 0),
@@ -155,12 +158,14 @@ class EtcdApi(Application):
         if method.needs_token:
             caller.accept(await caller.identify())
             call.token_name = caller.token.name
+
         name = call.token_name or origin.address
         with self._streams.use(method, name, takes_connection=not origin.is_http2):
             if method.stream is not None:
                 await origin.connection.urgent_share.take(CALL_WORK)
                 await method.stream(caller, call)
                 return
+
             assert method.answer is not None, "a lasting method has one of the two"
             request = only_request(await call.receive())
             await caller.share.take(CALL_WORK)
@@ -184,6 +189,7 @@ class EtcdApi(Application):
             message = "A request failed because of a bug."
             self.gateway.log.error("http_failed", message=message, exc_info=error)
             return EtcdError(Code.INTERNAL, "raftudp: a bug. Report it with the gateway's log")
+
         if failure.is_worth_logging:
             reason = str(error.__cause__ or error)
             refusal = HttpError(failure.http_status, reason)

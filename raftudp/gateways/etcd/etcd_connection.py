@@ -122,6 +122,7 @@ class _EtcdConnection(Connection):
         address: str = (scope["client"] or ("",))[0]
         if trusted := self._api.gateway.settings.trusted_proxies:
             address = caller_address(Request({**scope, "headers": head.fields}), trusted)
+
         host = headers.get(b":authority") or headers.get(b"host", b"")
         token = headers.get(b"token") or headers.get(b"authorization") or b""
         return CallOrigin(

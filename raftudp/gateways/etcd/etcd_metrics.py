@@ -59,6 +59,7 @@ class EtcdMetrics(Collector):
             "Leaders that this gateway has seen.",
             self._leader_changes,
         )
+
         if (use := self._use) is not None:
             for name in ("size", "size_in_use"):
                 text = "The memory of the data, as it counts for the data limit."

@@ -138,6 +138,7 @@ class Caller(KnownCaller):
         advice = f"Ask the administrator {remedy}"
         if key is not None and key.startswith(reserved):
             advice = f"Keys that begin with {reserved.decode()} are reserved: use another key"
+
         return HttpError(
             403,
             f"the {kind} {name!r} does not have the right '{right}'{target}. {advice}",
@@ -239,14 +240,17 @@ class Caller(KnownCaller):
         await self._permit(read=list(expect), write=[*put, *delete, *([lock.name] if lock else [])])
         size_bytes = sum(len(key) + len(value) for key, value in put.items())
         await self._connection.share.take(work_of(size_bytes, len(expect) + len(put) + len(delete)))
+
         async with self.audited("transaction", *put, *delete, size_bytes=size_bytes):
             if lock is None:
                 return _met(await self._keys.transact(expect, put, delete))
+
             key, value, _ = (await self._held(lock)).item
             if key in expect:
                 raise HttpError(
                     400, f"lock is a condition for {quoted(key)}: remove it from expect"
                 )
+
             version = await self._keys.transact({**expect, key: value}, put, delete)
             if version is None:
                 await self._held(lock)  # if the lock was the reason, say so
@@ -312,6 +316,7 @@ class Caller(KnownCaller):
         readable = self._rights.read
         if keys_after is None:
             return await keys.lease_page(lease, None)
+
         _check_length(keys_after)
         async with self._shared.list_slots:
             info, more = await keys.lease_page(lease, keys_after and keys_after + b"\0")
@@ -323,6 +328,7 @@ class Caller(KnownCaller):
                 raise self._lease_refusal("read") from None
             if not all(key in readable for key in info.keys):  # a key may have left the lease since
                 raise self._lease_refusal("read")
+
             work = work_of(sum(map(len, info.keys)), len(info.keys))
             await self._connection.share.take(MESSAGE_WORK * work)
         return info, more
@@ -399,6 +405,7 @@ class Caller(KnownCaller):
         # A short wait could end before a slow cluster answers. So the first attempt does not wait,
         # and has the gateway's whole timeout.
         timeout_s = wait_s if wait_s >= self._gateway.settings.timeout_s else 0
+
         while True:
             lock = new_lock(timeout=timeout_s)
             claims.append(lock)
@@ -412,6 +419,7 @@ class Caller(KnownCaller):
                     raise
             else:
                 return held.token, held.left_s
+
             has_waited = timeout_s > 0
             timeout_s = (end_us - boot_us()) / 1_000_000
             if has_waited or timeout_s <= 0:

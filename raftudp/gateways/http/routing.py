@@ -75,12 +75,14 @@ async def _answer(
     if isinstance(handler, WithoutToken):
         refuse_unsupported_headers(request, has_etag=False)
         return await handler.handle(request)
+
     try:
         caller = caller_of(request, await identify(request))
     except HttpError as error:
         if isinstance(handler, RunsOnce) and header(request, b"idempotency-key"):
             raise_for_all_attempts(error)
         raise
+
     refuse_unsupported_headers(request, has_etag=has_etag)
     try:
         return await handler(request, caller)
@@ -118,6 +120,7 @@ async def identify(request: Request) -> ValidToken:
     shared = shared_of(request)
     authenticator = shared.gateway.authenticator
     scheme, _, text = (header(request, b"authorization") or "").partition(" ")
+
     if scheme.lower() == "bearer":
         return await authenticator.identify(text.strip())
     if scheme.lower() == "basic" and authenticator.has_users_file:  # else it is meant for a proxy
@@ -125,6 +128,7 @@ async def identify(request: Request) -> ValidToken:
         return await authenticator.log_in(*_user_and_password(text), source)
     if cookie := request.cookies.get(cookie_name(request)):
         return await shared.sign_in.identify(cookie)
+
     advice = "add the header 'Authorization: Bearer TOKEN'"
     if authenticator.has_users_file:
         advice += ", or send a user and password, as with `curl --user NAME`"

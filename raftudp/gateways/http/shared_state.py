@@ -37,10 +37,12 @@ class HttpState:
         self.request_records = RequestRecords(client, settings.timeout_s, gateway.start_task)
         self.sign_in = SignIn(client, gateway.authenticator)
         start_housekeeping(gateway, is_etcd=False)
+
         self.keys = VersionedKeys(client)
         self.watches = SharedWatches(client, gateway.turns)
         self.list_slots = Slots(LISTS_MAXIMUM)
         self.long_lists = Slots(LONG_CALLS_AT_A_TIME)
+
         self.watch_quota = Quota(
             HTTP_WATCHES_MAXIMUM, "watches", settings.watches_per_token, HTTP_TOKEN_WATCHES_MAXIMUM
         )

@@ -82,9 +82,11 @@ class SignIn:
             raise HttpError(
                 429, f"the token has {HTTP_CODES_MAXIMUM} unused codes: wait until they expire"
             )
+
         code = secrets.token_hex(16)
         key = _key_of(code)
         self._issued[key] = _Issued(identity.name, now_s + CODE_S, None)
+
         try:
             signed = self._sign(identity, key.decode(), CODE_S)
             await self._client.put(key, signed, ttl=CODE_S, timeout=STORE_TIMEOUT_S)

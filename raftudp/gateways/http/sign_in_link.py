@@ -25,6 +25,7 @@ def request_link(url: str, token: str) -> str:
         is_valid = False
     if not is_valid:
         raise ConfigurationError(f"--url {url!r} is not valid: write http://HOST:PORT")
+
     try:
         with closing(connection):
             path = f"{parts.path.rstrip('/')}/v1/codes"
@@ -37,6 +38,7 @@ def request_link(url: str, token: str) -> str:
         ) from None
     except (ValueError, OverflowError, RecursionError, HTTPException):
         answer = None
+
     match answer:
         case {"code": str(code)} if code.isalnum():
             return sign_in_url(url, code)

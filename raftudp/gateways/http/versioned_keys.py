@@ -147,6 +147,7 @@ class VersionedKeys:
                 cursor.advance(listing, limit)
                 items = [item for item in listing.items if not item.key.startswith(keys.excluded)]
                 yield items, Position(listing.cluster, listing.revision)
+
                 if listing.items and (last := listing.items[-1].key).startswith(keys.excluded):
                     last_excluded = (keys.excluded + _LAST_KEY)[:KEY_BYTES_MAXIMUM]
                     cursor.after = max(last, last_excluded)

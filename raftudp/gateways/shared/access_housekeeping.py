@@ -51,10 +51,12 @@ async def _keep_marks(gateway: Gateway, *, is_etcd: bool) -> None:
     checked = None
     needs_tokens = authenticator.has_users_file or authenticator.takes_certificates
     revision = 0
+
     while True:
         if cluster != gateway.cluster:
             cluster = gateway.cluster
             authenticator.limited.save_again()
+
         try:
             if is_etcd or authenticator.has_users_file:
                 before = revision
@@ -70,6 +72,7 @@ async def _keep_marks(gateway: Gateway, *, is_etcd: bool) -> None:
                 await authenticator.limited.save()
         except ClientError as error:
             await _after_failure(gateway, error)
+
         await asyncio.sleep(INTERVAL_S)
 
 

@@ -64,6 +64,7 @@ class Application:
         scope["state"] = state
         request = Request(scope, receive)
         began_s = time.monotonic()
+
         try:
             refuse_foreign_pages(request, self.gateway.settings.allowed_hosts)
             found = self._routes.find(scope)
@@ -101,6 +102,7 @@ class Application:
         """The answer to a request that has failed."""
         if isinstance(error, HttpError):
             return error.response()
+
         if isinstance(error, HTTPException):
             headers = error.headers or {}
             text = "there is no such path: /v1/openapi.json describes all requests"
@@ -109,6 +111,7 @@ class Application:
             response = HttpError(error.status_code, text).response()
             response.headers.update(headers)
             return response
+
         message = "A request failed because of a bug."
         self.gateway.log.error("http_failed", message=message, exc_info=error)
         text = "the request failed because of a bug in raftudp: report it with the gateway's log"
@@ -140,6 +143,7 @@ class Application:
         second = int(time.monotonic())
         self._lines_in_second = self._lines_in_second + 1 if second == self._second else 1
         self._second = second
+
         if self._lines_in_second <= LINES_PER_SECOND:
             self.gateway.log.warning(
                 "http_refused",

@@ -128,12 +128,14 @@ class Authenticator:
         self._timeout_s = settings.timeout_s
         self.has_users_file: Final = settings.users_file is not None
         self.takes_certificates: Final = settings.tls_client_ca_file is not None
+
         self.limited: Final = LimitedNames(client)
         self.login_records: Final = LoginRecords(client, start_task)
         key_file = settings.key_file if self.has_users_file else None
         keys = LoginKeys(key_file, lambda: self.administrator.sha256)
         self.users: Final = Users(settings.users_file, keys, self.login_records)
         self.read_users_file()
+
         self._latest: OrderedDict[str, _Read] = OrderedDict()
         """The latest read of each token's record, by name. A name is cached only if it had a record
         or came from a verified certificate, so callers can't fill the cache with invented names.
@@ -166,11 +168,14 @@ class Authenticator:
         sha256 = hash_of(token)
         if (accepted := self._accepted.get(sha256)) and self._still_holds(accepted):
             return accepted.identity
+
         if (user := name_in_login(token)) is not None:
             return await self._find_login(user, token)
+
         matches = _equal_to(sha256)
         if administrator := _matching(self._administrator, matches):
             return administrator
+
         name = name_in(token) or ADMINISTRATOR
         if name in self.users.by_name:
             raise HttpError(401, name_conflict(name))
@@ -204,6 +209,7 @@ class Authenticator:
         user = self.users.by_name.get(name)
         # The log gets this text. An unknown name may be a password in the wrong field.
         refusal = HttpError(401, "the user or the password is wrong")
+
         if user is None:
             try:
                 if (identity := await self.identify(password)).name == name:
@@ -213,6 +219,7 @@ class Authenticator:
                     raise
         else:
             refusal.log_fields = {"user": name}
+
         declared = None if user is None else user.password
         checks = self.users.checks
         text = password.encode(errors="surrogatepass")
@@ -268,6 +275,7 @@ class Authenticator:
             await self._load_marks(name or names.default)
         if names.default is not None and not await self._is_known(name):
             name = names.default
+
         found: User | ValidToken | None = self.users.by_name.get(name)
         if found is None and NAME.fullmatch(name):
             found = await self._token_named(name)
@@ -278,6 +286,7 @@ class Authenticator:
                 " --anonymous-token gives. A name that had rights of its own gets no others."
                 " Declare it in --users-file, or use `raftudp access add`",
             )
+
         return ValidToken(names.common_name or name, found.rights, b"", names)
 
     async def has_lost_password(self, name: str) -> bool:
@@ -391,6 +400,7 @@ class Authenticator:
         read = self._latest.get(name)
         if read is not None and read.asked_us >= since_us:
             return read
+
         end_s = asyncio.get_running_loop().time() + self._timeout_s
         earlier = self._reading.get(name)
         deadline_s: float | None = None
@@ -398,11 +408,13 @@ class Authenticator:
         while True:
             if (task := self._reading.get(name)) is None:
                 task = self._reading[name] = asyncio.create_task(self._read(name))
+
             try:
                 async with asyncio.timeout_at(deadline_s):
                     result = await asyncio.shield(task)
             except TimeoutError:
                 raise HttpError(503, _UNCHECKED) from failure
+
             if not isinstance(result, ClientError):
                 if result.asked_us >= since_us:
                     return result
@@ -426,6 +438,7 @@ class Authenticator:
             return error
         finally:
             del self._reading[name]
+
         record = None if item is None else decode_record(name, item.value)
         read = _Read(record, asked_us, is_known)
         if item is None:

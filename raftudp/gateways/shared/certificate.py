@@ -60,6 +60,7 @@ class Certificate:
         self._settings = settings
         paths = certificate_file, settings.tls_key_file, settings.tls_client_ca_file
         self.paths = list(filter(None, paths))
+
         self.context = _Context(ssl.PROTOCOL_TLS_SERVER)
         """The TLS context for new connections. Each reload creates a new context, so a client can't
         resume its TLS session after its certificate authority was removed.
@@ -72,6 +73,7 @@ class Certificate:
         """Number of times that the certificates or the revocation lists were loaded successfully.
         When it rises, open connections must be checked again.
         """
+
         self._revoked: Revoked = {}
         self._parsed_authorities: list[x509.Certificate] = []
         self.expiries: dict[str, Expiry] = {}
@@ -85,6 +87,7 @@ class Certificate:
         """
         context = self._new_context()
         found = {"certificate": _expiries(self._load_pair(context), self._certificate_file)}
+
         if (path := self._settings.tls_client_ca_file) is not None:
             try:
                 _ask_for_certificates(context, self._read(path, pem.CERTIFICATES))
@@ -94,6 +97,7 @@ class Certificate:
             # A renewed authority replaces the one with the same name.
             expiries = _expiries(context.authorities, path)
             found["authority"] = list({each.subject: each for each in expiries}.values())
+
         self._parsed_authorities = _parsed(context.authorities)
         self.context = context
         self.loads += 1
@@ -134,10 +138,12 @@ class Certificate:
         assert isinstance(context, _Context), "only those are used"
         if (certificate := connection.getpeercert(binary_form=True)) is None:
             return None
+
         if not context.authorities <= authorities:
             chain = _chain(connection, "get_verified_chain") or [certificate]
             if not any(_is_signed_by(each, authorities) for each in chain):
                 return TlsRefusal(TlsReason.UNKNOWN_AUTHORITY, "its authority was removed")
+
         if any(self._revoked.values()):
             chain = _chain(connection, "get_unverified_chain") or [certificate]
             if len(sent := _parsed(chain)) < len(chain):
@@ -168,9 +174,11 @@ class Certificate:
             keys = self._read(path, pem.KEYS)
         except (OSError, pem.PemError) as error:
             raise refusal(f"{path} can't be used for HTTPS", error, _PAIR_ADVICE) from None
+
         what = f"{self._certificate_file} and {path} can't be used for HTTPS"
         if (count := len(set(keys))) > 1:
             raise refusal(what, ValueError(f"there are {count} keys"), "give only one")
+
         try:
             with as_path(chain) as chain_path, as_path(keys) as key_path:
                 # Without a password, OpenSSL could ask for one at the terminal.

@@ -229,6 +229,7 @@ class ChangeFeed:
         self._open_source = open_source
         self._share = share
         self._pause_s = pause_s
+
         self.revision = 0
         """The revision up to which the feed has passed all changes to its readers."""
         self._read_up_to: float = 0
@@ -240,6 +241,7 @@ class ChangeFeed:
         """An event that is set and at once cleared whenever the feed has distributed an answer, or
         a reader has joined.
         """
+
         self._readers: dict[KeyRange, dict[FeedReader, None]] = {}
         self.reader_count = 0
         self._index = RangeIndex()
@@ -258,6 +260,7 @@ class ChangeFeed:
             reader.may_change_numbers and reader.revision >= self.revision + FAR_REVISIONS
         ):
             return False
+
         if reader.key_range not in self._readers:
             self._readers[reader.key_range] = {}
             self._index.add(reader.key_range)
@@ -323,10 +326,12 @@ class ChangeFeed:
                     if key_range not in batches:
                         batches[key_range] = Batch(read.revision, reading)
                     batches[key_range].add(change, encodings, size_bytes)
+
             work += 1 + tests // 4
             if work >= PIECE_WORK:
                 await self._share.take(work)
                 work = 0
+
         takers = (
             (one, batch) for at, batch in batches.items() for one in list(self._readers.get(at, ()))
         )
@@ -334,6 +339,7 @@ class ChangeFeed:
             await self._share.take(work)
             for reader, batch in piece:
                 reader.take(batch)
+
         if self._task is asyncio.current_task():
             self.revision = max(self.revision, read.revision)
             self._wake()

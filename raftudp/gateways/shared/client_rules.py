@@ -72,6 +72,7 @@ def first_revoked(
             if all(each.serial_number in revoked.get(each.issuer, ()) for each in named):
                 found = named
             issuers += [each.issuer for each in named if each.issuer not in seen]
+
         if not found:
             return None
         return f"'{found[0].subject.rfc4514_string()}' (serial number {found[0].serial_number:X})"

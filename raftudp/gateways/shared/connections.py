@@ -104,6 +104,7 @@ class Connections:
                 gateway.tls_refusals.note(refusal, address, time.monotonic())
                 if refusal.reason is TlsReason.UNKNOWN_AUTHORITY:
                     count += 1
+
         if count:
             message = "An authority was removed. The connections of its clients were closed."
             gateway.log.info("authority_removed", message=message, closed=count)
@@ -141,6 +142,7 @@ class Connection(asyncio.Protocol):
         self.closed: asyncio.Future[None] = self._loop.create_future()
         self.share = Share(connections.application.gateway.turns)
         self.urgent_share = Share(connections.application.gateway.urgent_turns)
+
         self._parser: httptools.HttpRequestParser | None = self._new_parser()
         """The request parser. None if no further request is accepted. Then all that arrives is
         discarded.
@@ -159,12 +161,14 @@ class Connection(asyncio.Protocol):
         body.
         """
         self._discarded_bytes = 0
+
         self._running: _Exchange | None = None
         self._receiving: _Exchange | None = None
         """The running request while its body is still arriving, otherwise None."""
         self._is_reading = True
         self.task_to_cancel: asyncio.Task[Any] | None = None
         """The task that is cancelled if the connection ends."""
+
         self.writable = asyncio.Event()
         self.writable.set()
         self.last_read_s = self.idle_since_s = self._loop.time()
@@ -188,13 +192,16 @@ class Connection(asyncio.Protocol):
             "client": _host_and_port(transport.get_extra_info("peername")),
             "root_path": "",
         }
+
         self._hang_up = select.poll()
         self._socket = transport.get_extra_info("socket")
         if IS_LINUX:
             self._hang_up.register(self._socket.fileno(), select.POLLRDHUP)
+
         self._connections.open.add(self)
         self._check_later()
         self.tls: ssl.SSLObject | None = transport.get_extra_info("ssl_object")
+
         if self._connections.is_closing:
             transport.close()
         elif not self._connections.make_room(self):
@@ -260,9 +267,11 @@ class Connection(asyncio.Protocol):
             part = arrived[:size]
             del arrived[:size]
             self._framing_bytes += len(part)
+
             if self._receiving is None and not (self._follows_cr and part == b"\n"):
                 part = with_cr_lf(part)
             self._follows_cr = self._receiving is None and part.endswith(b"\r")
+
             try:
                 self._parse(self._parser, part)
             except httptools.HttpParserError as error:
@@ -270,6 +279,7 @@ class Connection(asyncio.Protocol):
             else:
                 if self._framing_bytes > _FRAMING_BYTES_MAXIMUM:
                     self._refuse(head_too_large(self._url))
+
         if waiting is not None:
             waiting.wake()
         self.control_reading()
@@ -305,11 +315,13 @@ class Connection(asyncio.Protocol):
         assert parser is not None, "it has called this method"
         if self._framing_bytes > _FRAMING_BYTES_MAXIMUM:
             raise head_too_large(self._url)
+
         method = parser.get_method().decode()
         version = version_of(parser.get_http_version())
         url, body_bytes = check_head(method, self._url, version, headers)
         if parser.should_upgrade():
             return  # see `_parse`
+
         path, _, query = url.partition(b"?")
         text = path.decode("ascii")
         scope = {
@@ -322,10 +334,12 @@ class Connection(asyncio.Protocol):
             "headers": headers,
             CONNECTION: self,
         }
+
         self._url = b""
         self._headers = []
         self._framing_bytes = 0
         self._body_bytes_left = body_bytes
+
         exchange = _Exchange(self, scope, keep_alive=parser.should_keep_alive())
         self._running = self._receiving = exchange
         exchange.task = self._loop.create_task(self._run(exchange))
@@ -404,12 +418,14 @@ class Connection(asyncio.Protocol):
         try:
             if not self.writable.is_set():
                 await self.writable.wait()
+
             scope = exchange.scope
             application = self._connections.application
             share = self.urgent_share if application.is_urgent(scope) else self.share
             await share.take(CALL_WORK)
             if self.closed.done():
                 return
+
             if scope["method"] == "GET":  # nobody would read the answer
                 self.task_to_cancel = exchange.task
             await application(scope, exchange.receive, exchange.send, exchange.send_whole)
@@ -514,12 +530,14 @@ class Connection(asyncio.Protocol):
             paused_s = now_s - due_s + HTTP_TRANSFER_TIMEOUT_S / CHECKS_PER_TIMEOUT
             self.idle_since_s = min(self.idle_since_s + paused_s, now_s)
             self.last_read_s = min(self.last_read_s + paused_s, now_s)
+
         read_bytes, unsent_bytes = _progress_of(self._socket)
         if read_bytes != self._read_bytes:
             self._read_bytes = read_bytes
             self.last_read_s = now_s
             if unsent_bytes:
                 self.idle_since_s = now_s
+
         may_expire = self._running is None and (not self._is_kept or self.transport.is_closing())
         has_expired = may_expire and now_s - self.idle_since_s >= self._idle_timeout_s
         silent_s = now_s - self.last_read_s
@@ -542,6 +560,7 @@ class _Exchange:
         self._connection = connection
         self.scope = scope
         self.keep_alive = keep_alive and scope["http_version"] == "1.1"
+
         self.body = bytearray()
         """The part of the body that has arrived, and that the application has not read."""
         self.has_whole_body = False
@@ -552,6 +571,7 @@ class _Exchange:
         self.is_body_begun = False
         """Whether the application has read a part of the body."""
         self._is_body_read = False
+
         self._changed: asyncio.Event | None = None
         self._start: Message | None = None
         """Status and headers, until they are sent together with the first part of the body."""
@@ -572,6 +592,7 @@ class _Exchange:
         while not (connection.closed.done() or self.is_answered):
             if self.error is not None:
                 raise self.error
+
             if self.body or (self.has_whole_body and not self._is_body_read):
                 part = bytes(self.body)
                 self._is_body_read = self.has_whole_body
@@ -579,6 +600,7 @@ class _Exchange:
                 self.body.clear()
                 connection.control_reading()
                 return {"type": "http.request", "body": part, "more_body": not self.has_whole_body}
+
             if not (self.has_whole_body or self._was_asked_for_body):
                 self._ask_for_body()
             self._changed = self._changed or asyncio.Event()
@@ -598,6 +620,7 @@ class _Exchange:
         if message["type"] == "http.response.start":
             self._start = message
             return
+
         body = message.get("body", b"")
         more = message.get("more_body", False)
         head = b"" if self._start is None else self._head_of(self._start)
@@ -607,6 +630,7 @@ class _Exchange:
         elif self._is_chunked:
             body = b"%x\r\n%b\r\n" % (len(body), body) if body else b""
             body += b"" if more else b"0\r\n\r\n"
+
         self._write(head + body)
         if more:
             await self._connection.writable.wait()

@@ -35,6 +35,7 @@ def _check(
     # Nearly all requests have the same arguments.
     host, origin, relation = (None if each is None else each.decode("latin-1") for each in sent)
     host = (host or "localhost").lower()
+
     # A site can point its own name to 127.0.0.1 (DNS rebinding). Then only Host shows it.
     if not _is_known(host, allowed_hosts) and _is_loopback(own_address):
         raise HttpError(
@@ -42,12 +43,14 @@ def _check(
             f"the host name {_PORT.sub('', host)!r} is not allowed: use localhost or an IP address,"
             f" or start the gateway with --allow-host {_site_of(origin or '') or host}",
         )
+
     if origin is not None:
         site = _site_of(origin)
         with_port = f"{site}:{443 if origin.lower().startswith('https:') else 80}"
         is_foreign = not {site, with_port} & {host, *allowed_hosts}
     else:  # images and scripts are loaded without Origin. A link to the start page is harmless.
         is_foreign = (relation or "none") not in ("none", "same-origin") and not is_start_page
+
     if is_foreign:
         text = "pages of other sites can't use the gateway"
         if site := _site_of(origin or ""):

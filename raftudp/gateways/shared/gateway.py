@@ -47,12 +47,14 @@ class Gateway:
         self.keyspace = keyspace_of(self.client)
         self.log = log
         self.authenticator = Authenticator(client, settings, self.start_task)
+
         self.watched: list[WatchedFiles] = []
         self.watch_files("token_file", [settings.token_file], self.authenticator.read_token_file)
         if settings.key_file is not None and settings.key_file.is_file():
             # The client reads this file by itself, but does not tell if it is refused.
             check = partial(require_cluster_key, settings.key_file)
             self.watch_files("key_file", [settings.key_file], check)
+
         self.tls_refusals = TlsRefusals(log)
         self.certificate = None
         if settings.tls_certificate_file is not None:
@@ -61,6 +63,7 @@ class Gateway:
             if (path := settings.client_crl_file) is not None:
                 load = partial(self.certificate.load_revoked, path)
                 self.watch_files("revocation_list", [path], load)
+
         self.closed_connections = ClosedConnections(log)
         self.turns = Turns()
         """The scheduler that shares the event loop fairly among ordinary requests."""
@@ -72,6 +75,7 @@ class Gateway:
         """The memory for the bodies of large requests."""
         self.written_bytes: Counter[str] = Counter()
         """Bytes written since the start, by token name. They show who has filled the store."""
+
         self.stopping = asyncio.Event()
         self.is_ready = False
         """Whether any replica answered the latest status check, and there is no `version_problem`.
@@ -91,10 +95,12 @@ class Gateway:
         """The cluster's identity, as the latest leader has reported it. When it changes, data may
         have been lost.
         """
+
         self._tasks: set[asyncio.Task[None]] = set()
         self._is_closed = False
         self._log_timeouts: set[asyncio.Timeout] = set()
         self._may_wait_for_log = True
+
         if settings.users_file is not None:
             users = self.authenticator.users
             self.watch_files("users_file", users.files, self.authenticator.read_users_file)
@@ -193,15 +199,18 @@ class Gateway:
         self.statuses = {one.server: one.answer for one in await self.client.status() if one.answer}
         answers = self.statuses.values()
         self.cluster = next((one.cluster for one in answers if one.role == "leader"), self.cluster)
+
         # The members that are too old for a later release can still serve this gateway.
         not_later = [one for one in answers if not is_later(one.version, __version__)]
         problem = str(unusable_cluster(answers) or stopped_rollout(not_later) or "")
         if problem and problem != self.version_problem:
             self.log.warning("replicas_too_old", message=problem)
         self.version_problem = problem
+
         self.is_ready = bool(answers) and not problem
         self.readiness_checked.set()
         self.readiness_checked.clear()
+
         found = {answer.cluster.cluster_id for answer in answers if answer.cluster}
         if found and self.client.cluster_id not in {None, *found}:
             self.log.warning(

@@ -45,6 +45,7 @@ class GatewayLog:
         self._backlog = backlog = LogBacklog(descriptor)
         self.drain = backlog.drain
         self.finish = backlog.finish
+
         self._audit_log = new_logger(log_format, log_level, descriptor, backlog)
         log = new_logger(log_format, log_level, descriptor, _OtherLines(backlog))
         self.debug = log.debug
@@ -52,6 +53,7 @@ class GatewayLog:
         self.warning = log.warning
         self.error = log.error
         self.exception = log.exception
+
         self.has_debug = log_level.lower() == "debug"
         """Whether lines of the level `debug` are written."""
         self._has_info = self.has_debug or log_level.lower() == "info"
@@ -112,6 +114,7 @@ class GatewayLog:
                 f' "level": "info", {_audit_json(change)},'
                 f' "keys": [{", ".join(map(_key_json, keys))}], "bytes": {size_bytes}}}\n'
             )
+
             if self._held is None:
                 self._json.write(line)
             elif len(self._held) + len(line) <= PIPE_BUF:

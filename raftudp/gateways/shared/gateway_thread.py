@@ -34,12 +34,14 @@ class GatewayThread:
         self.log_file = cluster.directory / f"{name}.jsonl"  # `*.log` are the logs of replicas
         create_token_file(self.token_file)
         self.token = read_token_file(self.token_file)[0]
+
         self._settings = GatewaySettings(
             tuple(cluster.addresses.values()),
             cluster.key_file,
             self.token_file,
             str(cluster.marker_file),
         )
+
         self._log = self.log_file.open("ab")
         try:
             self._listener = listen_on(HostPort(HOST, port))
@@ -47,6 +49,7 @@ class GatewayThread:
             self._listener = listen_on(HostPort(HOST, 0))
         self.port: int = self._listener.getsockname()[1]
         self.url = f"http://{HOST}:{self.port}"
+
         self._api = api
         self._thread = threading.Thread(target=self._run, name=f"raftudp {name}", daemon=True)
         self._lock = threading.Lock()

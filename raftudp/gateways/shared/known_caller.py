@@ -122,6 +122,7 @@ class KnownCaller:
         name = self.identity.name
         executed = self._executed
         self._executed = None
+
         if executed is None:
             outcome = DONE if error is None else _outcome_after(error)
         elif executed[0]:
@@ -129,6 +130,7 @@ class KnownCaller:
             keys, size_bytes = executed
         else:
             outcome = NOT_DONE
+
         if outcome != NOT_DONE:
             self.may_have_changed = True
         if outcome == DONE:
@@ -137,6 +139,7 @@ class KnownCaller:
                 for dropped, _ in written.most_common()[WRITERS_MAXIMUM // 2 :]:
                     del written[dropped]
             written[name] += size_bytes
+
         gateway.log.audit_change((name, self.address, operation, outcome), keys, size_bytes)
 
 

@@ -38,6 +38,7 @@ class LogBacklog:
         # Other processes share the file, so it can't be made non-blocking.
         self._room = select.poll()
         self._room.register(descriptor, select.POLLOUT)
+
         self._lock = threading.Lock()
         self._waiting: deque[tuple[bytes, float]] = deque()
         """The log lines that are not written yet, each with the monotonic time at which it was
@@ -104,6 +105,7 @@ class LogBacklog:
                 # of systemd's journal. The other three quarters take the last lines.
                 if self._is_finishing or self._room.poll(POLL_MS):
                     rest = self._write_some(rest)
+
             with self._lock:
                 self._waiting.popleft()
                 self.size_bytes -= len(data)

@@ -159,6 +159,7 @@ class PasswordChecks:
         async with self._turn(("connection", connection)) as own:
             if connection in self._failed and own.length > WAITING_MAXIMUM:
                 raise HttpError(429, "too many logins after a wrong password: send one at a time")
+
             async with self._turn((source.address, password)) as shared:
                 self._mark(connection, has_failed=True)  # now, because the caller may cancel
                 if any(hmac.compare_digest(one, text) for one in shared.wrong):
@@ -179,12 +180,15 @@ class PasswordChecks:
         while self._due_s and next(iter(self._due_s.values())) <= clock():
             self._due_s.popitem(last=False)
         due_s = max(self._due_s.get(key, 0.0), clock())
+
         if not source.is_connected():
             raise ClientDisconnect
         if (wait_s := due_s - clock() - (FREE_FAILURES - 1) * PAUSE_S) > 0:
             await asyncio.sleep(wait_s)
+
         self._due_s[key] = due_s + PAUSE_S
         self._due_s.move_to_end(key)
+
         if not self._is_recent(password, text):
             async with self._turn(("address", source.address)):
                 if not await self._hash(password, text):

@@ -75,6 +75,7 @@ class Answers(Collector):
         """
         switch = os.environ.get("PROMETHEUS_DISABLE_CREATED_SERIES", "")
         has_created = switch.lower() not in ("true", "1", "t")
+
         requests = CounterMetricFamily(
             "raftudp_http_requests",
             "Requests that were answered.",
@@ -86,6 +87,7 @@ class Answers(Collector):
             requests.add_metric((route, method, str(status)), sum(one.counts), created_s)
             by_route.setdefault(route, []).append(one)
         yield requests
+
         name = "raftudp_http_request_duration_seconds"
         text = "Time from a request to the start of its answer."
         durations = HistogramMetricFamily(name, text, labels=("route",))
@@ -142,6 +144,7 @@ class Probes:
         self._gateway = gateway
         registry = self._registry = CollectorRegistry()
         ProcessCollector(registry=registry)
+
         self.answers = Answers()
         registry.register(self.answers)
         registry.register(gateway.closed_connections)
@@ -150,6 +153,7 @@ class Probes:
             registry.register(_Expiries(gateway.certificate))
         if gauges.others is not None:
             registry.register(gauges.others)
+
         pools = [gateway.body_memory, *gauges.answer_memories]
         for name, text, read in (
             (

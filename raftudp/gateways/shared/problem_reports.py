@@ -68,11 +68,13 @@ class ProblemReports:
         if self._expiring != before or abs(now_s - self._logged_s) >= LOG_INTERVAL_S:
             self._logged_s = now_s
             self._write_log()
+
         if not self._written:
             self._renewed_s = now_s
         elif abs(now_s - self._renewed_s) >= WRITE_INTERVAL_S:
             self._renewed_s = now_s
             self._written = dict.fromkeys(self._written)
+
         values = {file: report.encode() for file, report in self._expiring.items()}
         for files in self._gateway.watched:
             if files.error:

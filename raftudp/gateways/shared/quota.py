@@ -53,6 +53,7 @@ class Quota:
         """
         if not amount:
             return
+
         own_maximum = self._per_token.of(token_name)
         if own_maximum is None:
             own_maximum = self._token_maximum
@@ -63,6 +64,7 @@ class Quota:
                 f" {self._what} at this gateway: end some of them, or ask the administrator for a"
                 " higher limit",
             )
+
         if self.used >= self._maximum:
             error = HttpError(
                 429,
@@ -70,6 +72,7 @@ class Quota:
                 " later, or run more gateways",
             )
             raise error.naming_top_token(self._by_token)
+
         self.used += amount
         self._by_token[token_name] += amount
 

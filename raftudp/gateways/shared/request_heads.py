@@ -68,18 +68,21 @@ def check_head(
                 "the header Transfer-Encoding is not supported here: send the body uncompressed,"
                 " with Content-Length or in the chunks of HTTP/1.1",
             )
+
     if head_bytes > HTTP_HEAD_BYTES_MAXIMUM:
         raise head_too_large(url)
     if len(hosts) > 1 or (not hosts and version == "1.1"):
         raise HttpError(400, f"the request has {len(hosts)} headers Host: send exactly one")
     if method == "CONNECT":
         raise HttpError(400, "this gateway is not a proxy: send the request itself, not CONNECT")
+
     if not url.startswith(b"/") and (method, url) != ("OPTIONS", b"*"):
         if not (whole := _WHOLE_URL.fullmatch(url)):
             raise HttpError(400, "the URL is not valid: send a path that begins with /")
         headers[:] = [each for each in headers if each[0] != b"host"] + [(b"host", whole[1])]
         hosts = [*hosts, whole[1]]
         url = b"/" + whole[2]
+
     if not all(map(_HOST.fullmatch, hosts)):
         raise HttpError(400, "Host is not valid: send a name or an address, and perhaps a port")
     return url, body_bytes

@@ -71,24 +71,29 @@ async def _receive_body(request: Request, bytes_maximum: int) -> bytes:
     more = True
     timer: StallTimer | None = None
     since_bytes = 0
+
     while more:
         timer = timer or StallTimer(HTTP_TRANSFER_TIMEOUT_S)
         message = await _receive_in_time(request, timer)
         if message["type"] == "http.disconnect":
             raise ClientDisconnect
+
         body += message["body"]
         more = message["more_body"]
         if len(body) > bytes_maximum:
             raise _too_large(bytes_maximum)
+
         if len(body) > HTTP_SMALL_BYTES and state["body_memory"] is None:
             await _wait_for_memory(request, bytes_maximum if more else len(body))
             timer = None
             since_bytes = len(body)
+
         # A known caller with a small body may be very slow, because it keeps nobody waiting.
         is_harmless = state["token_name"] and state["body_memory"] is None
         if more and len(body) - since_bytes >= (1 if is_harmless else HTTP_PROGRESS_BYTES):
             timer = None
             since_bytes = len(body)
+
     if (reservation := state["body_memory"]) is not None:
         reservation.resize(min(len(body), reservation.size))
     return bytes(body)
@@ -99,6 +104,7 @@ async def _wait_for_memory(request: Request, size_bytes: int) -> None:
     memory = gateway_of(request).body_memory
     part = memory.part_of(request.scope["client"])
     reservation = state["body_memory"] = Reservation(part, state["token_name"] or "")
+
     try:
         async with StallTimer(HTTP_TRANSFER_TIMEOUT_S):
             await reservation.wait_for(size_bytes)

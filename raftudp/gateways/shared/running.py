@@ -55,6 +55,7 @@ async def serve(
     _raise_file_limit()
     loop = asyncio.get_running_loop()
     loop.set_exception_handler(partial(_log_failure, log))
+
     async with AsyncClient(
         settings.servers,
         key_file=settings.key_file,
@@ -68,17 +69,21 @@ async def serve(
             scheme = "https" if gateway.certificate else "http"
             url = f"{scheme}://{HostPort(*listener.getsockname()[:2])}"
             accepting = await _accept(gateway, connections, listener)
+
             message = f"The gateway listens at {url}."
             log.info("started", message=message, url=url, version=__version__)
             for warning in settings.warnings:
                 log.warning("doubtful_setting", message=warning)
+
             reports = ProblemReports(f"{socket.gethostname()}:{listener.getsockname()[1]}", gateway)
             gateway.keep_running(reports.follow)
+
             await gateway.stopping.wait()
             accepting.close()
             await connections.close(settings.timeout_s + 1)
         finally:
             await gateway.close()
+
     log.info("stopped", message="The gateway has stopped.")
     log.finish()
 

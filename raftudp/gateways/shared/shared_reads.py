@@ -44,6 +44,7 @@ class SharedReads(Generic[RequestT, ResultT]):
         task, callers = read
         result: asyncio.Future[ResultT] = loop.create_future()
         callers[result] = None
+
         try:
             return await result
         except asyncio.CancelledError:
@@ -72,9 +73,11 @@ class SharedReads(Generic[RequestT, ResultT]):
     async def _send(self, request: RequestT) -> None:
         if self._wait_s and (earlier := self._sent.get(request)):
             await asyncio.wait([earlier], timeout=self._wait_s)
+
         task, callers = self._unsent.pop(request)
         self._sent[request] = task
         self._popular = request if len(callers) > 1 else None
+
         try:
             result = await self._ask(request)
         except Exception as error:

@@ -58,6 +58,7 @@ def refusal_of(error: ssl.SSLError) -> TlsRefusal:
             else TlsReason.INVALID_CERTIFICATE
         )
         return TlsRefusal(reason, f"its certificate is not valid ({error.verify_message})")
+
     words = (error.reason or "unknown error").lower().replace("_", " ")
     if " alert " in words:
         text = f"it has ended the handshake ({words}). Check that it trusts this gateway"
@@ -81,9 +82,11 @@ class TlsRefusals:
     def note(self, refusal: TlsRefusal, address: str, now_s: float) -> None:
         """Count a refusal, and log it if the rate limit allows. `now_s` is the monotonic time."""
         self.counts[refusal.reason] += 1
+
         if now_s >= self._interval_end_s:
             self._interval_end_s = now_s + LOG_INTERVAL_S
             self._logged.clear()
+
         logged = self._logged[refusal.reason]
         if address not in logged and len(logged) < LOGGED_ADDRESSES_MAXIMUM:
             logged.add(address)

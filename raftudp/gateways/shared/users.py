@@ -98,6 +98,7 @@ class Users:
         self.checks: Final = PasswordChecks()
         self.keys: Final = keys
         self._records = records
+
         self._file_id = ""
         self._fingerprints: dict[str, _Fingerprint] = {}
         self._retired: dict[str, set[Password]] = {}

@@ -44,6 +44,7 @@ class WatchedFiles:
         self._paths = paths
         self._load = load
         self._log = log
+
         self._seen = self._used = self._digests()
         self.error = ""
         """The error message from the latest attempt to reload the files. Empty if that succeeded,
@@ -53,6 +54,7 @@ class WatchedFiles:
         """The digests of the files when loading them raised InvalidContents, so that `check` does
         not retry the same contents. None before such a failure, and once the files change.
         """
+
         load()
 
     def check(self) -> None:
@@ -72,6 +74,7 @@ class WatchedFiles:
         """Load the files now. False if they can't be used; each reason is logged once."""
         self._seen = self._digests()
         what = self.name.replace("_", " ")
+
         try:
             self._load_again()
         except Exception as error:  # after a bug, the files are not in use either
@@ -83,10 +86,12 @@ class WatchedFiles:
             if text != self.error:
                 message = f"The {what} is not valid. The last valid one stays in use."
                 self._log.warning(f"{self.name}_invalid", message=message, error=text)
+
             self.error = text
             if isinstance(error, InvalidContents) and self._digests() == self._seen:
                 self._invalid = self._seen
             return False
+
         if self._seen != self._used or self.error:
             files = list(map(str, self._paths))
             self._log.info(f"{self.name}_changed", message=f"The new {what} is used.", files=files)

@@ -97,8 +97,10 @@ class Submissions:
         self._reads = {}
         self._writes = []
         self._will_submit = False
+
         for operation, submission in reads.items():
             self._begin(operation, submission)
+
         connected = None
         for operation, submission, connection in writes:
             if connection is connected or connection.is_connected():

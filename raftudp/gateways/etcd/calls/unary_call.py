@@ -54,6 +54,7 @@ class UnaryCall:
         self._earlier_calls = earlier_calls
         self._limits = limits
         self._submissions = submissions
+
         self._is_open = False
         self._has_ended = False
         self._work = 0
@@ -216,15 +217,18 @@ class UnaryCall:
         """End the call: write any pending audit line, release its resources, and end its stream."""
         if self._has_ended:
             return
+
         self._has_ended = True
         self._next_wait = None
         self._task = None
+
         if self.leave_batch is not None:
             self.leave_batch(self)
         if self._submitted is not None:
             self._submitted[0].remove(self)
         if self._change is not None:
             self.caller.known.audit_change(*self._change, error)
+
         self._stop_running()
         if self._is_open:
             self._limits.open_calls -= 1

@@ -31,7 +31,9 @@ async def warn_of_all_rights(gateway: Gateway, settings: EtcdSettings) -> None:
     default = settings.default_name(has_users_file=authenticator.has_users_file)
     if default != ADMINISTRATOR or not authenticator.takes_certificates:
         return
+
     gateway.log.warning("certificates_have_all_rights", message=_MESSAGE)
+
     key = ALL_RIGHTS_REPORT_PREFIX + socket.gethostname().encode(errors="replace")
     reported_in = None
     renewal_s = 0.0

@@ -189,12 +189,14 @@ class EtcdCaller:
         token = self.origin.token
         common_name = self.origin.certificate_name or ""
         default = self.shared.settings.default_name(has_users_file=authenticator.has_users_file)
+
         if token:
             try:
                 return await authenticator.identify(token)
             except HttpError as error:
                 if error.status != 401 or not default or _OWN_TOKEN.search(token):
                     raise
+
         if common_name or default:
             try:
                 return await authenticator.identify_by_name(CallerNames(common_name, default))

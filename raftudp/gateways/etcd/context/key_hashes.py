@@ -65,6 +65,7 @@ class KeyHashes:
         nothing = ReadRange(_ALL_KEYS._replace(end=b""), revision)
         # Fails for a compacted or future revision.
         current = (await space.read_into(checksum, nothing)).current
+
         async with self._lock:
             cluster_id, found = self._latest or (None, KeyHash(-1, 0))
             fits = found.revision == revision if revision else found.revision >= current

@@ -25,6 +25,7 @@ class LatestRevision:
         self._gateway = gateway
         self._on_new_cluster = on_new_cluster
         self._cluster_id: bytes | None = None
+
         self.revision = 0
         """The latest committed revision that this gateway knows. It is at least as high as any
         revision that the gateway has sent to a caller from the present cluster.
@@ -37,6 +38,7 @@ class LatestRevision:
         """Whether any replica has reported its revision since the start or the last call of
         `forget`.
         """
+
         self._failure: ClientError | None = None
         self._begun = self._ended = 0
         """Numbers of reads of the revision that have begun and that have ended."""
@@ -83,6 +85,7 @@ class LatestRevision:
         self._failure = None
         before = self.revision
         fallback = asyncio.create_task(self._read_without_leader())
+
         try:
             found = await self._gateway.keyspace.revision()
         except ClientError as error:

@@ -165,6 +165,7 @@ class LockQueue(FeedReader):
         changes = [change for change in batch.changes if change.revision > after]
         first = places.first
         is_written = False
+
         for at, change in enumerate(changes, 1):
             if change.value is None:
                 places.delete(change.key)
@@ -172,6 +173,7 @@ class LockQueue(FeedReader):
                 places.put(QueuePlace(change.create_revision, change.key))
             self._wake(change.key)
             is_written = is_written or (first is not None and first.key == change.key)
+
             if at == len(changes) or changes[at].revision != change.revision:
                 if is_written or places.first != first:
                     self._tell_of_first(change.revision)

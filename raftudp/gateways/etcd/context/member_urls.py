@@ -81,17 +81,20 @@ class MemberUrls:
         """Return the gateway URLs for the member list of a caller that connected to `used_url`."""
         if self._settings.advertise_urls:
             return list(self._settings.advertise_urls)
+
         if not self._has_begun.is_set():
             with suppress(TimeoutError):
                 await asyncio.wait_for(self._has_begun.wait(), PATIENCE_S)
         if len(self._announced) < 2:
             return [used_url]
+
         try:
             used = urlsplit(used_url)
             host = used.hostname or ""
             port = used.port
         except ValueError:
             return [used_url]
+
         ips = await self._ips_of(host)
         announced = self._announced
         # Go's client may name its first endpoint in the calls to all others.
@@ -105,6 +108,7 @@ class MemberUrls:
             named = [one for one in announced if (one.machine, one.port) == (self._machine, port)]
         if ips and not named:
             return [used_url]  # the URL is that of a proxy, which stands for all gateways
+
         others = [
             one.url
             for one in announced
@@ -134,10 +138,12 @@ class MemberUrls:
         if listen is None or self._settings.advertise_urls:
             self._has_begun.set()
             return
+
         announced_in = None
         renewal_s = 0.0
         while not self._gateway.is_ready:
             await self._gateway.readiness_checked.wait()
+
         while True:
             statuses = [one for one in self._gateway.statuses.values() if one.cluster]
             led = next((one.cluster for one in statuses if one.role == "leader"), None)
@@ -146,9 +152,11 @@ class MemberUrls:
                     await self._announce(listen, led.cluster_id.hex())
                     announced_in = led
                     renewal_s = clock() + RENEWAL_S
+
             if statuses:
                 with suppress(ClientError):  # the last list stays in use
                     await self._read(stale=led is None)
+
             self._has_begun.set()
             await asyncio.sleep(INTERVAL_S)
 
@@ -218,11 +226,14 @@ def certified_host(certificate_file: Path, ip: str) -> str | None:
         alternatives = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except (OSError, ValueError, x509.ExtensionNotFound):
         return None
+
     if ip in map(str, alternatives.get_values_for_type(x509.IPAddress)):
         return ip
+
     machine = socket.gethostname().lower()
     short = machine.partition(".")[0]
     names = [name.lower() for name in alternatives.get_values_for_type(x509.DNSName)]
+
     address_counts = {}
     for name in [name.replace("*", short, 1) for name in names]:
         ips = look_up(name)

@@ -41,15 +41,18 @@ class SharedState:
         follow_terms(gateway.client)
         start_housekeeping(gateway, is_etcd=True)
         gateway.start_task(warn_of_all_rights(gateway, settings))
+
         self.reads: SharedReads[tuple[Range, bool], RangeResult] = SharedReads(
             lambda read: space.range(read[0], stale=read[1])
         )
         self.first_pages = SharedReads(space.first_page, JOIN_S)
+
         self.answer_memory = Memory(settings.answer_bytes_maximum)
         quarter = settings.answer_bytes_maximum // 4
         self.small_answer_memory = Memory(quarter, ETCD_CONNECTION_BYTES)
         """The memory for small answers. It is separate, so they never wait for a large one."""
         self.unsent_events = UnsentEvents(max(quarter, ETCD_EVENT_BYTES_MINIMUM))
+
         self.renewals = Renewals(space)
         self.lease_rights = LeaseRights(space)
         self.lease_turns = Turns()
@@ -57,6 +60,7 @@ class SharedState:
         connection's renewals may need more than the equal share that the other schedulers would
         give it.
         """
+
         self.streams = OpenStreams(gateway)
         self.feed = ChangeFeed(
             partial(AllChanges, space, self.streams.latest), Share(gateway.urgent_turns)
@@ -66,6 +70,7 @@ class SharedState:
         """
         self.catch_ups = CatchUps(gateway.client)
         self.lock_queues = KeyQueues(gateway, self.feed, self.catch_ups)
+
         self.key_hashes = KeyHashes(gateway.client)
         self.member_urls = MemberUrls(gateway, settings)
         self.watch_quota = Quota(

@@ -130,6 +130,7 @@ class _Json(Format):
         fields = fields_of(message)
         if not elements:
             return [json.dumps(fields).encode()]
+
         before = ""
         after = ""
         for name, value in fields.items():
@@ -137,6 +138,7 @@ class _Json(Format):
                 before += f'"{name}": {json.dumps(value)}, '
             else:
                 after += f', "{name}": {json.dumps(value)}'
+
         opening, closing = ("[", "]") if field.is_repeated else ("", "")
         elements[0] = elements[0].removeprefix(_SEPARATOR)
         start = f'{{{before}"{field.name}": {opening}'

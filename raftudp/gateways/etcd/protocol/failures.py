@@ -162,10 +162,12 @@ def etcd_error(error: ClientError | HttpError) -> EtcdError:
     for cause in (error, error.__cause__):  # the cause may have stopped a token check
         if isinstance(cause, RestoreInProgress | LogStalled):
             return EtcdError(Code.UNAVAILABLE, f"raftudp: {cause}")
+
     if isinstance(error, HttpError):
         by_status = {401: INVALID_TOKEN, 413: TOO_LARGE, 429: TOO_MANY_REQUESTS, 503: NO_LEADER}
         other = Code.PERMISSION_DENIED if error.status == 403 else Code.INVALID_ARGUMENT
         return EtcdError(*by_status.get(error.status, (other, f"raftudp: {error}")))
+
     if isinstance(error, AnswerTooLarge):
         return EtcdError(Code.RESOURCE_EXHAUSTED, f"raftudp: {error}")
     if isinstance(error, NoAnswer) and error.reason != "slow":

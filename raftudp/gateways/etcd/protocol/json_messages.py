@@ -65,6 +65,7 @@ def _arguments(pairs: object, kind: Descriptor, depth: int) -> dict[str, Any]:
         raise ValueError(f"a {kind.name} must be a JSON object")  # noqa: TRY004  # it is input
     if depth > DEPTH_MAXIMUM:
         raise ValueError(f"objects are nested more than {DEPTH_MAXIMUM} deep")
+
     fields = _fields_by_name(kind)
     choice = None
     arguments: dict[str, Any] = {}
@@ -76,10 +77,12 @@ def _arguments(pairs: object, kind: Descriptor, depth: int) -> dict[str, Any]:
         if value is None:
             arguments[field.name] = None
             continue
+
         if field.is_choice:
             if choice is not None:
                 raise ValueError(f"give only one of `{choice}` and `{name}`")
             choice = name
+
         if not field.is_repeated:
             arguments[field.name] = _value(value, field, depth)
         elif isinstance(value, list):

@@ -135,10 +135,12 @@ def _add_field(message: descriptor_pb2.DescriptorProto, text: str) -> None:
     number, *label, kind, name = text.split()
     field = message.field.add(name=name, number=int(number))
     field.label = field.LABEL_REPEATED if label == ["repeated"] else field.LABEL_OPTIONAL
+
     if label == ["oneof"]:
         field.oneof_index = 0
         if not message.oneof_decl:
             message.oneof_decl.add(name="choice")
+
     if kind in _ENUMS:
         field.type = field.TYPE_ENUM
         field.type_name = f".etcdserverpb.{kind}.{kind}"

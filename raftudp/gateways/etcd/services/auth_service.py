@@ -19,11 +19,13 @@ async def authenticate(caller: EtcdCaller, request: Proto) -> Proto:
     name = request.name
     password = request.password
     is_user = authenticator.users.has_password(name)
+
     if caller.default_name and not (is_user or name == ADMINISTRATOR or name_in(password)):
         # After NOT_ENABLED, a program goes on without its password, and may get more rights.
         keeps_name = name == (origin.certificate_name or caller.default_name)
         is_wrong = not keeps_name and await authenticator.has_lost_password(name)
         raise EtcdError(*(failures.WRONG_PASSWORD if is_wrong else failures.NOT_ENABLED))
+
     source = origin.connection.source(origin.address)
     try:
         identity = await authenticator.log_in(name, password, source)
@@ -33,9 +35,11 @@ async def authenticate(caller: EtcdCaller, request: Proto) -> Proto:
         if error.status != 401:
             raise
         raise EtcdError(*failures.WRONG_PASSWORD) from error
+
     caller.accept(identity)
     await caller.known.wait_for_log(is_urgent=True)
     caller.known.audit("sign-in")
+
     response = caller.response(pb.AuthenticateResponse, 0)
     response.token = authenticator.login_of(identity) if is_user else password
     return response

@@ -70,12 +70,15 @@ async def status(caller: EtcdCaller, _request: Proto) -> Proto:
     response = caller.response(pb.StatusResponse, await caller.space.revision(stale=True))
     replica = await _ask_replica(caller)
     may_see = Right.STATUS in caller.token.rights.others
+
     response.version = VERSION
     response.dbSizeQuota = replica.bytes_maximum
     response.dbSize = response.dbSizeInUse = max(replica.used_bytes if may_see else 0, SIZE_MINIMUM)
+
     if (leader := replica.leader_status) is None:
         response.errors.append("etcdserver: no leader")
         return response
+
     response.leader = MEMBER_ID
     if replica.is_full:
         response.errors.append(f"memberID:{MEMBER_ID} alarm:NOSPACE ")

@@ -210,10 +210,12 @@ async def _transact_in_steps(caller: EtcdCaller, request: Proto, step_work: int)
     if earlier:
         earlier = {wanted: await _failure_of(caller, wanted) for wanted in earlier}
         txn = _transaction(request, earlier)
+
     if step_work:
         await caller.share.take(step_work)
     if change is None:
         return await execute(caller, txn, request)
+
     if kubernetes_compactor.needs_key(txn):
         await kubernetes_compactor.create_key_if_absent(caller)
     operation, keys, size_bytes = change
@@ -299,10 +301,12 @@ def _count_parts(request: Proto, room: int) -> int:
     lengths = len(request.compare), len(success), len(failure)
     room -= max(lengths)
     count = sum(lengths)
+
     if room < 0:
         raise EtcdError(*failures.TOO_MANY_OPERATIONS)
     if count > TRANSACTION_KEYS_MAXIMUM:
         raise EtcdError(*failures.TOO_LARGE)
+
     for each in success[:] + failure[:]:
         if each.HasField("request_txn"):
             count += _count_parts(each.request_txn, room)

@@ -65,6 +65,7 @@ class LargeAnswer:
                 del parts
                 self._needed_bytes = self.size_bytes
                 self._was_measured = True
+
             if self.size_bytes > self._maximum:
                 raise AnswerTooLarge(
                     f"the answer needs more than {size_text(self._maximum)} of the gateway's"
@@ -72,10 +73,12 @@ class LargeAnswer:
                     " Read the keys in pages with `limit`, or ask the administrator for a higher"
                     " --answer-bytes-maximum"
                 )
+
             # With a margin, a wrong estimate seldom causes one more attempt.
             needed = max(self._needed_bytes * 9 // 8, 2 * self.caller.reserved_bytes)
             maximum = self._maximum if self._needed_bytes > HTTP_SMALL_BYTES else HTTP_SMALL_BYTES
             await self.caller.wait_for_memory(min(needed, maximum))
+
             self.size_bytes = 0
             self._needed_bytes = 0
             self.is_measuring = False
@@ -185,10 +188,12 @@ class SortedKeys(AnswerKeys):
         self._count += len(items)
         self._items += items
         more_bytes = _memory_of(items)
+
         if wanted.limit and len(self._items) >= 2 * wanted.limit:
             ranges.sort(wanted, self._items)
             more_bytes -= _memory_of(self._items[wanted.limit :])
             del self._items[wanted.limit :]
+
         expected_bytes = 0
         if keys and not wanted.limit:
             expected_bytes = (total - len(keys)) * more_bytes // len(keys)
@@ -205,6 +210,7 @@ class SortedKeys(AnswerKeys):
         ranges.sort(wanted, items)
         del items[wanted.limit or len(items) :]
         items.reverse()  # so that each is freed when it is encoded
+
         while items:
             keys = list[bytes]()
             records = list[bytes]()
@@ -214,9 +220,11 @@ class SortedKeys(AnswerKeys):
                 keys.append(item.key)
                 records.append(record_of(0, item._replace(value=b"") if wanted.keys_only else item))
                 size_bytes += len(item.key) + len(records[-1])
+
             self._parts.append(self._answer.format.items(self._field, tuple(keys), tuple(records)))
             if (work := work_of(size_bytes, len(keys))) > CALL_WORK:
                 await self._answer.caller.share.take(work)
+
         return self._parts, 0 < wanted.limit < self._count
 
 

@@ -79,6 +79,7 @@ class _KeepAlive:
         self._share = Share(caller.shared.lease_turns)
         self._running = OpenStream(caller.token, requires_leader=caller.origin.requires_leader)
         self._sending = asyncio.Lock()
+
         self._held: deque[tuple[list[int], dict[int, LeaseInfo], float]] = deque()
         """The groups of renewals whose answers are held back to keep their order. Each has the
         lease IDs, the results so far by lease ID, and its deadline in event-loop time.
@@ -101,6 +102,7 @@ class _KeepAlive:
             self._unanswered += len(leases)
             deadline_s = asyncio.get_running_loop().time() + ORDER_WAIT_S
             renewed = await self._renew(leases)
+
             if self._held or _without(leases, renewed):
                 # Another task waits. Here the waits would add up, and short leases could end.
                 async with self._sending:  # a caller that does not read must not pile up answers
@@ -109,6 +111,7 @@ class _KeepAlive:
                     self._held.append((leases, renewed, deadline_s))
             else:
                 await self._send(leases, renewed)
+
             await self._wait_for_answers(left=UNANSWERED_MAXIMUM)
         await self._wait_for_answers(left=0)
 
@@ -159,12 +162,14 @@ class _KeepAlive:
     async def _send(self, leases: list[int], renewed: dict[int, LeaseInfo]) -> None:
         if not renewed:
             return
+
         caller = self._caller
         kind = pb.LeaseKeepAliveResponse
         # A new leader renews leases before it has applied all that this gateway has seen.
         seen = caller.shared.streams.latest.revision
         revision = max(seen, *[one.revision for one in renewed.values()])
         header = caller.response(kind, revision).header
+
         async with self._sending:
             for piece, work in pieces([one for one in leases if one in renewed], lambda _: 1):
                 await self._share.take(work)
@@ -198,6 +203,7 @@ async def time_to_live(caller: EtcdCaller, request: Proto) -> Proto:
                 break
             first = keys[-1] + b"\0"
             lease, more = await caller.space.lease_page(request.ID, first, since=lease.revision)
+
         response = caller.response(kind, lease.revision)
         response.ID = request.ID
         response.TTL = int(lease.left_s)

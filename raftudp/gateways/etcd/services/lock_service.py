@@ -127,6 +127,7 @@ async def read_leader(caller: EtcdCaller, request: Proto) -> Proto:
             await places.read(caller.space, prefix)
             if (first := places.first) is None:
                 raise EtcdError(*failures.NOBODY_ELECTED)
+
             item, revision = await _read(caller, first)
             if item is not None:
                 if caller.reserve(size_bytes := len(item.value)):
@@ -176,6 +177,7 @@ async def _send_leader(
         if has_room or unsent.has_room():
             break
         del item
+
     reading = Reading(has_more=False, size_bytes=len(item.value))
     unsent.add(reading, reading.size_bytes)
     try:
@@ -269,16 +271,19 @@ async def _leave(caller: EtcdCaller, prefix: bytes, entering: asyncio.Task[_Entr
     await asyncio.wait([entering])
     if entering.cancelled() or entering.exception() is not None:
         return
+
     entry = entering.result()
     gateway = caller.gateway
     key = entry.item.key
     cluster_id = gateway.client.cluster_id
+
     is_unchanged = Compare(key, b"", Target.MOD, Relation.EQUAL, entry.item.mod_revision)
     delete: DeleteRange | Txn = DeleteRange(key)
     if entry.item.version > 1:
         before = entry.item.create_revision - 1
         is_first = Compare(prefix, prefix_end(prefix), Target.CREATE, Relation.GREATER, before)
         delete = Txn((is_first,), (), (delete,))
+
     while gateway.client.cluster_id == cluster_id:
         try:
             result = await caller.space.txn(Txn((is_unchanged,), (delete,)))

@@ -64,6 +64,7 @@ def range_of(request: Proto) -> Range:
     key = key_of(request)
     end = request.range_end
     limit = request.limit
+
     known_fields = 1  # the key
     if end:
         known_fields += 1
@@ -71,6 +72,7 @@ def range_of(request: Proto) -> Range:
         known_fields += 1
     if len(request.ListFields()) == known_fields:  # reading the others takes longer
         return Range(key, end, max(limit, 0))
+
     if not (0 <= request.sort_order <= 2 and 0 <= request.sort_target <= 4):
         raise EtcdError(*failures.INVALID_SORT)
     return Range(
@@ -178,6 +180,7 @@ class _ResponseBuilder:
         branch = request.success if response.succeeded else request.failure
         if len(branch) > SMALL_TRANSACTION_PARTS:
             await self._answer.caller.share.take(PART_WORK * len(branch))
+
         elements: Parts = []
         for each in branch[:]:
             choice = each.WhichOneof("choice")
@@ -188,6 +191,7 @@ class _ResponseBuilder:
             inner.header.revision = 0
             parts = self._format.nested(field, await parts_of(self, inner, inner_request))
             elements += self._format.nested(_STEPS, self._format.whole(_NOTHING, field, parts))
+
         return self._format.whole(response, _STEPS, elements)
 
     async def put(self, response: Proto, request: Proto) -> Parts:

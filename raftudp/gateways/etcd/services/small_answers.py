@@ -29,6 +29,7 @@ def small_response(
         if size_bytes > ETCD_UNCOUNTED_BYTES:
             return None
         found.append(list(map(key_value_of, page.keys, page.records)))
+
     steps = _ResponseBuilder(receipt, iter(found))
     if type(request) is pb.TxnRequest:
         response = caller.response(pb.TxnResponse, receipt.revision)

@@ -123,6 +123,7 @@ class _Outbox:
         """
         self._unsent: deque[tuple[Proto | _Delivery, int]] = deque()
         self.of_connection = caller.shared.unsent_events.part_of(caller.share)
+
         self._counted: deque[tuple[Reading, int]] = deque()
         """The memory charges that this stream has made to its connection for unsent events, oldest
         first. Each item is a replica's answer and the number of bytes charged for its events.
@@ -133,6 +134,7 @@ class _Outbox:
         """The bytes of the latest replica answer (`_reading`) that are not yet charged to the
         connection. Watches share its events, so the charges stop at the answer's size.
         """
+
         self._is_sending = False
         self._posted = asyncio.Event()
         self._sent = asyncio.Event()
@@ -209,6 +211,7 @@ class _Outbox:
         caller = self._caller
         count = min(len(self._unsent), RESPONSES_MAXIMUM)
         await caller.share.take(MESSAGE_WORK * count)
+
         responses: list[Proto] = []
         batches: list[Batch] = []  # watches that are behind can share them until they are sent
         freed_bytes = event_bytes = counted = 0
@@ -219,8 +222,10 @@ class _Outbox:
             if not isinstance(unsent, _Delivery):
                 responses.append(unsent)
                 continue
+
             running, batch, after = unsent
             batches.append(batch)
+            # Only a delivery with more than the overhead has a charge in `_counted`.
             if size > OVERHEAD_BYTES:
                 counted += 1
             fragments = await events_of(batch, after, running.form, caller.share)
@@ -230,10 +235,12 @@ class _Outbox:
                 responses.append(with_events(response, events, running.form))
                 event_bytes += events.size_bytes
                 running.was_quiet = False
+
         if event_bytes:
             await caller.confirm_with_patience()
         if responses:
             await self._stream.send(*responses)
+
         self.room_bytes += freed_bytes
         for _ in range(counted):
             self.of_connection.remove(*self._counted.popleft())
@@ -299,6 +306,7 @@ class _Watches:
             await self.caller.share.take(2 * MESSAGE_WORK)
             if self.outbox.room_bytes <= 0:
                 await self.outbox.wait_for_room()
+
             match request.WhichOneof("choice"):
                 case "create_request":
                     if not is_recent:
@@ -329,23 +337,28 @@ class _Watches:
         response.created = True
         key_range = (request.key or b"\0", request.range_end)
         watch_id = request.watch_id
+
         if (reason := self._refusal(request, *key_range)) is not None:
             response.watch_id = NO_WATCH
             response.canceled = True
             response.cancel_reason = reason
             return response
+
         if not watch_id:
             while self._next_id in self._running:
                 self._next_id += 1
             watch_id = self._next_id
             self._next_id += 1
+
         new = self._running[watch_id] = _Watch(self, watch_id, key_range, request, current)
         self.outbox.room_bytes += UNSENT_BYTES_PER_WATCH
         if new.is_new or not new.join(current):
             self.catch_up(new)
+
         if new.wants_progress and not self._notifies:
             self._notifies = True
             self._open.start(self._notify_of_progress())
+
         response.watch_id = watch_id
         return response
 
@@ -353,6 +366,7 @@ class _Watches:
         """The reason to refuse a watch. If there is none, count the watch in the quota."""
         if request.start_revision < 0:
             return failures.COMPACTED[1]
+
         try:
             self.caller.may_read(key, end)
             # A range can begin or end just after the longest key.
@@ -416,9 +430,11 @@ class _Watches:
             await self.caller.share.take(CALL_WORK)
             if not self._behind:
                 break
+
             behind, _ = self._behind.popitem(last=False)
             if pause_s := await self._read_for(behind):
                 await asyncio.sleep(pause_s)
+
             if not (behind.is_in_feed or behind.is_stopped):
                 self._behind[behind] = None
             if pause_s is None:
@@ -444,6 +460,7 @@ class _Watches:
             raise
         except ClientError:
             return RETRY_S  # a watch outlasts the failures of the cluster
+
         behind.is_new = False
         if batch.changes and self._reader_count > 1 and not self.outbox.has_room_for(batch):
             return None
@@ -462,6 +479,7 @@ class _Watches:
             await self._latest.refresh(requires_leader=self._open.requires_leader)
             wanted = 0 if self._latest.is_late else self._latest.revision
             await self.outbox.wait_for_room()
+
             while self._running:
                 await self.caller.share.take(1 + len(self._running) // MESSAGE_WORK)
                 others = [each for each in self._running.values() if not each.is_current]

@@ -94,6 +94,7 @@ class GrpcCall(StreamCall):
         """The callback that cancels a unary call, which then calls `end`. None for a call that runs
         through `run_lasting`, and after the call has ended.
         """
+
         self._api = api
         self._lasting_work: Callable[[GrpcCall], Awaitable[None]] | None = None
         self._timer: asyncio.TimerHandle | None = None
@@ -227,6 +228,7 @@ class GrpcCall(StreamCall):
         if self.is_stream:
             self.release_requests()
             self.keep()
+
         received = self._stream.received
         while len(received) < _PREFIX.size:
             if self._stream.has_all and not received:
@@ -235,6 +237,7 @@ class GrpcCall(StreamCall):
                 await self._wait_for_bytes()  # a stream may be silent for ever
             else:
                 await self._wait_for_size(_PREFIX.size)
+
         messages: list[Proto] = []
         size_bytes = 0
         while len(received) >= _PREFIX.size and size_bytes <= HTTP_SMALL_BYTES:
@@ -244,12 +247,14 @@ class GrpcCall(StreamCall):
                 if messages:
                     break
                 await self._wait_for_message(length, is_compressed=is_compressed)
+
             data = bytes(received[_PREFIX.size : end])
             del received[:end]
             if is_compressed:
                 data = await self._decompress(data, is_compressed)
             size_bytes += len(data)
             messages.append(self._decode(data))
+
         if not self._stream.has_all:
             self._acknowledge()  # the next ones can arrive while these are handled
         return messages
@@ -311,6 +316,7 @@ class GrpcCall(StreamCall):
         if encoding not in _ZLIB_FORMATS:
             text = "raftudp: this grpc-encoding is not known. Use gzip, deflate or none"
             raise EtcdError(Code.UNIMPLEMENTED, text)
+
         inflater = zlib.decompressobj(_ZLIB_FORMATS[encoding])
         maximum = self._bytes_maximum
         parts = []
@@ -324,6 +330,7 @@ class GrpcCall(StreamCall):
                 break
             if not part:
                 break
+
             parts.append(part)
             data = inflater.unconsumed_tail
             size_bytes += len(part)
@@ -331,6 +338,7 @@ class GrpcCall(StreamCall):
                 text = f"grpc: received message after decompression larger than max {maximum}"
                 raise EtcdError(Code.RESOURCE_EXHAUSTED, text)
             await self.origin.connection.share.take(4 * work_of(len(part)))
+
         if not inflater.eof or inflater.unused_data:
             raise EtcdError(Code.INTERNAL, "grpc: failed to decompress the received message")
         return b"".join(parts)

@@ -81,6 +81,7 @@ class Http2Request(StreamCall):
         headers = list(head.fields)
         if b":authority" in head.by_name and b"host" not in head.by_name:
             headers.append((b"host", head.by_name[b":authority"]))
+
         return {
             **self._connection.common_scope,
             "http_version": "2",
@@ -130,12 +131,14 @@ class Http2Request(StreamCall):
         stream = self._stream
         if message.get("status", 0) >= 400:
             await self._discard_body()
+
         self._socket.flush_soon()
         if message["type"] == "http.response.start":
             self._may_continue = False
             fields = [(b":status", b"%d" % message["status"]), *message["headers"]]
             self._http2.send_headers(stream, encode(fields))
             return
+
         if (body := message.get("body")) and stream.head.by_name[b":method"] != b"HEAD":
             self._http2.send_data(stream, [body], len(body))
             await self._wait_until_sent()

@@ -81,10 +81,12 @@ class JsonCall:
         if timeout is None:
             await (self._run_lasting(work) if is_lasting else work)
             return
+
         if not (timeout_s := seconds_of(timeout)):
             work.close()
             invalid = Code.INVALID_ARGUMENT, INVALID_TIMEOUT
             raise EtcdError(*(invalid if timeout_s is None else TOO_LATE))
+
         try:
             async with asyncio.timeout(timeout_s):
                 await (self._run_lasting(work) if is_lasting else work)
@@ -119,10 +121,12 @@ class JsonCall:
                 requests = await self._next_requests()
                 await self._share.take(2 * MESSAGE_WORK * len(requests))
                 return requests
+
             maximum = HTTP_JSON_BYTES_MAXIMUM if self.token_name else ETCD_HEAD_BYTES_MAXIMUM
             body = await read_body(self._request, maximum)
             if (count := body.count(b"{")) > OBJECTS_MAXIMUM:
                 raise EtcdError(*failures.TOO_LARGE)
+
             await self._share.take(MESSAGE_WORK * work_of(len(body), count))
             decoded = DECODER.decode(body.decode().strip(_SPACE) or "{}")
             return [message_from(decoded, self._kind)]
@@ -153,6 +157,7 @@ class JsonCall:
         found: list[Proto] = []
         text = self._unparsed
         at = 0
+
         while len(found) < STREAM_OBJECTS_MAXIMUM and (start := _NO_SPACE.search(text, at)):
             is_whole = self._has_all or start[0] != "{"
             try:
@@ -164,6 +169,7 @@ class JsonCall:
                     raise
                 break  # the rest of the request may follow
             at = end
+
         self._unparsed = text[at:].lstrip(_SPACE)
         return found
 
@@ -176,6 +182,7 @@ class JsonCall:
                 else:
                     await self._send_whole(response.parts)
                 continue
+
             message = response
             if type(response) is Encoded:
                 message = response.kind.FromString(b"".join(response.parts))
@@ -253,6 +260,7 @@ async def json_of(message: Proto, share: Share) -> str:
     if size_bytes <= WHOLE_BYTES_MAXIMUM:
         await share.take(MESSAGE_WORK + size_bytes // MESSAGE_WORK)
         return json.dumps(fields_of(message))
+
     texts = []
     for field, value in message.ListFields():
         if isinstance(value, Message):

@@ -85,11 +85,13 @@ class Monitor:
         answering = {report.server for report in reports if report.answer is not None}
         history_us = monotonic_us()
         histories = await client.ask_history(list(answering), entries_maximum=LOG_ENTRIES)
+
         evidence = Evidence(reports, self._places, {}, histories, used_cluster=client.cluster_id)
         if controls is not None:
             evidence = controls.completed(evidence)
             while controls.done:
                 self._recorder.note(*controls.done.popleft())
+
         self._recorder.observe(evidence, status_us, history_us)
         if evidence.leader is not None or answering != self._answering:
             self._election_us = status_us

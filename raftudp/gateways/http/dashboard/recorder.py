@@ -70,6 +70,7 @@ class Recorder:
         for past in (past for each in evidence.histories.values() for past in each.events):
             if past.action == Action.TIMEOUT and past.other in self._records:
                 self._records[past.other].ran_at(history_us - past.ago_us)
+
         for server, address in evidence.addresses.items():
             record = self._record_of(server)
             answer = evidence.answers.get(server)
@@ -84,6 +85,7 @@ class Recorder:
                 record.note("crashed" if has_failed else "stopped", record.last_seen_us(status_us))
             else:
                 record.handle_silence(status_us)
+
         # A silent server is known by its address at first, and later by its name.
         self._records = {server: self._records[server] for server in evidence.addresses}
         self._discard_oldest()
@@ -113,6 +115,7 @@ class _ServerRecord:
         """The latest events that record an advance of the server's commit index. They are kept
         apart from `events`, so that they can't displace the events of the last failure.
         """
+
         self._answer: StatusAnswer | None = None
         self._answered_us = 0
         self._ran_us = 0
@@ -166,6 +169,7 @@ class _ServerRecord:
         """
         if history is None:
             return []
+
         before = self._told_us
         self._told_us = {}
         found = []
@@ -173,6 +177,7 @@ class _ServerRecord:
             key = past._replace(ago_us=0)
             at_us = asked_us - past.ago_us
             self._told_us[key] = at_us
+
             action = _ACTIONS.get(past.action)
             is_known = key in before and (action in _REPEATED or at_us < before[key] + TOLERANCE_US)
             if action is not None and not is_known:
@@ -190,8 +195,10 @@ class _ServerRecord:
         """
         if self._absence is None or self._absence.at_us < asked_us:  # or the answer is outdated
             self._handle_return(answer, min([asked_us, *map(_TIME, told)]), asked_us)
+
         for event in told:
             self._add(event)
+
         before = self._answer
         if before is None or answer.state != before.state:
             text = state_message(answer.state, self._server)
@@ -200,6 +207,7 @@ class _ServerRecord:
         if before is not None and answer.commit_index > before.commit_index:
             text = f"All entries up to index {answer.commit_index} are committed."
             self.commits.append(Event(asked_us, self._server, "commit", text))
+
         self._answer = answer
         self._answered_us = asked_us
         self._is_silent = False
@@ -215,10 +223,12 @@ class _ServerRecord:
         else:
             earlier_start_us = asked_us if self._absence is None else self._absence.at_us
         is_new = started_us > max(earlier_start_us + TOLERANCE_US, self._answered_us)
+
         if is_new and self._absence is None:
             self.note("unreachable", self.last_seen_us(asked_us))
         if self._absence is None:
             return
+
         if is_new or self._has_ended():
             self.note("started", max(min(started_us, first_event_us), self._absence.at_us))
         else:

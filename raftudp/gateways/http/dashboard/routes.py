@@ -87,10 +87,12 @@ async def _act(controls: Controls, request: Request, caller: Caller) -> Response
             names = sorted({str(name) for name in given})
         case _:
             raise HttpError(400, 'write {"action": "kill", "servers": ["ss-0"]}, for example')
+
     try:
         controls.check(action, names)
     except ConfigurationError as error:
         raise HttpError(400, str(error)) from error
+
     await caller.wait_for_log()
     try:
         await asyncio.to_thread(controls.run, action, names)

@@ -32,6 +32,7 @@ def cluster_view(evidence: Evidence, faults: Faults | None) -> JsonObject:
     else:
         has_faults = faults is not None and any(faults)
         severity = "warning" if has_faults or finding.cause != WORKS.cause else "good"
+
     return {
         "cluster": cluster and {"id": cluster.cluster_id.hex(), "epoch": cluster.epoch},
         "leader": leader and {"name": leader.name, "term": leader.term},
@@ -53,6 +54,7 @@ def _why(finding: Finding) -> JsonObject:
     elif not step and finding.cause != WORKS.cause:
         names = Names(finding.servers or ["each server"])
         step = f"Check the process, the log and the network of {names}."
+
     return {
         "problem": finding.problem,
         "step": step,
@@ -84,6 +86,7 @@ def _button(finding: Finding, faults: Faults) -> JsonObject:
         names = Names(())
     else:
         return {}
+
     button = {"action": action, "servers": names}
     return {"step": finding.step.strip(), "command": None, "button": button}
 
@@ -96,6 +99,7 @@ def _server(evidence: Evidence, name: str) -> JsonObject:
         if evidence.is_open and evidence.processes is None and name not in evidence.members:
             role = "not a member"  # for example after the cluster was scaled down
         return {"name": name, "address": address, "role": role, "term": None, "log": None}
+
     history = evidence.histories.get(address)
     role = role_of(answer, history)
     return {

@@ -77,6 +77,7 @@ class Conditions:
                 return await change_if(version)
             case _:
                 pass
+
         for _ in range(ATTEMPTS_MAXIMUM):
             found = await caller.get(key)
             version = None if found is None else found.version

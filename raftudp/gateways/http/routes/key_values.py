@@ -42,14 +42,17 @@ async def _get(request: Request, caller: Caller) -> Response:
     with_lifetime = query is not None and query.flag("lifetime")
     if with_lifetime and (stale or revision is not None):
         raise HttpError(400, "lifetime needs a current read: leave out revision and stale")
+
     found = await caller.get(key, revision=revision, stale=stale)
     if found is None and revision is not None:
         raise HttpError(404, f"there was no key {quoted(key)} at revision {revision}")
     if found is None:
         raise HttpError(404, f"there is no key {quoted(key)}. GET /v1/keys lists the keys")
+
     headers = _headers_of(found)
     if with_lifetime and (left_s := await caller.lifetime(key)) is not None:
         headers.append((b"raftudp-lifetime", b"%.3f" % left_s))
+
     if conditions := conditions_of(request):
         conditions.check_match(found.version)
         if conditions.excludes(found.version):

@@ -31,6 +31,7 @@ async def _list(request: Request, caller: Caller) -> Response:
 async def _show(request: Request, caller: Caller) -> Response:
     lease = lease_in(request.path_params["lease"])
     query = Query(request, "keys", "after", "since")
+
     if not query.flag("keys"):
         for name in ("after", "since"):
             if query.get(name) is not None:
@@ -38,8 +39,10 @@ async def _show(request: Request, caller: Caller) -> Response:
                 raise HttpError(400, text)
         info, _ = await caller.lease(lease, None)
         return json_response(lease_fields(info))
+
     info, more = await caller.lease(lease, query.get("after") or b"")
     await caller.require_same_leases(query.integer("since", INTEGER_MAXIMUM))
+
     following = continued(
         {"keys": "true", "after": info.keys[-1], "since": info.revision} if more else None
     )

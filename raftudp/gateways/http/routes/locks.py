@@ -45,6 +45,7 @@ async def _take(request: Request, caller: Caller) -> Response:
     query = await query_without_body(request, "ttl", "wait", "owner")
     owner = query.text("owner") or f"{caller.identity.name}@{caller.address}"
     wait_s = query.seconds("wait", 0, HTTP_LOCK_WAIT_S_MAXIMUM) or 0
+
     taking = caller.take_lock(name, owner, query.ttl_s() or LOCK_TTL_S, wait_s)
     try:
         token, left_s = await while_connected(request, taking, caller.wait_for_end())
@@ -53,6 +54,7 @@ async def _take(request: Request, caller: Caller) -> Response:
         if caller.may_have_changed and not error.is_unknown:
             raise lock_outcome_unknown(name) from error
         raise
+
     fields = lock_fields(name, Holder(owner, token))
     return json_response({"outcome": DONE, **fields, "left_s": round(left_s, 3)})
 

@@ -40,6 +40,7 @@ def once(
                 f"an Idempotency-Key has 1 to {HTTP_IDEMPOTENCY_KEY_BYTES_MAXIMUM} characters: use"
                 " a random UUID, for example",
             )
+
         records = shared_of(request).request_records
         try:
             body = await read_body(request, body_bytes_maximum)
@@ -54,6 +55,7 @@ def once(
             raise_for_all_attempts(refusal)
         except HttpError as error:
             raise_for_all_attempts(error)
+
         caller.finishes_changes = True  # the caller's next attempt needs the answer
         try:
             answer = await handler(request, caller)

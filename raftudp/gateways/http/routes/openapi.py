@@ -99,6 +99,7 @@ def _operation(
             responses["304"] = {"description": "The key has the ETag of If-None-Match."}
     for status in sorted((*_ALWAYS, *errors)):
         responses[str(status)] = {"$ref": f"#/components/responses/Error{status}"}
+
     return {
         "operationId": name,
         "summary": summary,

@@ -46,6 +46,7 @@ async def _sign_in(request: Request) -> Response:
     sign_in = shared_of(request).sign_in
     body = await json_body(request, KIB)
     require_known(body, ("code",), "field")
+
     if "code" not in body:
         _require_token(request)
         identity = await identify(request)
@@ -53,10 +54,12 @@ async def _sign_in(request: Request) -> Response:
         identity = await sign_in.redeem(body["code"].strip())
     else:
         raise HttpError(400, 'the code is a text: write {"code": "CODE"}')
+
     cookie = await sign_in.new_cookie(identity)
     caller = caller_of(request, identity)
     await caller.wait_for_log(is_urgent=True)
     caller.audit("sign-in")
+
     response = await _describe(request, caller)
     response.set_cookie(
         cookie_name(request),

@@ -43,6 +43,7 @@ def _by_key(body: dict[str, Any], field: str) -> dict[bytes, object]:
     wrong = HttpError(400, f'write {field} as {{KEY: VALUE}} or [{{"key": KEY, "value": VALUE}}]')
     if not isinstance(given, list):
         raise wrong
+
     found: dict[bytes, object] = {}
     for entry in _list(given, field):
         if not isinstance(entry, dict) or entry.keys() != {"key", "value"}:

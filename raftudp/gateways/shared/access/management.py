@@ -62,6 +62,7 @@ def _prefix(text: str) -> bytes:
         prefix = text.encode()
     except UnicodeEncodeError:
         raise ConfigurationError(f"the prefix {text!r} is not UTF-8") from None
+
     if len(prefix) > KEY_BYTES_MAXIMUM:
         raise ConfigurationError(f"a prefix has at most {KEY_BYTES_MAXIMUM:,} bytes")
     if "*" in text:

@@ -28,6 +28,7 @@ def read_token_file(path: Path) -> list[str]:
         raise ConfigurationError(
             f"the token file {path} can't be read ({why}). {HOW_TO_CREATE}"
         ) from None
+
     lines = (without_residue(line).strip() for line in text.splitlines())
     tokens = [line for line in lines if line and not line.startswith("#")]
     if len(tokens) not in (1, 2) or not all(map(_TOKEN.fullmatch, tokens)):

@@ -69,6 +69,7 @@ def _tables(text: str) -> dict[str, Any]:
             f"it is not TOML: {error}. Texts need quotation marks, and so do names with other"
             f" characters than letters, digits, '-' and '_'. {_EXAMPLE}"
         ) from None
+
     match document:
         case {"users": dict(tables), **others} if not others:
             return tables

@@ -78,6 +78,7 @@ class Http2Connection:
         """Whether a `GO_PING` has arrived whose acknowledgement is being delayed. `answer_ping`
         sends the acknowledgement.
         """
+
         self.streams_maximum = streams_maximum
         self._block_bytes_maximum = BLOCK_FACTOR * head_bytes_maximum
         self.changed: dict[Stream, None] = {}
@@ -87,12 +88,14 @@ class Http2Connection:
         self._credit = floods.Credit()
         self.sender = Sender(self.changed, self._credit)
         self._heads = Heads(head_bytes_maximum)
+
         self._input = b""
         self._at = 0
         self._needed_bytes = len(PREFACE)
         """Number of unparsed bytes that `parse` needs to make progress: the size of the connection
         preface, of a frame header, or of the whole next frame.
         """
+
         self._has_preface = False
         self._has_settings = False
         self._knows_our_settings = False
@@ -101,6 +104,7 @@ class Http2Connection:
         """The stream ID, the flags and the bytes so far of a header block that awaits CONTINUATION
         frames. None if no block is incomplete.
         """
+
         self._receive_window = WINDOW_BYTES
         self._acknowledged = 0
         """Bytes of the connection's receive window that are free again, but were not yet returned
@@ -108,6 +112,7 @@ class Http2Connection:
         """
         self._now_s = 0.0
         self._work = 0
+
         settings = SETTING.pack(Setting.MAX_CONCURRENT_STREAMS, streams_maximum)
         settings += SETTING.pack(Setting.MAX_HEADER_LIST_SIZE, head_bytes_maximum)
         # This is the default, but the library jh2 assumes another one.
@@ -282,14 +287,17 @@ class Http2Connection:
                 raise ProtocolViolation(
                     Reason.FRAME_SIZE_ERROR, "a frame is larger than 16,384 bytes"
                 )
+
             end = at + HEAD_BYTES + length
             if end > len(data):
                 self._needed_bytes = HEAD_BYTES + length
                 break
+
             payload = data[at + HEAD_BYTES : end]
             at = end
             stream_id &= NUMBER_MAXIMUM
             self._work += 1 + (length >> 10)
+
             if self._block is not None:
                 self._read_continuation(kind, flags, stream_id, payload)
             elif not self._has_settings and (kind != frames.SETTINGS or flags & ACK):
@@ -326,19 +334,23 @@ class Http2Connection:
             raise ProtocolViolation(
                 Reason.FLOW_CONTROL_ERROR, "the connection's window was exceeded"
             )
+
         if flags & PADDED:
             payload = frames.without_padding(payload)
         if not payload and not flags & END_STREAM:
             self._credit.spend(floods.FRAME_COST, self._now_s)
         elif not payload and stream is None:
             self._credit.spend(floods.RESET_COST, self._now_s)
+
         if stream is None:
             self._give_back(size_bytes)
             return
+
         if self._acknowledged >= self._receive_window:
             self._give_back(0)  # streams that wait are using up the rest of the window
         stream.unacknowledged += size_bytes
         stream.receive_window -= size_bytes
+
         if stream.has_all:
             self._refuse(stream, Reason.STREAM_CLOSED)
         elif stream.receive_window < 0:
@@ -359,6 +371,7 @@ class Http2Connection:
     def _read_headers(self, flags: int, stream_id: int, payload: bytes) -> None:
         if not stream_id & 1:
             raise ProtocolViolation(Reason.PROTOCOL_ERROR, "a client's streams have odd numbers")
+
         if flags & PADDED:
             payload = frames.without_padding(payload)
         if flags & frames.HAS_PRIORITY:
@@ -367,6 +380,7 @@ class Http2Connection:
                     Reason.FRAME_SIZE_ERROR, "a frame is too short for its priority"
                 )
             payload = payload[frames.PRIORITY_BYTES :]
+
         if flags & END_HEADERS:
             self._read_block(flags, stream_id, payload)
         else:
@@ -393,6 +407,7 @@ class Http2Connection:
         if (head := self._heads.known.get(block)) is None:
             head = self._heads.read(block)
             self._work += STREAM_WORK + len(block) // 2
+
         if stream_id > self._last_stream_id:
             self._open(flags, stream_id, head)
         elif (stream := self.streams.get(stream_id)) is None:
@@ -413,6 +428,7 @@ class Http2Connection:
         self._work += STREAM_WORK
         stream = Stream(stream_id, head, self.sender.initial_window, self._now_s)
         self.streams[stream_id] = stream
+
         factor = 1 if self._knows_our_settings else EARLY_STREAMS_FACTOR
         if len(self.streams) > factor * self.streams_maximum:
             self._refuse(stream, Reason.REFUSED_STREAM)
@@ -434,6 +450,7 @@ class Http2Connection:
             raise ProtocolViolation(
                 Reason.PROTOCOL_ERROR, f"a frame of type {kind} is not allowed here"
             )
+
         if kind == frames.WINDOW_UPDATE:
             self._read_window_update(stream_id, int.from_bytes(payload) & NUMBER_MAXIMUM)
         elif kind == frames.RST_STREAM:
@@ -442,6 +459,7 @@ class Http2Connection:
             self._read_settings(flags, payload)
         else:
             self._credit.spend(floods.FRAME_COST, self._now_s)
+
         if kind == frames.PING and not flags & ACK:
             if payload == GO_PING and not self.owes_ping:
                 self.owes_ping = True
@@ -474,10 +492,12 @@ class Http2Connection:
     def _read_settings(self, flags: int, payload: bytes) -> None:
         if len(payload) % SETTING.size or (flags & ACK and payload):
             raise ProtocolViolation(Reason.FRAME_SIZE_ERROR, "SETTINGS has a wrong length")
+
         self._credit.spend(floods.SETTINGS_COST + len(payload) // SETTING.size, self._now_s)
         if flags & ACK:
             self._knows_our_settings = True
             return
+
         window = self.sender.initial_window
         for name, value in SETTING.iter_unpack(payload):
             if name == Setting.INITIAL_WINDOW_SIZE:
@@ -490,6 +510,7 @@ class Http2Connection:
                 self.sender.limit_table(value)
             elif value not in _VALID_SETTINGS.get(name, (value,)):
                 raise ProtocolViolation(Reason.PROTOCOL_ERROR, f"the setting {name} is not valid")
+
         self._work += len(self.streams) // 8
         self.sender.set_initial_window(window, self.streams.values())
         self.sender.add(frames.SETTINGS, ACK, 0)

@@ -72,11 +72,13 @@ def _head_of(fields: list[HeaderField], bytes_maximum: int, valid: set[HeaderFie
     # First the size: a small block can name a large field thousands of times.
     if sum([len(name) + len(value) + ENTRY_BYTES for name, value in fields]) > bytes_maximum:
         return Head([], {}, is_too_large=True)
+
     by_name = dict(fields)
     pseudo = len(_PSEUDO_NAMES.intersection(by_name))
     for _, value in fields[:pseudo]:
         if not _VALUE.fullmatch(value):
             return _MALFORMED
+
     # A name with a colon is left here if it is unknown, doubled, or behind an ordinary one.
     for field in fields[pseudo:]:
         name, value = field
@@ -84,6 +86,7 @@ def _head_of(fields: list[HeaderField], bytes_maximum: int, valid: set[HeaderFie
             return _MALFORMED
         if name in (b"content-length", b"host") and value != by_name[name]:
             return _MALFORMED
+
     length = by_name.get(b"content-length")
     if length is not None and not _LENGTH.fullmatch(length):
         return _MALFORMED

@@ -41,6 +41,7 @@ class Sender:
         """
         self._changed = changed
         self._credit = credit
+
         self._frames: list[bytes | memoryview] = []
         self._data_bytes = 0
         """Total size of the DATA frames in `_frames`."""
@@ -48,12 +49,14 @@ class Sender:
         """A round-robin queue of the streams that have unsent data. A stream whose flow-control
         window turns out to be used up is removed until the client changes that window.
         """
+
         self._window = DEFAULT_WINDOW_BYTES
         self.initial_window = DEFAULT_WINDOW_BYTES
         self.sent_bytes = 0
         """Total payload bytes that were sent from the streams' queues, where data waits if it is
         large or there is no room for it. Data that became a frame at once does not count.
         """
+
         self._table_bytes = TABLE_BYTES
         self._block_start = b""
 
@@ -129,6 +132,7 @@ class Sender:
         self._begin_data(stream, left)
         self.sent_bytes += left
         stream.unsent_bytes -= left
+
         while left:
             part = stream.unsent.popleft()
             if len(part) > left:
@@ -137,6 +141,7 @@ class Sender:
                 part = view[:left]
             self._frames.append(part)
             left -= len(part)
+
         if stream.unsent_bytes:
             self._ready[stream] = None
         else:

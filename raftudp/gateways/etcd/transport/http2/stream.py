@@ -34,6 +34,7 @@ class Stream:
         """Whether the stream is over: its answer is complete, either side has reset it, or the
         connection was closed. Nothing more is sent or received then.
         """
+
         self.received = bytearray()
         """The bytes of the request's body that have arrived and are still unread. The application
         deletes what it has read.
@@ -44,6 +45,7 @@ class Stream:
         self.receive_window = DEFAULT_WINDOW_BYTES
         self.unacknowledged = 0
         """Bytes of the connection's window that this stream has used and not given back."""
+
         self.send_window = send_window
         """The stream's flow-control window: how many bytes it may still send. It can be negative
         after the client has lowered its initial window size.
