@@ -1,6 +1,12 @@
-"""Compares the present data of a cluster with a backup.
+"""Compares the present data of a cluster with a backup, to find out what a restore would change.
 
 Both are sorted by key, so they are compared in sections of at most one slice, with little memory.
+For each pair of sections, `SkippedKeys` first removes the keys that the restore does not write.
+`BackupComparison` then counts the differences among the rest. `preview.py` turns the result into
+sentences.
+
+A key can expire in two ways. It has a *lease*, which other keys may share, or a *time to live* of
+its own. A lease is *living* if the cluster has it now.
 """
 
 from __future__ import annotations
@@ -38,7 +44,6 @@ from raftudp.operations.administration.change_counts import ChangeCount
 from raftudp.operations.administration.restore_blocks import without_ended_leases
 from raftudp.operations.administration.restored_tokens import (
     TokenChanges,
-    names_in,
     token_keys,
     token_prefixes,
 )
@@ -54,38 +59,9 @@ def source_of(facts: BackupFacts, cluster_id: bytes) -> Source:
     return Source.SAME_CLUSTER if facts.cluster.cluster_id == cluster_id else Source.OTHER_CLUSTER
 
 
-class _Section(NamedTuple):
-    """Consecutive keys of a backup in order, with their records."""
-
-    keys: Sequence[bytes] = ()
-    records: Sequence[bytes] = ()
-    leased: frozenset[bytes] = frozenset()
-    """The section's keys that have a time to live of their own. `split_after` gives the whole set
-    to both halves, so it may also contain keys outside this section.
-    """
-
-    def split_after(self, last: bytes) -> tuple[_Section, _Section]:
-        keys, records, leased = self
-        at = bisect_right(keys, last)
-        return _Section(keys[:at], records[:at], leased), _Section(keys[at:], records[at:], leased)
-
-    def data_and_access(self, source: Source) -> tuple[dict[bytes, bytes], dict[bytes, bytes]]:
-        """Split the section into two dictionaries, both by key.
-
-        The first has the records that a restore replaces. The second has the values of the keys
-        below `ACCESS_PREFIX`, which record the names that have belonged to a user or token, and
-        invalidated logins.
-        """
-        keys = self.keys
-        data = dict(zip(keys, self.records, strict=True))
-        access = {}
-        start = bisect_left(keys, RESERVED_PREFIX)
-        for key in keys[start : bisect_left(keys, prefix_end(RESERVED_PREFIX))]:
-            if key.startswith(ACCESS_PREFIX):
-                access[key] = key_value_of(key, data.pop(key)).value
-            elif is_kept(key, source, has_ttl=key in self.leased):
-                del data[key]
-        return data, access
+def has_keys(present: CheckedBackup, source: Source) -> bool:
+    """Whether a cluster has a key that a restore from this source replaces."""
+    return any(section.data_and_access(source)[0] for section in _Pass(present).sections())
 
 
 class BackupComparison:
@@ -111,86 +87,65 @@ class BackupComparison:
         is kept for a known program to the program's name. `edited_out` maps a program's name to its
         keys that are in the backup file, but were removed from `backup`.
         """
-        self._present = present
-        self._backup = backup
-        self._keeping = keeping
         now = present.facts
-        facts = backup.facts
-        self._source = source_of(facts, now.cluster.cluster_id)
-        lead = ETCD_LEAD if self._source is Source.ETCD else STEP
-        self._revision_minimum = 0 if self._source is Source.SAME_CLUSTER else facts.revision + lead
+        saved = backup.facts
+        self.present_facts: Final = now
+        self.backup_facts: Final = saved
+        self._source = source_of(saved, now.cluster.cluster_id)
+
         self.added: Final = ChangeCount("add")
         self.changed: Final = ChangeCount("change")
         """Counts the keys whose value or lease differs between the cluster and the backup, or that
         have a time to live in only one of the two.
         """
         self.deleted: Final = ChangeCount("delete")
-        self._held = ChangeCount("keep", "held by a living lease")
-        self._by_prefix = ChangeCount("keep", "because of --keep")
-        self._programs = programs
-        self._of_programs = {name: ChangeCount("keep", f"of {name}") for name in programs.values()}
-        self._program_reasons = {name: omissions.known_program(name) for name in programs.values()}
-        self._ended_lease = omissions.ended_lease(why_ended)
-        self._omissions = omissions.Omissions(edited_out)
         self.tokens: Final = TokenChanges()
-        self.kept_tokens: Final[dict[bytes, bytes]] = {}
-        """The cluster's current records of the access tokens that --keep preserves, by key."""
-        self._token_prefixes = token_prefixes(keeping.prefixes)
-        self._new_endings: list[bytes] = []
-        self._with_lease = ChangeCount("bring back", "with a lease")
-        self._with_ttl = ChangeCount("bring back", "with a time to live")
-        self._taken = ChangeCount("take", "from a living lease")
-        self._unused = UnusedPrefixes(one for one in keeping.prefixes if one not in programs)
+        self.expiring: Final = ExpiringKeys()
+        self.new_access_keys: Final[list[bytes]] = []
+        """The keys below `ACCESS_PREFIX` to which the backup adds a limit on rights or logins."""
+        self.unused_prefixes: Final = UnusedPrefixes(
+            one for one in keeping.prefixes if one not in programs
+        )
         self.restored_keys = 0
         """The number of keys that the restore takes from the backup, including those that the
         cluster already has with the same value.
         """
-        staying_leases = now.leases * keeping.has_living_leases
-        self.memory_bytes = facts.memory_bytes + KEY_MEMORY_BYTES * (staying_leases - facts.leases)
-        """The size that the data counts towards the data limit after the restore."""
-        self.keeps_difference = bool(edited_out)
-        """Whether the cluster's data will still differ from the backup file after the restore,
-        because something is kept or left out. Differences in raftudp's own locks do not count.
-        """
-        has_other_machine = bool(facts.machine) and now.machine_digest != facts.machine_digest
-        self.replaces_machine: Final = has_other_machine and not keys_only
-        if has_other_machine and keys_only:
-            self._omissions.machine = facts.machine
-            self.keeps_difference = True
+
+        self._revision_minimum = _revision_minimum(saved, self._source)
         self._is_outdated = (
-            now.revision < self._revision_minimum or now.latest_token < facts.latest_token
+            now.revision < self._revision_minimum or now.latest_token < saved.latest_token
         )
         """Whether the cluster needs the restore for a reason that the preview does not list, such
         as a revision or fencing token that is too low.
         """
-        self._read_leases(elapsed_ms)
-        self._compare_all(elapsed_ms)
 
-    def _read_leases(self, elapsed_ms: int) -> None:
-        present = self._present
-        backup = self._backup
-        now = present.facts
-        facts = backup.facts
-        # The leases of a file follow its keys, so they need a pass of their own.
-        may_share_leases = now.leases and facts.leases
-        self._living = _LeaseNames(_Pass(present).lease_names() if may_share_leases else iter(()))
-        may_run_out = elapsed_ms and facts.leases
-        self._lasting = _LeaseNames(_Pass(backup).lease_names(elapsed_ms)) if may_run_out else None
+        has_other_machine = bool(saved.machine) and now.machine_digest != saved.machine_digest
+        self.replaces_machine: Final = has_other_machine and not keys_only
+        self._omissions = omissions.Omissions(edited_out)
+        if has_other_machine and keys_only:
+            self._omissions.machine = saved.machine
 
-    def _compare_all(self, elapsed_ms: int) -> None:
-        present = self._present
-        backup = self._backup
-        keeping = self._keeping
+        leases = _Leases(present, backup, elapsed_ms)
+        self.skipped: Final = SkippedKeys(keeping, programs, leases, self._omissions, why_ended)
+
         # An empty cluster has no values to compare. `memory_bytes` may then include those that are
         # left out, but it never exceeds that of the backup.
-        theirs = _Pass(backup, needs_values=bool(present.facts.keys or present.facts.leases))
-        for old, new in _aligned(_Pass(present).sections(), theirs.sections()):
-            self._compare(old, new)
-        for name in () if keeping.leases is LeaseRule.NONE else theirs.lease_names(elapsed_ms):
-            is_alive = name in self._living
-            self._is_outdated |= not is_alive
-            if not (is_alive and keeping.has_living_leases):
-                self.memory_bytes += KEY_MEMORY_BYTES
+        backup_pass = _Pass(backup, needs_values=bool(now.keys or now.leases))
+        for old, new in _aligned(_Pass(present).sections(), backup_pass.sections()):
+            self._compare_sections(old, new)
+        lease_count = self._compare_leases(backup_pass.lease_names(elapsed_ms), leases, keeping)
+
+        lease_growth_bytes = KEY_MEMORY_BYTES * (lease_count - saved.leases)
+        self.memory_bytes: Final = (
+            saved.memory_bytes + lease_growth_bytes + self.skipped.growth_bytes
+        )
+        """The size that the data counts towards the data limit after the restore."""
+        self.keeps_difference: Final = bool(
+            edited_out or self._omissions.machine or self.skipped.has_difference
+        )
+        """Whether the cluster's data will still differ from the backup file after the restore,
+        because something is kept or left out. Differences in raftudp's own locks do not count.
+        """
 
     @property
     def left_out(self) -> list[omissions.Omission]:
@@ -198,45 +153,20 @@ class BackupComparison:
         return self._omissions.found()
 
     @property
-    def lines(self) -> list[str]:
-        """The preview: one line for each kind of change."""
-        lines = [f"- {kind}" for kind in (self.added, self.changed, self.deleted) if kind.keys]
-        lines += self.tokens.lines(is_in_use=bool(self._present.facts.keys))
-        if self.replaces_machine:
-            lines.append(f"- replace the state of the state machine {self._backup.facts.machine}")
-        return lines
-
-    def lines_on_holders(self, age: str) -> list[str]:
-        """Return the preview's lines about keys that are kept, left out, or restored with an
-        expiry.
-
-        Warnings follow these lines. `age` is the backup's age as text, or empty if it is not known.
+    def has_changes(self) -> bool:
+        """Whether the restore would add, change or delete a key or an access token, or replace the
+        state of the user's state machine.
         """
-        returning = [kind for kind in (self._with_lease, self._with_ttl) if kind.keys]
-        kinds = self._held, self._by_prefix, *self._of_programs.values()
-        lines = [f"- {kind}" for kind in kinds if kind.keys]
-        if self._new_endings and self._present.facts.keys:
-            names = names_in(self._new_endings, ACCESS_PREFIX)
-            lines.append(f"- add the backup's limits on rights and logins: {names}")
-        lines += [line for one in self.left_out for line in one.preview]
-        lines += [f"- {kind}" for kind in returning]
-        if returning:
-            lines.append(
-                f"What comes back is {f'{age} old' if age else 'as old as the file'}, and its"
-                " timers start again. If it names a leader or an owner, add --keep PREFIX"
-                f"{' or --leases none' if self._with_lease.keys else ''}."
-            )
-        if self._taken.keys:
-            lines.append(f"- {self._taken}")
-            lines.append("A lock can get a second holder. To prevent that, use --leases live.")
-        return lines + self._unused.warnings()
+        changes_keys = self.added.keys or self.changed.keys or self.deleted.keys
+        changes_tokens = self.tokens.added or self.tokens.changed or self.tokens.deleted
+        return bool(changes_keys or changes_tokens or self.replaces_machine)
 
     @property
     def loses_data(self) -> bool:
         """Whether the restore would overwrite or delete keys, access tokens, or the state of the
         user's state machine.
         """
-        loses_machine = self.replaces_machine and self._present.facts.machine
+        loses_machine = self.replaces_machine and self.present_facts.machine
         loses_tokens = self.tokens.changed or self.tokens.deleted
         return bool(self.changed.keys or self.deleted.keys or loses_tokens or loses_machine)
 
@@ -244,42 +174,29 @@ class BackupComparison:
     def needs_confirmation(self) -> bool:
         """Whether the administrator must confirm the restore."""
         # In the backup's own cluster, a missing key was deleted on purpose.
-        return bool(self.lines) if self._source is Source.SAME_CLUSTER else self.loses_data
+        return self.has_changes if self._source is Source.SAME_CLUSTER else self.loses_data
 
     def is_restored(self) -> bool:
         """Whether the cluster is already in the state that the restore would produce."""
-        return not (self.lines or self._is_outdated)
+        return not (self.has_changes or self._is_outdated)
 
-    def _compare(self, old: _Section, new: _Section) -> None:
-        present, ended = old.data_and_access(self._source)
-        wanted, saved_endings = new.data_and_access(self._source)
-        for key, value in saved_endings.items():
-            if key not in ended or merged_access(key, ended[key], value) != ended[key]:
-                self._is_outdated = True
-                self._new_endings.append(key)
-        self._count_process_records(old, new)
-        held = dict(leased_keys(old.keys, old.records) if self._present.facts.leases else ())
-        leased = dict(leased_keys(new.keys, new.records) if self._backup.facts.leases else ())
+    def _compare_sections(self, old: _Section, new: _Section) -> None:
+        """Compare a section of the cluster, `old`, with the backup's section for the same range."""
+        present = _side_of(old, self._source, self.present_facts)
+        saved = _side_of(new, self._source, self.backup_facts)
         tokens = {*token_keys(old.keys), *token_keys(new.keys)}
-        self._remove_kept(present, wanted, held, leased, tokens)
-        self._unused.see(old.keys)
-        self._unused.see(new.keys)
-        self.restored_keys += len(wanted)
-        other_expiry = old.leased ^ new.leased
-        needs_new_revisions = self._source is Source.OTHER_CLUSTER
-        added = list(filterfalse(present.__contains__, wanted))
-        changed = []
-        for key in filter(wanted.__contains__, present):
-            if key in other_expiry:
-                changed.append(key)
-            elif needs_new_revisions or present[key] != wanted[key]:
-                before = key_value_of(key, present[key])
-                after = key_value_of(key, wanted[key])
-                if (before.value, before.lease) != (after.value, after.lease):
-                    changed.append(key)
-                else:
-                    self._compare_numbers(before, after)
-        deleted = list(filterfalse(wanted.__contains__, present))
+        self._compare_access(present.access, saved.access)
+        self._count_process_records(old, new)
+        self.unused_prefixes.see(old.keys)
+        self.unused_prefixes.see(new.keys)
+
+        self.skipped.remove_from(present, saved, tokens)
+        self.restored_keys += len(saved.records)
+
+        added = list(filterfalse(present.records.__contains__, saved.records))
+        changed = self._compare_common_keys(present, saved)
+        deleted = list(filterfalse(saved.records.__contains__, present.records))
+
         for keys, count, of_tokens in (
             (added, self.added, self.tokens.added),
             (changed, self.changed, self.tokens.changed),
@@ -287,88 +204,45 @@ class BackupComparison:
         ):
             count.add_all(list(filterfalse(tokens.__contains__, keys)) if tokens else keys)
             of_tokens.extend(token_keys(keys))
-        written = added + changed
-        self._with_lease.add_all(sorted(leased.keys() & written))
-        self._with_ttl.add_all(sorted(new.leased.intersection(written)))
-        self._taken.add_all(
-            [key for key in held if key in present and held[key] != leased.get(key)]
-        )
+        self.expiring.count(present, saved, written=added + changed)
+
+    def _compare_access(self, present: dict[bytes, bytes], saved: dict[bytes, bytes]) -> None:
+        for key, value in saved.items():
+            if key not in present or merged_access(key, present[key], value) != present[key]:
+                self._is_outdated = True
+                self.new_access_keys.append(key)
 
     def _count_process_records(self, old: _Section, new: _Section) -> None:
         """Count as omitted the records of running processes, such as locks, that only the backup
         has.
         """
-        saved = {key for key in new.leased if key.startswith(RESERVED_PREFIX)}
+        saved = {key for key in new.keys_with_ttl if key.startswith(RESERVED_PREFIX)}
         if saved:
             lost = saved.intersection(new.keys).difference(old.keys, [RESTORE_LOCK])
             self._omissions.add_all(omissions.PROCESS_RECORD, sorted(lost))
 
-    def _remove_kept(
-        self,
-        present: dict[bytes, bytes],
-        wanted: dict[bytes, bytes],
-        held: dict[bytes, int],
-        leased: dict[bytes, int],
-        tokens: set[bytes],
-    ) -> None:
-        """Remove the keys that the restore does not write from the comparison.
+    def _compare_common_keys(self, present: _Side, saved: _Side) -> list[bytes]:
+        """Compare the keys that both sides have, and return those that the restore changes."""
+        old_records = present.records
+        new_records = saved.records
+        with_ttl_on_one_side = present.keys_with_ttl ^ saved.keys_with_ttl
+        needs_new_revisions = self._source is Source.OTHER_CLUSTER
 
-        Kept keys are removed from `present`, the cluster's records. Keys that are not restored are
-        removed from `wanted`, the backup's records. `held` and `leased` map keys to their lease
-        IDs, in the cluster and in the backup respectively.
-        """
-        keeping = self._keeping
-        kept = set(held) if keeping.has_living_leases else set()
-        if keeping.prefixes:
-            kept.update(key for key in chain(present, wanted) if has_kept_prefix(key, keeping))
-        kept_tokens = {key for key in tokens if key.startswith(self._token_prefixes)}
-        kept |= kept_tokens & (present.keys() | wanted.keys()) if kept_tokens else set()
-        ended = {
-            key
-            for key, lease in leased.items()
-            if (self._lasting and lease_name(lease) not in self._lasting)
-            or not self._returns(key, lease, keeping)
-        }
-        for key in sorted(kept | ended):
-            stays = present.pop(key, None) if key in kept else None
-            saved = wanted.pop(key, None)
-            self.memory_bytes += _memory_of(key, stays) - _memory_of(key, saved)
-            self.keeps_difference = self.keeps_difference or _content(stays) != _content(saved)
-            if stays is not None and key in kept_tokens:
-                self.kept_tokens[key] = stays
-            program = self._program_of(key)
-            is_chosen = key in kept_tokens or has_kept_prefix(key, keeping)
-            gets_lease = key in held and key not in leased
-            if saved is None or (_value(stays) == _value(saved) and not gets_lease):
-                kind = self._held if key in held else self._by_prefix
-                (self._of_programs[program] if program else kind).add(key)
-            elif program or is_chosen:
-                reason = self._program_reasons.get(program, omissions.KEPT_PREFIX)
-                self._omissions.add_all(reason, [key])
-            else:
-                self._omissions.add_all(self._why_leased(key, leased.get(key), key in held), [key])
-
-    def _why_leased(
-        self, key: bytes, saved_lease: int | None, is_held: bool
-    ) -> omissions.OmissionReason:
-        """Return the reason for leaving out a key that has a lease in the backup or in the cluster.
-
-        `saved_lease` is the key's lease ID in the backup, if any. `is_held` says whether the key
-        has a lease in the cluster.
-        """
-        if saved_lease is None:
-            return omissions.NEW_LEASE
-        if is_held or lease_name(saved_lease) in self._living:
-            return omissions.LIVING_LEASE
-        return self._ended_lease if self._returns(key, saved_lease, _LIVE) else omissions.LOCK_QUEUE
-
-    def _returns(self, key: bytes, lease: int, keeping: Keeping) -> bool:
-        return returns_with_lease(key, lease, keeping, is_alive=lease_name(lease) in self._living)
-
-    def _program_of(self, key: bytes) -> str:
-        return next((name for prefix, name in self._programs.items() if key.startswith(prefix)), "")
+        changed = []
+        for key in filter(new_records.__contains__, old_records):
+            if key in with_ttl_on_one_side:
+                changed.append(key)
+            elif needs_new_revisions or old_records[key] != new_records[key]:
+                before = key_value_of(key, old_records[key])
+                after = key_value_of(key, new_records[key])
+                if (before.value, before.lease) != (after.value, after.lease):
+                    changed.append(key)
+                else:
+                    self._compare_numbers(before, after)
+        return changed
 
     def _compare_numbers(self, old: KeyValue, new: KeyValue) -> None:
+        """Compare the revisions and versions of a key whose value and lease are the same."""
         if self._source is Source.ETCD:
             self._is_outdated |= old != new
         elif self._source is Source.OTHER_CLUSTER:
@@ -377,6 +251,175 @@ class BackupComparison:
                 or old.create_revision != new.create_revision
                 or old.version != new.version
             )
+
+    def _compare_leases(self, saved: Iterator[bytes], leases: _Leases, keeping: Keeping) -> int:
+        """Compare the backup's leases, named in `saved`, with the living ones. Returns the number
+        of leases after the restore.
+        """
+        count = self.present_facts.leases if keeping.has_living_leases else 0
+        if keeping.leases is LeaseRule.NONE:
+            return count
+
+        for name in saved:
+            is_living = name in leases.living
+            if not is_living:
+                self._is_outdated = True
+            is_counted = is_living and keeping.has_living_leases
+            if not is_counted:
+                count += 1
+        return count
+
+
+def _revision_minimum(backup: BackupFacts, source: Source) -> int:
+    """The lowest revision that the cluster can have after a restore of this backup."""
+    if source is Source.SAME_CLUSTER:
+        return 0
+    lead = ETCD_LEAD if source is Source.ETCD else STEP
+    return backup.revision + lead
+
+
+class ExpiringKeys:
+    """Counts the keys with an expiry that a restore changes. Such keys may be locks."""
+
+    def __init__(self) -> None:
+        self.with_lease: Final = ChangeCount("bring back", "with a lease")
+        self.with_ttl: Final = ChangeCount("bring back", "with a time to live")
+        self.taken_from_lease: Final = ChangeCount("take", "from a living lease")
+
+    def count(self, present: _Side, saved: _Side, *, written: list[bytes]) -> None:
+        """Count the keys of one pair of sections. The restore adds or changes the `written`."""
+        self.with_lease.add_all(sorted(saved.lease_ids.keys() & written))
+        self.with_ttl.add_all(sorted(saved.keys_with_ttl.intersection(written)))
+
+        taken = [
+            key
+            for key, lease in present.lease_ids.items()
+            if key in present.records and lease != saved.lease_ids.get(key)
+        ]
+        self.taken_from_lease.add_all(taken)
+
+
+class SkippedKeys:
+    """Finds the keys that a restore does not write, and counts them by reason.
+
+    A key is skipped if the cluster keeps its present state, or if its lease in the backup does not
+    come back. It counts as *left out* if something of the backup is lost thereby, else as *kept*.
+    """
+
+    def __init__(
+        self,
+        keeping: Keeping,
+        programs: Mapping[bytes, str],
+        leases: _Leases,
+        left_out: omissions.Omissions,
+        why_ended: str,
+    ) -> None:
+        self._keeping = keeping
+        self._token_prefixes = token_prefixes(keeping.prefixes)
+        self._programs = programs
+        self._leases = leases
+        self._left_out = left_out
+        self._program_reasons = {name: omissions.known_program(name) for name in programs.values()}
+        self._ended_lease_reason = omissions.ended_lease(why_ended)
+
+        self._kept_by_lease = ChangeCount("keep", "held by a living lease")
+        self._kept_by_prefix = ChangeCount("keep", "because of --keep")
+        self._kept_by_program = {
+            name: ChangeCount("keep", f"of {name}") for name in programs.values()
+        }
+        self.kept_tokens: Final[dict[bytes, bytes]] = {}
+        """The cluster's current records of the access tokens that --keep preserves, by key."""
+        self.growth_bytes = 0
+        """How much more memory the skipped keys need after the restore than in the backup."""
+        self.has_difference = False
+        """Whether a skipped key differs from the backup after the restore."""
+
+    @property
+    def kept_counts(self) -> list[ChangeCount]:
+        """The counts of the kept keys, one for each reason."""
+        return [self._kept_by_lease, self._kept_by_prefix, *self._kept_by_program.values()]
+
+    def remove_from(self, present: _Side, saved: _Side, tokens: set[bytes]) -> None:
+        """Remove the skipped keys from the backup's records, and those that stay as they are from
+        the cluster's records too. `tokens` has the keys of the access tokens of both sides.
+        """
+        kept_tokens = {key for key in tokens if key.startswith(self._token_prefixes)}
+        staying = self._staying_keys(present, saved, kept_tokens)
+        not_returning = {
+            key
+            for key, lease in saved.lease_ids.items()
+            if self._leases.has_run_out(lease) or not self._returns(key, lease, self._keeping)
+        }
+
+        for key in sorted(staying | not_returning):
+            staying_record = present.records.pop(key, None) if key in staying else None
+            saved_record = saved.records.pop(key, None)
+            self.growth_bytes += _memory_of(key, staying_record) - _memory_of(key, saved_record)
+            if not self.has_difference:
+                self.has_difference = _content(staying_record) != _content(saved_record)
+            if staying_record is not None and key in kept_tokens:
+                self.kept_tokens[key] = staying_record
+
+            is_held = key in present.lease_ids
+            saved_lease = saved.lease_ids.get(key)
+            has_new_lease = is_held and saved_lease is None
+            loses_nothing = saved_record is None or (
+                _value(staying_record) == _value(saved_record) and not has_new_lease
+            )
+            if loses_nothing:
+                self._count_kept(key, is_held=is_held)
+            else:
+                reason = self._why_left_out(
+                    key, saved_lease, is_held=is_held, is_kept_token=key in kept_tokens
+                )
+                self._left_out.add_all(reason, [key])
+
+    def _staying_keys(self, present: _Side, saved: _Side, kept_tokens: set[bytes]) -> set[bytes]:
+        """The keys that stay as they are in the cluster, even if that means absent."""
+        keeping = self._keeping
+        staying = set(present.lease_ids) if keeping.has_living_leases else set()
+        if keeping.prefixes:
+            all_keys = chain(present.records, saved.records)
+            staying.update(key for key in all_keys if has_kept_prefix(key, keeping))
+        if kept_tokens:
+            staying |= kept_tokens & (present.records.keys() | saved.records.keys())
+        return staying
+
+    def _count_kept(self, key: bytes, *, is_held: bool) -> None:
+        if program := self._program_of(key):
+            self._kept_by_program[program].add(key)
+        elif is_held:
+            self._kept_by_lease.add(key)
+        else:
+            self._kept_by_prefix.add(key)
+
+    def _why_left_out(
+        self, key: bytes, saved_lease: int | None, *, is_held: bool, is_kept_token: bool
+    ) -> omissions.OmissionReason:
+        """Return the reason for leaving out a key.
+
+        `saved_lease` is the key's lease ID in the backup, if any. `is_held` says whether the key
+        has a lease in the cluster.
+        """
+        if program := self._program_of(key):
+            return self._program_reasons[program]
+        if is_kept_token or has_kept_prefix(key, self._keeping):
+            return omissions.KEPT_PREFIX
+
+        if saved_lease is None:
+            return omissions.NEW_LEASE
+        if is_held or self._leases.is_living(saved_lease):
+            return omissions.LIVING_LEASE
+        # --leases live restores each key of an ended lease, except for a place in a lock's queue.
+        if self._returns(key, saved_lease, _LIVE):
+            return self._ended_lease_reason
+        return omissions.LOCK_QUEUE
+
+    def _returns(self, key: bytes, lease: int, keeping: Keeping) -> bool:
+        return returns_with_lease(key, lease, keeping, is_alive=self._leases.is_living(lease))
+
+    def _program_of(self, key: bytes) -> str:
+        return next((name for prefix, name in self._programs.items() if key.startswith(prefix)), "")
 
 
 def _memory_of(key: bytes, record: bytes | None) -> int:
@@ -391,6 +434,27 @@ def _content(record: bytes | None) -> tuple[bytes, int] | None:
     return None if record is None else (key_value_of(b"", record).value, lease_of(record))
 
 
+class _Leases:
+    """Knows which of the backup's leases are living, and which have run out since the backup."""
+
+    def __init__(self, present: CheckedBackup, backup: CheckedBackup, elapsed_ms: int) -> None:
+        # The leases of a file follow its keys, so they need a pass of their own.
+        may_share_leases = present.facts.leases and backup.facts.leases
+        living = _Pass(present).lease_names() if may_share_leases else iter(())
+        self.living: Final = _LeaseNames(living)
+
+        self._with_time_left: _LeaseNames | None = None
+        """The backup's leases that last longer than `elapsed_ms`. None if none can have run out."""
+        if elapsed_ms and backup.facts.leases:
+            self._with_time_left = _LeaseNames(_Pass(backup).lease_names(elapsed_ms))
+
+    def is_living(self, lease: int) -> bool:
+        return lease_name(lease) in self.living
+
+    def has_run_out(self, lease: int) -> bool:
+        return self._with_time_left is not None and lease_name(lease) not in self._with_time_left
+
+
 class _LeaseNames:
     """A set of lease names that needs only 8 bytes for each lease."""
 
@@ -398,8 +462,64 @@ class _LeaseNames:
         self._numbers = array("Q", map(int.from_bytes, in_order))
 
     def __contains__(self, name: bytes) -> bool:
-        at = bisect_left(self._numbers, number := int.from_bytes(name))
+        number = int.from_bytes(name)
+        at = bisect_left(self._numbers, number)
         return number in self._numbers[at : at + 1]
+
+
+class _Section(NamedTuple):
+    """Consecutive keys of a backup in order, with their records."""
+
+    keys: Sequence[bytes] = ()
+    records: Sequence[bytes] = ()
+    keys_with_ttl: frozenset[bytes] = frozenset()
+    """The section's keys that have a time to live of their own. `split_after` gives the whole set
+    to both halves, so it may also contain keys outside this section.
+    """
+
+    def split_after(self, last: bytes) -> tuple[_Section, _Section]:
+        keys, records, keys_with_ttl = self
+        at = bisect_right(keys, last)
+        first = _Section(keys[:at], records[:at], keys_with_ttl)
+        rest = _Section(keys[at:], records[at:], keys_with_ttl)
+        return first, rest
+
+    def data_and_access(self, source: Source) -> tuple[dict[bytes, bytes], dict[bytes, bytes]]:
+        """Split the section into two dictionaries, both by key.
+
+        The first has the records that a restore replaces. The second has the values of the keys
+        below `ACCESS_PREFIX`, which record the names that have belonged to a user or token, and
+        invalidated logins.
+        """
+        keys = self.keys
+        data = dict(zip(keys, self.records, strict=True))
+
+        access = {}
+        start = bisect_left(keys, RESERVED_PREFIX)
+        for key in keys[start : bisect_left(keys, prefix_end(RESERVED_PREFIX))]:
+            if key.startswith(ACCESS_PREFIX):
+                access[key] = key_value_of(key, data.pop(key)).value
+            elif is_kept(key, source, has_ttl=key in self.keys_with_ttl):
+                del data[key]
+        return data, access
+
+
+class _Side(NamedTuple):
+    """A section of either the cluster or the backup, prepared for the comparison."""
+
+    records: dict[bytes, bytes]
+    """The records that a restore replaces, by key. `SkippedKeys` removes some of them."""
+    access: dict[bytes, bytes]
+    """The values of the keys below `ACCESS_PREFIX`, which a restore merges."""
+    lease_ids: dict[bytes, int]
+    """The lease ID of each key that has a lease."""
+    keys_with_ttl: frozenset[bytes]
+
+
+def _side_of(section: _Section, source: Source, facts: BackupFacts) -> _Side:
+    records, access = section.data_and_access(source)
+    lease_ids = dict(leased_keys(section.keys, section.records)) if facts.leases else {}
+    return _Side(records, access, lease_ids, section.keys_with_ttl)
 
 
 class _Pass:
@@ -407,20 +527,21 @@ class _Pass:
 
     def __init__(self, backup: CheckedBackup, *, needs_values: bool = True) -> None:
         self._slices = backup.slices() if needs_values else backup.outline()
-        self._all_leased = backup.leased_keys()
+        self._keys_with_ttl = backup.leased_keys()  # despite its name, not the keys with a lease
 
     def sections(self) -> Iterator[_Section]:
-        next_leased = next(self._all_leased, None)
+        next_with_ttl = next(self._keys_with_ttl, None)
         for taken in self._slices:
             if isinstance(taken, LeasesSlice):
                 self._slices = chain([taken], self._slices)
                 return
+
             if isinstance(taken, RecordsSlice) and taken.keys:
-                leased = []
-                while next_leased is not None and next_leased <= taken.keys[-1]:
-                    leased.append(next_leased)
-                    next_leased = next(self._all_leased, None)
-                yield _Section(*taken, frozenset(leased))
+                with_ttl = []
+                while next_with_ttl is not None and next_with_ttl <= taken.keys[-1]:
+                    with_ttl.append(next_with_ttl)
+                    next_with_ttl = next(self._keys_with_ttl, None)
+                yield _Section(*taken, frozenset(with_ttl))
 
     def lease_names(self, elapsed_ms: int = 0) -> Iterator[bytes]:
         for taken in without_ended_leases(self._slices, elapsed_ms):
@@ -440,12 +561,8 @@ def _aligned(
         new = new if new.keys else next(wanted, _Section())
         if not old.keys and not new.keys:
             return
+
         last = min([*old.keys[-1:], *new.keys[-1:]])
         first_old, old = old.split_after(last)
         first_new, new = new.split_after(last)
         yield first_old, first_new
-
-
-def has_keys(present: CheckedBackup, source: Source) -> bool:
-    """Whether a cluster has a key that a restore from this source replaces."""
-    return any(section.data_and_access(source)[0] for section in _Pass(present).sections())

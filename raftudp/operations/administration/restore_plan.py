@@ -15,6 +15,7 @@ from raftudp.core.store.slices import Slice
 from raftudp.operations.administration.backup_file import BackupFacts, CheckedBackup
 from raftudp.operations.administration.comparison import BackupComparison, source_of
 from raftudp.operations.administration.lease_modes import LeaseDecision, LeaseMode, decide_leases
+from raftudp.operations.administration.preview import lines_on_changes, lines_on_holders
 from raftudp.operations.administration.program_keys import ProgramKeys, ProgramPlan
 from raftudp.operations.administration.restored_tokens import token_prefixes, with_kept_tokens
 
@@ -61,7 +62,7 @@ class RestorePlan(NamedTuple):
     @property
     def preview(self) -> list[str]:
         """The lines of the preview: the heading, the changes and the notes."""
-        return [self.heading, *self.changes.lines, *self.notes]
+        return [self.heading, *lines_on_changes(self.changes), *self.notes]
 
     @property
     def without_change(self) -> list[str]:
@@ -86,7 +87,8 @@ class RestorePlan(NamedTuple):
     def slices(self) -> Iterator[Slice]:
         """The slices to send to the replicas: the edited backup, with the kept access tokens."""
         prefixes = token_prefixes(self.keeping.prefixes)
-        return with_kept_tokens(self.programs.backup.slices(), prefixes, self.changes.kept_tokens)
+        kept_tokens = self.changes.skipped.kept_tokens
+        return with_kept_tokens(self.programs.backup.slices(), prefixes, kept_tokens)
 
 
 class RestorePlanner:
@@ -128,7 +130,7 @@ class RestorePlanner:
         age = "" if age_ms is None else duration_text(age_ms // 1_000)
         if age and self.backup.facts.from_member:
             age = f"at least {age}"
-        notes = changes.lines_on_holders(age)
+        notes = lines_on_holders(changes, age)
         notes += programs.notes
         return RestorePlan(keeping, elapsed_ms, changes, self._heading(source), notes, programs)
 
