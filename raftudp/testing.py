@@ -202,6 +202,7 @@ def _reset(cluster: LocalCluster) -> bool:
     ended = [name for name in cluster.names if not cluster.processes.is_running(name)]
     if len(ended) > 1:  # the majority has lost its data
         return False
+
     with suppress(RaftudpError):  # where partitions are forbidden, there is none
         cluster.heal()
     try:
@@ -211,6 +212,7 @@ def _reset(cluster: LocalCluster) -> bool:
             else:
                 cluster.resume(name)
         cluster.wait_until_ready(timeout=READY_TIMEOUT_S)
+
         with cluster.client() as client:
             after = None
             while items := client.list(after=after, limit=DELETIONS_AT_A_TIME):

@@ -97,6 +97,7 @@ def find_connection(
     marker = _given_or(marker, "RAFTUDP_MARKER")
     if servers is not None:
         return ConnectionSettings(servers, key_file, marker)
+
     running = [up.connection for up in _running_clusters()]
     if not running:
         raise ConfigurationError(
@@ -108,6 +109,7 @@ def find_connection(
         raise ConfigurationError(
             f"no servers given, and `raftudp up` runs {len(running)} times. Choose one:\n{choices}"
         )
+
     (up,) = running
     return ConnectionSettings(up.servers, key_file or up.key_file, marker or up.marker)
 
@@ -200,6 +202,7 @@ def _read_record(directory: int, name: str) -> RunningUp | None:
         else:
             os.unlink(name, dir_fd=directory)
             return None
+
     servers, key_file, marker, *gateway = content.split(_SEPARATOR)
     # With a shared home directory, the record may be of another machine and its temporary files.
     is_own = Path(key_file).stat().st_uid == os.geteuid()

@@ -65,6 +65,7 @@ def parse(data: bytes, labels: Collection[str]) -> list[PemBlock]:
     # OpenSSL skips an indented block, so it may be an authority that was disabled on purpose.
     if _INDENTED.search(text) and b"\n-----BEGIN " in text:
         raise PemError("only some of its blocks are indented: delete them, or their indentation")
+
     parts = _BLOCK.split(text)
     for number, between in enumerate(parts[::3]):
         where = f"after block {number}" if number else "at its start"
@@ -72,6 +73,7 @@ def parse(data: bytes, labels: Collection[str]) -> list[PemBlock]:
             raise PemError(f"it has binary data {where}, such as DER or text in another encoding")
         if _REST_OF_BLOCK.search(between):
             raise PemError(f"it has a damaged, incomplete or encrypted block {where}")
+
     blocks: list[PemBlock] = []
     for label, body in zip(map(bytes.decode, parts[1::3]), parts[2::3], strict=True):
         if label not in labels:
@@ -80,6 +82,7 @@ def parse(data: bytes, labels: Collection[str]) -> list[PemBlock]:
             blocks.append(PemBlock(label, b64decode(body.translate(None, b" \t\n"), validate=True)))
         except ValueError:
             raise PemError(f"block {len(blocks) + 1} is damaged") from None
+
     if not blocks:
         raise PemError("it has nothing in PEM format")
     return blocks

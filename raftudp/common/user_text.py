@@ -74,17 +74,20 @@ def decode_chunks(chunks: Iterable[bytes], encoding: str | None = None) -> Itera
     data = next(chunks, b"")
     characters, encoding = _decoder_for(data, encoding)
     decoder = io.IncrementalNewlineDecoder(characters, translate=True)
+
     line = 1
     column = 0
     while True:
         text = decoder.decode(data, final=not data)
         fault = re.search(_UNDECODABLE, text)
         end = fault.start() if fault else len(text)
+
         line += text.count("\n", 0, end)
         line_start = text.rfind("\n", 0, end) + 1
         column = end - line_start + (0 if line_start else column)
         if fault:
             raise TextError(f"line {line}: {_cause(fault[0], encoding, column)}")
+
         yield text
         if not data:
             return
@@ -101,17 +104,20 @@ def read_lines(stream: Chunks, encoding: str | None = None) -> Iterator[str | Un
     if len(data) == 1:  # the shortest command and its line end have two bytes
         data += stream.read1(CHUNK_BYTES)
     decoder, encoding = _decoder_for(data, encoding)
+
     pieces: list[str] = []
     """The pieces of the line that is not complete yet."""
     characters = 0
     """The number of characters in `pieces`."""
     ended_with_return = False
+
     while True:
         text = decoder.decode(data, final=not data)
         if text:
             if ended_with_return and text[0] == "\n":
                 text = text[1:]
             ended_with_return = text.endswith("\r")
+
         first, *others = re.split(_LINE_END, text)
         characters += len(first)
         if characters > LINE_CHARACTERS_MAXIMUM:
@@ -121,9 +127,11 @@ def read_lines(stream: Chunks, encoding: str | None = None) -> Iterator[str | Un
             yield _checked("".join(pieces), encoding)
             pieces = [other]
             characters = len(other)
+
         if not data:
             break
         data = stream.read1(CHUNK_BYTES)
+
     if last := "".join(pieces):
         yield _checked(last, encoding)
 

@@ -45,6 +45,7 @@ def _load() -> tuple[Any, str]:
         return None, _NOT_LINUX
     if "t" in sys.abiflags:
         return None, _FREE_THREADED
+
     try:
         loaded: Any = import_module("raftudp.native._native")
     except ModuleNotFoundError:

@@ -52,6 +52,7 @@ class NativeModule(BuildHookInterface[Any]):
         # An old pip would try version after version of the dependencies before it says this.
         if sys.version_info < PYTHON_MINIMUM:
             sys.exit(PYTHON_TOO_OLD.format(*sys.version_info))
+
         folder = Path(self.root, FOLDER)
         machine = os.environ.get(MACHINE_VARIABLE, "")
         self._directory = tempfile.TemporaryDirectory()
@@ -59,6 +60,7 @@ class NativeModule(BuildHookInterface[Any]):
             return  # the module uses system calls of Linux
         if not machine and "t" in sys.abiflags:
             return  # a free-threaded Python does not have the stable ABI that the module uses
+
         built = Path(self._directory.name, LIBRARY)
         try:
             compile_module(folder, built, machine)
@@ -69,10 +71,12 @@ class NativeModule(BuildHookInterface[Any]):
             self.app.display_warning(ADVICE.format(why))
             built = built.with_name(REASON_FILE)
             built.write_text(why, "utf-8")
+
         if version == "editable":  # Python imports from this folder
             # Writing into a module that is loaded would crash the running processes.
             (folder / built.name).unlink(missing_ok=True)
             shutil.copy(built, folder)
+
         build_data["force_include"][str(built)] = f"{FOLDER}/{built.name}"
         if built.name == REASON_FILE:
             return

@@ -146,12 +146,14 @@ class AdministrativeCommand:
         if settings.prompt is not Prompt.TERMINAL:
             programs = programs_directory()
             self._places = self._places._replace(prompt=settings.prompt, programs=programs)
+
         self._site = Site(self._expected, self._places)
         self._replicas = replicas
         self._opener = settings.opener or replicas
         self._settings = settings
         self._deadline_s = settings.clock() + settings.timeout_s
         self._gone = frozenset(gone)
+
         self._last_line = ""
         self._unresolved = ""
         """The host names that could not be resolved in the latest round of status requests, each
@@ -196,6 +198,7 @@ class AdministrativeCommand:
             for address, outcome in outcomes.items()
             if isinstance(outcome, NoAnswer) and outcome._send_error
         }
+
         answers: dict[str, StatusAnswer] = {}
         for name, address in servers:
             outcome = outcomes[address]
@@ -207,6 +210,7 @@ class AdministrativeCommand:
                     " list of servers."
                 )
             answers[name] = outcome.answer
+
         replaced = self._settings.replace_stuck(
             [name for name, _ in servers if name not in answers]
         )

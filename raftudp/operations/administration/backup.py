@@ -159,10 +159,12 @@ class _ReadAhead:
         fetched = self._arrived.pop(number, None) or self._wait_for(number)
         if fetched is None:
             fetched = self._source.fetch_backup(self._token, number, server, timeout=timeout_s)
+
         if fetched.block.data:
             self._backlog.note_finished(1, self._clock())
             self._blocks = self._blocks or fetched.block.blocks
             return fetched
+
         # The replica had not produced the block yet. It may have got the later requests after that.
         for later in list(self._asked):
             if (early := self._wait_for(later)) is not None and early.block.data:
@@ -226,6 +228,7 @@ class Download:
                         f"Only a part of the backup was written to {destination}"
                         f" ({error.without_advice}). Delete that part. {RUN_AGAIN}"
                     ) from None
+
                 why = _BUSY if error.is_overload else str(error)
                 if self._settings.clock() >= self._deadline_s:
                     raise BackupError(f"The backup was not made: {why}") from None
@@ -248,6 +251,7 @@ class Download:
         fetched_bytes = 0
         self._told_bytes = 0
         blocks = _ReadAhead(self._source, token, self._settings.clock)
+
         while not writer.is_complete:
             remaining_s = max(PAUSE_S, self._deadline_s - self._settings.clock())
             try:
@@ -263,6 +267,7 @@ class Download:
                     raise NoAnswer(f"{server} does not send the data", "slow")
                 self._settings.sleep(PAUSE_S)
                 continue
+
             if block.blocks and number >= block.blocks:
                 raise DecodeError(f"{server} sends more blocks than the backup has")
             writer.write(block.data)
@@ -270,6 +275,7 @@ class Download:
             fetched_bytes += len(block.data)
             self._deadline_s = self._settings.clock() + self._settings.timeout_s
             self._tell(fetched_bytes, block.size_bytes)
+
         self._token = token
         self._server = server
 

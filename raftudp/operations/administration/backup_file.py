@@ -373,6 +373,7 @@ class _Contents:
                 f"The backup {name} is empty: its cluster was never open to clients. Use another"
                 " backup."
             )
+
         return BackupFacts(
             made_at,
             made_by,
@@ -446,6 +447,7 @@ def _read_line(path: BackupSource, file: BinaryIO) -> tuple[str, str, str]:
     for first_bytes, name in _COMPRESSIONS.items():
         if line.startswith(first_bytes):
             raise BackupError(f"{path} is compressed with {name}. Unpack it first.")
+
     try:
         facts = json.loads(line)
         written = facts[_NAME]
@@ -459,6 +461,7 @@ def _read_line(path: BackupSource, file: BinaryIO) -> tuple[str, str, str]:
             f"{path} has format {written}, and this version of raftudp reads formats up to"
             f" {FORMAT}. Use the version that made it, or a later one."
         )
+
     made_at = facts.get("made_at")
     made_by = facts.get("made_by")
     check = facts.pop("check", None)

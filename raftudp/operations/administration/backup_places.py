@@ -442,6 +442,7 @@ def source_at(
                     " standard input."
                 )
         return path
+
     stream = standard_input()
     if stream.isatty():
         raise BackupError(

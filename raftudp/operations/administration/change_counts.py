@@ -44,15 +44,18 @@ class ChangeCount:
         """Count the next keys."""
         if not keys:
             return
+
         earlier = self._folder
         if not self.keys:
             self._group_below(_common_folder(min(keys), max(keys)))
         elif not all(map(bytes.startswith, keys, repeat(earlier))):
             self._group_below(_common_folder(min(earlier, *keys), max(earlier, *keys)))
             self._groups = Counter({group_of(earlier, self._pattern): self.keys})
+
         self.keys += len(keys)
         self._first += keys[: EXAMPLES - len(self._first)]
         self._groups.update(groups_of(keys, self._pattern))
+
         if len(self._groups) > 2 * _GROUPS_KEPT:
             last = group_of(keys[-1], self._pattern)  # the next keys may belong to it
             largest = dict(self._groups.most_common()[:_GROUPS_KEPT])

@@ -230,16 +230,19 @@ class _Creation(AdministrativeCommand):
         best = self._evidence(answers, None).newest
         if not best or best[0].cluster is None:
             return None
+
         cluster = best[0].cluster
         members = best[0].membership.members
         asked = {**answers, **self._ask([(member.name, member.address) for member in members])}
         told = [asked[member.name] for member in members if member.name in asked]
         instances = {answer.name: answer.instance_id for answer in told}
+
         holding = [answer for answer in asked.values() if answer.cluster is not None]
         agree = all(a.cluster == cluster and a.membership.members == members for a in holding)
         is_open = any(answer.is_open for answer in told)
         if not agree or not is_open or instances != {s.name: s.instance_id for s in members}:
             return None
+
         state = MarkerState.CREATED if cluster.epoch == 1 else MarkerState.RECOVERED
         recorded = tuple(member._replace(vacated=None) for member in members)
         return MarkerContent(state, cluster, Membership(recorded))
@@ -276,6 +279,7 @@ class _Creation(AdministrativeCommand):
             exists = any(answer.cluster is not None for answer in answers.values())
             if not silent or (exists and lost is None):
                 return answers
+
             self._say(f"waiting for {silent}")
             if not self._pause():
                 if lost is not None and answers:
@@ -311,9 +315,11 @@ class _Creation(AdministrativeCommand):
                 f"Nothing was changed: {listed(both)} can't be in both --servers and --gone. Leave"
                 " out one of them."
             )
+
         self._require_all_empty(content)
         before_creation()
         confirm(lost, self._confirmation_lines(content))
+
         # In a later recovery epoch than the first, revisions begin above those of the lost cluster.
         epoch = content.cluster.epoch
         if content.state is not MarkerState.CREATING:
@@ -342,6 +348,7 @@ class _Creation(AdministrativeCommand):
         ]
         if self._places.prompt is Prompt.SHELL_OF_UP:  # `up` knows and runs all servers
             return lines
+
         note = advice.other_directory_note(self._places).strip()
         last = (
             "First start every other server that may still have data, also those that joined later."
@@ -360,14 +367,17 @@ class _Creation(AdministrativeCommand):
         members = [(member.name, member.address) for member in content.membership.members]
         if set(members) != set(self._expected):
             raise self._refusal(advice.INIT_OTHER_SERVERS, site=Site(members, self._places))
+
         while True:
             view = self._progress_of_members(content)
             if view.is_committed:
                 return view
+
             self._check(view.evidence, Init(self._site))
             if view.joined or not (view.gone or view.silent):
                 for member in view.waiting:
                     self._tell(content, member)
+
             self._say(view.text)
             if not self._pause():
                 cluster_id = content.cluster.cluster_id

@@ -27,6 +27,7 @@ def skip_command(
         raise NotDone(
             f"nothing was changed: no replica has stopped at index {index}. `why` shows the index"
         )
+
     keys = "Later writes of keys may be lost or run twice" if force else "Keys and values are kept"
     lines = [
         (
@@ -39,6 +40,7 @@ def skip_command(
         ),
     ]
     confirm(cluster.cluster_id, lines)
+
     _ask(client, index, timeout)  # the question may have taken long
     AdminSteps(client).skip_command(index, timeout=timeout, force=force)
 

@@ -62,10 +62,12 @@ class EditedBackup:
                 if start < len(keys):
                     yield RecordsSlice(keys[start:], records[start:])
                 continue
+
             if isinstance(taken, LeasesSlice):  # all keys come before the leases
                 yield from self._new(waiting)
                 waiting = []
             yield taken
+
         yield from self._new(waiting)
 
     outline = slices

@@ -51,6 +51,7 @@ def decide_leases(
         return LeaseDecision(LeaseRule.NONE, 0, "--leases none restores no lease.")
     if mode is not LeaseMode.UNEXPIRED:
         return LeaseDecision(LeaseRule[mode.name])
+
     if source is Source.SAME_CLUSTER:
         return LeaseDecision(LeaseRule.NONE, 0, "These leases have ended in this cluster.")
     if source is Source.ETCD and is_empty:
@@ -59,6 +60,7 @@ def decide_leases(
     if source is Source.ETCD or age_ms is None or facts.from_member:
         why = "The file does not tell how old its data is, so its leases count as ended."
         return LeaseDecision(LeaseRule.NONE, 0, why)
+
     age = duration_text(age_ms // 1_000)
     why = f"The backup is {age} old, so the time to live of these leases is over."
     return LeaseDecision(LeaseRule.BACKUP if is_empty else LeaseRule.LIVE, max(1, age_ms), why)

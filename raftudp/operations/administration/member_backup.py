@@ -209,6 +209,7 @@ def _read_once(directory: Path, machine: MachineChoice) -> _Copy:
         others = sorted({*below, *(directory / name for name in found.set_aside)})
         advice = f"Try {', '.join(map(str, others))}" if others else "Give a data directory."
         raise _not_made(f"{directory} has no data of a replica. {advice}")
+
     replay = machine.replay(found.log.entries)
     written_s = max((directory / one.name).stat().st_mtime for one in found.segments)
     head = replay_directory(files, found, replay)

@@ -44,6 +44,7 @@ def back_up_offsite(
     cluster_id = facts.cluster[0].hex()
     made_at = datetime.now(UTC)
     saved = path
+
     try:
         saved = path.replace(path.with_suffix(f".not-uploaded-{cluster_id[:8]}"))
         delete_earlier_attempts(saved)
@@ -52,6 +53,7 @@ def back_up_offsite(
         restic.upload(saved, cluster_id, keys, made_at, settings.progress)
     except (BackupError, OSError) as error:
         raise BackupError(f"The backup was not uploaded, and is only in {saved}. {error}") from None
+
     try:
         if not restic.is_latest(saved):
             _require_newer_data(restic.backups(upload.open_timeout_s), cluster_id, made_at)
@@ -60,6 +62,7 @@ def back_up_offsite(
         raise BackupError(
             f"The backup {saved} was uploaded, but `restic dump latest` does not fetch it. {error}"
         ) from None
+
     if upload.keep:
         try:
             restic.delete_old(cluster_id, upload.keep)
@@ -125,6 +128,7 @@ def _require_own_repository(backup: OwnBackup, upload: UploadSettings) -> None:
     found = restic.backups(upload.open_timeout_s)
     if not found or (owner := found[0].cluster_id) == cluster_id:
         return
+
     if owner != upload.replaces:
         raise BackupError(
             f"The repository belongs to the cluster {owner}, and this is {cluster_id}. Each cluster"

@@ -86,6 +86,7 @@ class ProgramKeys:
             for folder, one in found.items()
             if one.guard and (folder not in running or folder in renewed)
         }
+
         unused = _without_keys(present, self._chosen) if lost else ()
         needed = {key for folder, one in lost.items() for key in _written(folder, one)}
         # Where --keep has nothing to keep, it must not open the store without the guard.
@@ -96,11 +97,13 @@ class ProgramKeys:
             for folder, one in lost.items()
             if not any(key.startswith(chosen) for key in _written(folder, one))
         }
+
         edits = self._guards(guarded)
         if yielding:
             narrower, left_out = _around(needed, yielding, self._backup)
             chosen = (*chosen, *narrower)
             edits = edits | dict.fromkeys(left_out)
+
         kept = {
             folder: one
             for folder, one in found.items()
@@ -113,6 +116,7 @@ class ProgramKeys:
         if inseparable:  # the replicas can't keep these, so they get the present records again
             edits |= dict.fromkeys(inseparable)
             edits |= {key: record for key, record in records_of(present) if key in inseparable}
+
         prefixes = _joined(chosen, of_programs)
         names = {prefix: one.name for prefix, one in of_programs.items()}
         waiting = {*guarded, *still_guarded}
@@ -176,6 +180,7 @@ class ProgramKeys:
             folders = sorted(folder for folder, one in found.items() if one is program)
             if not folders:
                 continue
+
             undecided = [one for one in folders if not one.startswith(self._chosen)]
             shown = ", ".join(map(shown_key, undecided[:EXAMPLES]))
             if len(undecided) > EXAMPLES:
@@ -190,6 +195,7 @@ class ProgramKeys:
                     f"Found {what}. They are not restored, because old ones can {program.harm}. To"
                     f" restore them anyway, add --include {program.option}."
                 )
+
             lost = [folder for folder in folders if folder not in running or folder in waiting]
             for folder in lost[:EXAMPLES]:
                 yield _line_on_loss(folder, program, is_guarded=folder in waiting)
@@ -242,6 +248,7 @@ def _line_on_loss(folder: bytes, program: KnownProgram, *, is_guarded: bool) -> 
         )
     else:
         state = ""
+
     steps = program.steps_after_loss.format(name=name) if is_guarded or not state else ""
     return (
         f"Warning: this cluster has no record of who leads in {shown_key(folder)}. {state}{steps}"

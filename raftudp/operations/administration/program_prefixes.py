@@ -24,6 +24,7 @@ def prefixes_for(
     """
     if not folders:
         return {}, set()
+
     widest = {folder: widest_prefix(folder, program) for folder, program in folders.items()}
     candidates = {*folders, *widest.values()}
     own: dict[bytes, bytes] = {}
@@ -35,6 +36,7 @@ def prefixes_for(
                 own[key] = folder
         if key not in own and not key.startswith(kept):
             shared.update(candidates.intersection(parents))
+
     single = {key: folders[folder] for key, folder in own.items() if folder in shared}
     inseparable = {
         prefix
@@ -43,6 +45,7 @@ def prefixes_for(
         for prefix in single
         if key.startswith(prefix)
     }
+
     whole = {
         folder if widest[folder] in shared else widest[folder]: program
         for folder, program in folders.items()

@@ -101,6 +101,7 @@ class _Recovery(AdministrativeCommand):
             raise self._refusal(advice.NEVER_OPEN, cluster_id=seen.cluster.cluster_id)
         if not self._is_resumed(seen):
             self._check_survivor()
+
         evidence = self._survey(seen)
         if seen.state is MarkerState.RECOVERING and self._is_under_way(seen, evidence):
             confirm(seen.cluster.cluster_id, self._resume_lines(seen, evidence))
@@ -109,6 +110,7 @@ class _Recovery(AdministrativeCommand):
             return self._finish(seen)
         if seen.state is MarkerState.RECOVERED and self._is_finished(seen, evidence):
             return self._open_recovered(seen, evidence)
+
         self._check_survivor()
         member = self._surviving_member(evidence)
         confirm(seen.cluster.cluster_id, self._confirmation_lines(seen, evidence))
@@ -136,6 +138,7 @@ class _Recovery(AdministrativeCommand):
         report.
         """
         answers = self._ask(self._expected, SURVEY_TIMEOUT_S)
+
         known = dict(self._expected)
         if self._is_resumed(seen):
             known.setdefault(self._survivor, seen.survivor.address)
@@ -145,8 +148,10 @@ class _Recovery(AdministrativeCommand):
         further = list(known.items())[len(self._expected) :]
         if further:
             answers |= self._ask(further, SURVEY_TIMEOUT_S)
+
         for name, answer in answers.items():
             self._check_cluster(seen, name, answer.cluster)
+
         evidence = self._evidence(answers, seen, further)
         unknown = sorted(self._gone - evidence.addresses.keys())
         if unknown:
@@ -185,10 +190,12 @@ class _Recovery(AdministrativeCommand):
                 f"an earlier recovery from {member.name} was interrupted, and {member.name} {what}"
             )
             return False
+
         best = evidence.newest
         if not is_adopted and (answer not in best or not Voters(evidence).is_quorum_lost()):
             self._say(f"an earlier recovery from {member.name} was interrupted before it began")
             return False
+
         self._check(evidence, FinishRecovery(self._survivor))
         return True
 
@@ -240,10 +247,12 @@ class _Recovery(AdministrativeCommand):
             ),
         ]
         lines += _changes_of_others(evidence, mine.name)
+
         is_empty = any(answer.cluster is None for answer in evidence.answers.values())
         note = advice.other_directory_note(self._places).strip()
         if note and is_empty and mine.durability == "disk":
             lines.append(note)
+
         heard = evidence.still_heard(evidence.silent)
         for name in evidence.silent:
             runs = ", but still runs: another server hears it" if name in heard else ""
@@ -253,6 +262,7 @@ class _Recovery(AdministrativeCommand):
             )
         if heard:
             lines.append("Check the firewalls first. The recovery may not be necessary.")
+
         lines.append(
             f"Writes that {mine.name} does not have are lost, acknowledged writes too. The outcome"
             " of writes that are still waiting for an answer is unknown."
@@ -296,8 +306,10 @@ class _Recovery(AdministrativeCommand):
             if not self._has_adopted(content, member) and not self._pause():
                 epoch = content.cluster.epoch
                 raise self._refusal(advice.RECOVERY_TIMEOUT, survivor=member.name, epoch=epoch)
+
         if not self._write_state(content, MarkerState.RECOVERED):
             raise self._marker_changed()
+
         self._say("opening the cluster to clients")
         self._open(content.cluster, "recovered")
         notices = self._notices(member.name)
@@ -344,6 +356,7 @@ class _Recovery(AdministrativeCommand):
         content = self._marker.read()
         if content is None:
             return self._refusal(advice.MARKER_REMOVED)
+
         state = content.state
         cluster_id, epoch, _ = content.cluster
         if state not in (MarkerState.RECOVERING, MarkerState.RECOVERED):

@@ -46,12 +46,14 @@ def recorded_run(
     record = partial(update_report, client, overdue_s, is_offsite=is_offsite)
     with suppress(ClientError):
         record()  # a job that is always killed becomes overdue too
+
     try:
         yield
     except Exception:
         with suppress(ClientError):
             record(has_failed=True)
         raise
+
     try:
         record(has_succeeded=True, age_s=0, has_failed=False)
     except ClientError as error:

@@ -80,6 +80,7 @@ def backups(timeout_s: float) -> list[UploadedBackup]:
     """
     if missing := missing_settings(os.environ):
         raise BackupError(f"Set {' and '.join(missing)} in restic's Secret or file of settings.")
+
     output = _run(
         *("snapshots", "--no-lock", "--json", *_OURS),
         timeout_s=timeout_s,
@@ -111,6 +112,7 @@ def upload(
     while True:
         with suppress(BackupError):  # the credentials may not allow it
             _run("unlock", timeout_s=_UNLOCK_TIMEOUT_S)  # removes only stale locks
+
         try:
             # From a pipe, restic would save a part of the file if this process is killed.
             with backup.open("rb") as file:
@@ -126,6 +128,7 @@ def upload(
                 raise
         else:
             return
+
         tell(f"The repository is locked. The next attempt is in {pause_s} s.")
         time.sleep(pause_s)
         pause_s = min(2 * pause_s, _PAUSE_S_MAXIMUM)
@@ -167,6 +170,7 @@ def _run(
     command = ["restic", *words, "--no-cache"]
     if authority := os.environ.get("RESTIC_CACERT"):
         command += ["--cacert", authority]  # Debian 12's restic does not read the variable
+
     try:
         done = subprocess.run(  # noqa: S603  # no shell
             command,
@@ -191,6 +195,7 @@ def _run(
             return done.stdout
         what = "has skipped files"
         errors = done.stderr
+
     text = "\n".join(map(_plain_text, (errors or b"").decode(errors="replace").splitlines()))
     lines = _STACK_FRAME.sub("", text).splitlines()[-_ERROR_LINES:]
     message = "\n".join([f"`restic {words[0]}` {what}.", *lines, advice])

@@ -178,10 +178,12 @@ def restore(
             warnings = etcd.warnings if etcd else backup.facts.data_warnings
             for warning in warnings:
                 settings.progress(warning)
+
             settings.show_work("asking the servers", None)
             if options.resumes:
                 options = _with_pending_options(options, client, settings.timeout_s)
             _require_able_servers(backup, expected, client, settings.progress)
+
             planner = RestorePlanner(backup, options, backup.facts.age_ms)
             check = partial(_require_restorable, planner, expected, client)
             replace_lost = _replacing(loss, marker, planner, check) if loss else None
@@ -190,6 +192,7 @@ def restore(
             if is_dry:
                 create = partial(find_cluster, create)
             created = create(expected, marker, AdminSteps(client), closed)
+
             if loss and created.cluster.cluster_id == loss.cluster_id:
                 raise BackupError(
                     f"No key was restored: the cluster {loss.cluster_id.hex()} still has its data."
@@ -201,6 +204,7 @@ def restore(
                 )
         except KeyboardInterrupt:
             raise BackupError(f"Interrupted. No key was changed. {advice.RUN_AGAIN}") from None
+
         site = commands.Site(expected, places_of(str(marker), settings.key_file))
         run = _Run(
             planner,
@@ -300,6 +304,7 @@ def _with_pending_options(own: RestoreOptions, client: Client, timeout_s: float)
     """
     if not _is_pending(client, timeout_s):
         raise BackupError(f"Nothing was changed. {_NOT_PENDING}")
+
     earlier = RestoreRequests(client).pending(timeout=timeout_s)
     if earlier is None or earlier.restore_id == PLACEHOLDER.restore_id:
         return own
@@ -307,6 +312,7 @@ def _with_pending_options(own: RestoreOptions, client: Client, timeout_s: float)
         raise BackupError(
             f"Nothing was changed: the leader or the restore has changed. {advice.RUN_AGAIN}"
         )
+
     had = _options_of(earlier)
     return own._replace(
         keys_only=own.keys_only or had.keys_only,
@@ -350,17 +356,20 @@ def _require_able_servers(
     answers = {name: told[address] for name, address in servers if address in told}
     level = max((log_level(answer) or 0 for answer in answers.values()), default=0)
     old = Names(outdated(answers, max(level, FLOOR)))
+
     if old and level >= FLOOR:
         warn(
             f"Upgrade or stop {old}: an earlier version of raftudp gets no data from this cluster,"
             " and answers stale reads with the data from before."
         )
+
     reasons = []
     if old and level < FLOOR:
         reasons.append(
             f"{old} {old:runs|run} an earlier version of raftudp. Upgrade all replicas first, or"
             " use `raftudp restore` of their version."
         )
+
     # The keys of the system may be above the limit of a full store. etcd has none.
     needed_bytes = facts.memory_bytes - (0 if facts.etcd else SYSTEM_RESERVE_BYTES)
     limits = [
@@ -376,6 +385,7 @@ def _require_able_servers(
             f" {', and '.join(limits)}.{largest} Give the replicas more memory: see"
             " raftudp/docs/reference/limits.md#how-much-data-fits."
         )
+
     if reasons:
         raise BackupError("No key was restored: " + "\nAlso, ".join(reasons))
 
@@ -404,6 +414,7 @@ class _ClusterCheck(AdministrativeCommand):
                         cluster_id=other,
                         ours=cluster_id.hex(),
                     )
+
             if joined:
                 return
             if not self._pause():
@@ -437,6 +448,7 @@ class _Run:
         self._replacement = replacement
         self._options = planner.options
         self._interrupted = RestoreOptions()
+
         cluster_id = created.cluster.cluster_id
         self._steps = RestoreSteps(planner, cluster_id, _new_id(planner.options, settings))
         self._lock = RestoreLock(client, settings)
@@ -488,6 +500,7 @@ class _Run:
         steps = self._steps
         # `_present` would take the lock whenever it shows progress.
         present = self._present_with(self._settings)
+
         try:
             pending = None if is_new else self._requests.pending(timeout=self._settings.timeout_s)
             is_pending = pending is not None and pending.restore_id != 0
@@ -496,6 +509,7 @@ class _Run:
             raise BackupError("Interrupted. Nothing was changed.") from None
         except ClientError as error:
             raise BackupError(f"Nothing was changed. {error}") from None
+
         preview = steps.plan.preview if is_changed else steps.plan.without_change
         return self._result(is_changed=is_changed)._replace(preview=preview)
 
@@ -537,6 +551,7 @@ class _Run:
         ]
         if earlier.leases is LeaseMode.NONE and own.leases is None:
             left_out.append("--leases none")
+
         if left_out:
             self._settings.progress(
                 f"Warning: unlike this command, it had {' '.join(left_out)}."

@@ -46,6 +46,7 @@ def blocks_of(
             continue
         if isinstance(taken, MachineSlice) and not (begin.machine and taken.version):
             continue
+
         longer = block._replace(slices=(*block.slices, taken))
         taken_bytes = _size_bytes(taken)
         size_bytes += taken_bytes
@@ -54,12 +55,14 @@ def blocks_of(
             or longer.records > RESTORE_BLOCK_RECORDS_MAXIMUM
             or len(longer.slices) > RESTORE_BLOCK_SLICES_MAXIMUM
         )
+
         if block.slices and is_too_large:
             yield block
             block = block._replace(number=block.number + 1, slices=(taken,))
             size_bytes = taken_bytes
         else:
             block = longer
+
     if block.slices:
         yield block
 

@@ -117,6 +117,7 @@ class RestorePlanner:
         present = present or _NoData(self.backup.facts, cluster_id)
         programs = self._programs.plan(source, present)
         keeping = Keeping(rule, programs.prefixes)
+
         changes = BackupComparison(
             present,
             programs.backup,
@@ -127,6 +128,7 @@ class RestorePlanner:
             programs=programs.names,
             edited_out=programs.left_out,
         )
+
         age = "" if age_ms is None else duration_text(age_ms // 1_000)
         if age and self.backup.facts.from_member:
             age = f"at least {age}"

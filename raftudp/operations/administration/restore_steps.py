@@ -123,6 +123,7 @@ class RestoreSteps:
         keys_only = planner.options.keys_only
         self._block_bytes = block_bytes
         self._blocks_count = 0
+
         name = str(backup).encode(errors="replace")[-RESTORE_NAME_BYTES_MAXIMUM:]
         self._command = BeginRestore(
             restore_id,
@@ -173,9 +174,11 @@ class RestoreSteps:
                 f"{self._backup} would replace data that the interrupted restore of another file"
                 " keeps, such as tokens. Finish or cancel that restore first."
             )
+
         changes = self._make_plan(present).changes
         if self.stage is RestoreStage.UNCHANGED and changes.is_restored():
             return False
+
         while not self.plan.changes.needs_confirmation:
             begun = self.plan.keeping
             yield from self._begin(expects_empty=False)
@@ -185,12 +188,14 @@ class RestoreSteps:
             elif self.plan.keeping == begun:
                 yield ShowPreview(self.plan.preview)
                 break
+
         if self.plan.changes.needs_confirmation:
             yield AskToReplace(present, self.plan.preview)
             if self.plan.elapsed_ms and self._backup.facts.leases:
                 self._make_plan(present)  # the answer may have taken longer than a lease lives
             yield from self._begin_with_latest_edits()
             yield from self._cancel_if_failed(self._save())
+
         yield from self._cancel_if_failed(self._load())
         return True
 
@@ -233,6 +238,7 @@ class RestoreSteps:
         before = self.stage
         if before not in (RestoreStage.READ_ONLY, RestoreStage.CLOSED):
             self.stage = RestoreStage.BEGINNING
+
         command = self._command._replace(
             expects_empty=expects_empty,
             keeping=plan.keeping,
@@ -244,6 +250,7 @@ class RestoreSteps:
         except (NotDone, BackupError):
             self.stage = before
             raise
+
         if outcome is Outcome.DONE:
             self.stage = RestoreStage.CLOSED if expects_empty else RestoreStage.READ_ONLY
             return True

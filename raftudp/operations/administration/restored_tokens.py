@@ -48,6 +48,7 @@ class TokenChanges:
             ("change", self.changed, "gets its earlier password and rights"),
             ("delete", self.deleted, "can't sign in any more"),
         )
+
         lines = []
         for verb, keys, result in kinds:
             if keys:
@@ -56,6 +57,7 @@ class TokenChanges:
                 if result:
                     subject = "It" if len(keys) == 1 else "Each"
                     lines[-1] += f". {subject} {result}."
+
         if lines and is_in_use:
             lines.append(f"  To keep today's tokens and passwords, add {KEEP_TOKENS}")
         return lines
@@ -76,6 +78,7 @@ def with_kept_tokens(
         if not (prefixes and isinstance(taken, RecordsSlice)):
             yield taken
             continue
+
         keys, records = taken
         start = bisect_left(keys, TOKEN_RECORD_PREFIX)
         end = bisect_left(keys, _END)
@@ -86,6 +89,7 @@ def with_kept_tokens(
         if end < len(keys):
             yield from _emptied(tokens)
             yield RecordsSlice(keys[end:], records[end:])
+
     yield from _emptied(tokens)
 
 

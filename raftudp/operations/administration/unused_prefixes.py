@@ -34,11 +34,13 @@ class UnusedPrefixes:
             if at < len(keys) and keys[at].startswith(prefix):
                 del self._candidates[prefix]
                 continue
+
             # The usual mistakes, a late letter or the first slash, are found among any number of
             # keys.
             for variant in (prefix, b"/" + prefix, prefix.lstrip(b"/")):
                 at = bisect_left(keys, variant)
                 candidates.update(_cut_like(prefix, key) for key in keys[max(0, at - 1) : at + 1])
+
             at = 0
             for _ in range(min(_CANDIDATES_PER_SECTION, CANDIDATES_MAXIMUM - len(candidates))):
                 if at < len(keys):

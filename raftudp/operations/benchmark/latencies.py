@@ -79,6 +79,7 @@ class Latencies:
         used = [place for place, count in enumerate(counts) if count]
         if not used:
             return []
+
         first = used[0]
         last = used[-1]
         while last - first >= BARS_MAXIMUM:  # fold the smaller end into its neighbour
@@ -88,6 +89,7 @@ class Latencies:
             else:
                 counts[last - 1] += counts[last]
                 last -= 1
+
         ends: Sequence[int | None] = (*EDGES_US[1:], None)
         bars = [
             Bar(EDGES_US[place], ends[place], counts[place]) for place in range(first, last + 1)

@@ -125,12 +125,14 @@ class LoadGenerator:
         """Whether the lookup of a server's host name has ended on another thread. The next `_sweep`
         then runs all clients.
         """
+
         self._clients: list[_Client] = []
         self._by_descriptor: dict[int, _Client] = {}
         if IS_LINUX:
             self._poll: select.epoll | select.poll = select.epoll()
         else:
             self._poll = select.poll()
+
         self._under_way = 0
         self._operations: Iterator[LoadOperation] = iter(())
         self._level = Level(clients, 0)
@@ -138,6 +140,7 @@ class LoadGenerator:
         """Whether the measurement has ended, because its time is over or its operations are used
         up. Pending operations are then completed, but no new ones are started.
         """
+
         places = places_of(None, key_file)
         try:
             for _ in range(clients):
@@ -183,16 +186,19 @@ class LoadGenerator:
         self._is_over = False
         level.began_us = level.ended_us = sweep_us = monotonic_us()
         end_us = None if seconds is None else level.began_us + int(seconds * 1e6)
+
         clients = self._clients[among]
         share, rest = divmod(level.outstanding, len(clients))
         for place, client in enumerate(clients):
             client.idle = share + 1 if place < rest else share
             client.failed = 0
             self._turn(client)
+
         timeout = SWEEP_US / (1e6 if IS_LINUX else 1e3)  # `poll` takes milliseconds
         while self._under_way or not self._is_over:
             for descriptor, _ in self._poll.poll(timeout):
                 self._turn(self._by_descriptor[descriptor])
+
             time_us = monotonic_us()
             if not self._is_over:
                 level.ended_us = time_us
@@ -239,6 +245,7 @@ class LoadGenerator:
             if completion is not None:
                 self._replace(client, completion)
                 return
+
         session = link.session
         time_us = link.receive(min(len(client.under_way) or 1, DATAGRAMS_PER_WAKEUP))
         completions = session.take_completions()
@@ -251,6 +258,7 @@ class LoadGenerator:
             completions = session.take_completions()
             if not completions:
                 break
+
         client.due_us = session.next_deadline()
 
     def _replace(self, client: _Client, completion: Completion) -> None:
@@ -260,16 +268,19 @@ class LoadGenerator:
         time_us = monotonic_us()
         tally.latencies.record(time_us - began_us)
         tally.done += 1
+
         operation = next(self._operations, None)
         if operation is None:
             self._is_over = True
             self._under_way -= 1
             client.idle += 1
             return
+
         tally = self._level.reads if isinstance(operation, Get) else self._level.writes
         handle = client.link.submit(operation, time_us, time_us + self._timeout_us)
         client.under_way[handle] = (time_us, tally)
         client.link.send(time_us)
+
         session = client.link.session
         if failed := session.take_completions():
             self._record(client, failed)
@@ -300,9 +311,11 @@ class LoadGenerator:
         write = (time_us, self._level.writes)
         read = (time_us, self._level.reads)
         before = len(under_way)
+
         for operation in islice(self._operations, client.idle):
             handle = submit(operation, time_us, deadline_us)
             under_way[handle] = read if isinstance(operation, Get) else write
+
         submitted = len(under_way) - before
         self._is_over = submitted < client.idle  # there are no more
         client.idle -= submitted

@@ -60,6 +60,7 @@ def print_table(levels: Sequence[Level], console: Console) -> None:
     heads = ("CLIENTS", "OUTSTANDING", "KIND", "A SECOND", "P50", "P99", "P99.9", "MAX", "ERRORS")
     for head in heads:
         table.add_column(head, justify="left" if head == "KIND" else "right", no_wrap=True)
+
     for level, kind, tally in rows(levels):
         latencies = tally.latencies
         times = [latencies.percentile_us(share) for _, share in PERCENTILES]
@@ -72,6 +73,7 @@ def print_table(levels: Sequence[Level], console: Console) -> None:
             *("-" if each is None else duration(each) for each in times),
             str(tally.errors.total()),
         )
+
     console.print(table)
     console.print(f"native module of the load generator: {native.describe()}", markup=False)
 

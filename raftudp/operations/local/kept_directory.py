@@ -208,6 +208,7 @@ def _read(path: Path) -> Layout | None:
                 " empty directory"
             ) from None
         return None
+
     try:
         facts = json.loads(text)
         written = facts["format"]
@@ -218,6 +219,7 @@ def _read(path: Path) -> Layout | None:
             f' {{"format": {FORMAT}, "replicas": {REPLICAS}, "base_port": {BASE_PORT}}} into it,'
             " with the numbers that it had"
         ) from None
+
     if type(written) is int and written > FORMAT:
         raise ConfigurationError(
             f"it has format {written}, and this version of raftudp reads formats up to {FORMAT};"

@@ -70,6 +70,7 @@ class LocalCluster:
             )
         if directory is not None and (why := why_not_new(str(directory))):
             raise ConfigurationError(f"directory: {why}")
+
         reserved = ReservedPorts(replicas if base_port is None else 0)
         ports = reserved.ports if base_port is None else consecutive(base_port, replicas)
         temporary = None
@@ -77,6 +78,7 @@ class LocalCluster:
             temporary = TemporaryDirectory()
             directory = temporary.path
         self._clean_up = weakref.finalize(self, _clean_up, reserved, temporary, os.getpid())
+
         self.processes = ReplicaProcesses(
             Path(directory).absolute(), ports, has_disks=has_disks, machine=machine
         )

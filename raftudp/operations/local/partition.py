@@ -61,6 +61,7 @@ class Partition:
             if groups:
                 raise RaftudpError("A partition needs Linux. Use `pause` to cut off a replica")
             return
+
         before = self._group_of
         self._group_of = {name: number for number, group in enumerate(groups) for name in group}
         try:

@@ -86,6 +86,7 @@ class ReplicaProcesses:
             LocalReplica(f"ss-{number}", port, directory / f"ss-{number}.log")
             for number, port in enumerate(ports)
         )
+
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
         self._paused: set[str] = set()
         self._killed: set[str] = set()

@@ -42,6 +42,7 @@ def require_suitable_machine(programs: Path) -> None:
         )
     if os.geteuid() != 0:
         raise ConfigurationError("only root can set up services. Run this command with sudo")
+
     for path in (programs, Path(sys.executable).resolve()):
         is_hidden = any(path.is_relative_to(hidden) for hidden in HIDDEN)
         is_closed = any(not each.stat().st_mode & 0o001 for each in (path, *path.parents))
@@ -88,6 +89,7 @@ def write_files(root: Path, files: Mapping[str, MachineFile], group: int = -1) -
             if not directory.exists():
                 directory.mkdir()
                 directory.chmod(0o755)  # whatever the umask is: the services must get in
+
         with NamedTemporaryFile("w", encoding="utf-8", dir=path.parent, delete=False) as aside:
             try:
                 os.fchown(aside.fileno(), -1, -1 if file.mode & 0o004 else group)

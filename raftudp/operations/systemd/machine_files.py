@@ -110,11 +110,13 @@ def machine_files(root: Path, wanted: MachineSettings) -> dict[str, MachineFile]
     administrator's additions to existing settings files are kept. Raises ConfigurationError.
     """
     _require_only_replica(root, wanted.name)
+
     servers = {"RAFTUDP_SERVERS": wanted.servers_text}
     replica = {**servers, **({"RAFTUDP_HTTP": wanted.metrics} if wanted.metrics else {})}
     files = {KEY: MachineFile(_key(root, wanted), SECRET_MODE)}
     settings = {wanted.name: replica}
     units = ["raftudp@.service", "raftudp-retry@.service"]
+
     for name, is_wanted in wanted.gateways.items():
         if has_part(root, name, is_wanted=is_wanted):
             settings[name] = servers
@@ -122,12 +124,14 @@ def machine_files(root: Path, wanted: MachineSettings) -> dict[str, MachineFile]
     if settings.keys() & GATEWAY_UNITS:
         token = wanted.token or _existing(root, TOKEN) or secrets.token_hex(TOKEN_BYTES) + "\n"
         files[TOKEN] = MachineFile(token, SECRET_MODE)
+
     if has_part(root, "backup", is_wanted=wanted.has_backups):
         settings["backup"] = servers
         units += ["raftudp-backup.service", "raftudp-backup.timer", "raftudp-backup-retry.service"]
         units += ["raftudp-backup-expect.service"]
     if wanted.restic is not None:
         files[RESTIC] = MachineFile(_restic_settings(wanted.restic), 0o600)  # systemd reads it
+
     for name, values in settings.items():
         path = f"{SETTINGS}/{name}.env"
         text = _existing(root, path)
@@ -136,11 +140,13 @@ def machine_files(root: Path, wanted: MachineSettings) -> dict[str, MachineFile]
         elif name == ETCD:
             text = _with_etcd_address(text or _ETCD_HINTS, wanted)
         files[path] = MachineFile(_with_values(text, values), SECRET_MODE)
+
     for unit in units:
         _require_unmasked(root / UNITS / unit)
         text = (resources.files("raftudp.operations.systemd") / "units" / unit).read_text("utf-8")
         text = text.replace(PROGRAMS_IN_UNITS, str(wanted.programs))
         files[f"{UNITS}/{unit}"] = MachineFile(text)
+
     for program in ("raftudp", "raftudp-shell"):
         if _is_free_for_command(root / COMMANDS / program):
             files[f"{COMMANDS}/{program}"] = MachineFile(_command(program, wanted), 0o755)
@@ -186,6 +192,7 @@ def _key(root: Path, wanted: MachineSettings) -> str:
             f"this machine has no key yet. On the first machine, add --new-key. On all others, add"
             f" --key-file with a copy of its /{KEY}"
         )
+
     texts = [text for text in (present, wanted.key) if text] or [new_key_text()]
     # Comparing the derived application keys ignores differences in how the files are written.
     if len({KeyRing.parse(text).application_text() for text in texts}) > 1:

@@ -40,6 +40,7 @@ class DataDirectory:
                     " and its files"
                 )
             raise ConfigurationError(f"it can't be used ({error.strerror}); {advice}") from error
+
         try:
             take_lock(self._lock, "replica")
         except ConfigurationError:

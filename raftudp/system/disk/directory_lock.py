@@ -30,6 +30,7 @@ def take_lock(descriptor: int, user: str) -> None:
             f"it can't be locked ({error.strerror}); give a directory on a file system that has"
             " locks"
         ) from error
+
     try:
         os.ftruncate(descriptor, 0)
         os.pwrite(descriptor, f"{os.getpid()}\n".encode(), 0)

@@ -140,8 +140,10 @@ class DiskLog:
             level = max(level, writing.level)
             has_epoch = has_epoch or writing.cluster is not None
         installed = writings[0].installed
+
         if level > self._level:
             self._raise_level(level)
+
         if installed is not None:
             # A reader with the snapshot starts at this segment. The segment must not appear without
             # these entries: those that agree with the snapshot were acknowledged before, and are
@@ -156,6 +158,7 @@ class DiskLog:
                 self._roll([], has_first_batch=False, covered=covered, room_for_bytes=size_bytes)
             assert self._segment is not None
             self._segment.append(records)
+
         for writing in writings:
             self._update_state(writing)
         if installed is not None:
@@ -222,6 +225,7 @@ class DiskLog:
             has_first_batch,
             log_state.place,
         )
+
         is_large = self._segment is not None and self._segment.has_large_batches
         if self._segment is not None:
             self._segment.close()
@@ -229,6 +233,7 @@ class DiskLog:
         if tail:
             self._segment.append(tail)
             log_state.place = self._segment.place
+
         self._files.rename(ASIDE, segment_name(number))
         self._files.sync_names()
         write_manifest(self._files, Manifest(self._server, number, self._level))

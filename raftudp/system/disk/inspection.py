@@ -114,6 +114,7 @@ def inspect(files: Files, *, is_set_aside: bool = False) -> Inspection:
         _inspect_snapshot(files, index) for name in names if (index := snapshot_index(name))
     )
     snapshots = list(level_of_snapshot)
+
     server = None
     log = None
     base = 0
@@ -128,6 +129,7 @@ def inspect(files: Files, *, is_set_aside: bool = False) -> Inspection:
         has_no_log = bool(snapshots) and not newest
         if has_no_log or (manifest is None and numbers and not is_set_aside):
             damage = "the manifest is missing"
+
         if newest and (manifest is not None or is_set_aside):
             covered = read_covered(files, newest)
             # As at a start: the latest undamaged snapshot that the log continues, or none.
@@ -142,6 +144,7 @@ def inspect(files: Files, *, is_set_aside: bool = False) -> Inspection:
                 damage = f"the log belongs to {log.identity.name}"
     except DamageError as error:
         damage = str(error)
+
     announced = _inspect_segments(files, [each for each in numbers if each <= newest])
     later = [_inspect_segment(files, each, None) for each in numbers if each > newest]
     headers = [segment.header for segment in announced if segment.header is not None]
@@ -149,6 +152,7 @@ def inspect(files: Files, *, is_set_aside: bool = False) -> Inspection:
         server = headers[-1].identity.name
     if not level:  # only the manifest records it
         level = max([0, *level_of_snapshot.values(), *_levels_in(log)])
+
     return Inspection(
         server,
         [*announced, *(segment._replace(is_unannounced=True) for segment in later)],
@@ -213,6 +217,7 @@ def _inspect_segment(files: Files, number: int, until: RecordBoundary | None) ->
         return facts._replace(damage=str(error))
     finally:
         file.close()
+
     return SegmentFacts(
         facts.name,
         facts.size_bytes,

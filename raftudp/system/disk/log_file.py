@@ -137,12 +137,14 @@ def read_header(file: File, number: int) -> Header:
     name = segment_name(number)
     if len(data) < SECTOR_BYTES or not (sectors := Sectors(data)).begins(0):
         raise DamageError(f"{name} has no header")
+
     batch, _ = sectors.batch_at(0)
     try:
         record, end, _ = unframe(batch, 0, _ORIGIN)
         header = header_from(record.payload)
     except (BadRecord, DecodeError):
         raise DamageError(f"{name} has no valid header") from None
+
     if (
         record.type is not RecordType.HEADER
         or header.number != number
@@ -195,6 +197,7 @@ class _Reader:
                 return
             if not sectors.begins(sector):
                 raise self._damage(sector)
+
             batch, end = sectors.batch_at(sector)
             offset = 0
             while not _is_padding(batch, offset):

@@ -166,6 +166,7 @@ def unframe(batch: bytes, begin: int, place: RecordBoundary) -> tuple[Record, in
     head_end = begin + HEAD_BYTES
     if head_end > len(batch):
         raise BadRecord(HEAD_BYTES)
+
     length, kind, sequence = _FIELDS.unpack_from(batch, begin)
     head_check, payload_check = _CHECKS.unpack_from(batch, fields_end)
     if (
@@ -174,9 +175,11 @@ def unframe(batch: bytes, begin: int, place: RecordBoundary) -> tuple[Record, in
         or length > DISK_RECORD_BYTES_MAXIMUM
     ):
         raise BadRecord(HEAD_BYTES)
+
     payload = batch[head_end : head_end + length]
     if len(payload) < length or payload_check != zlib.crc32(payload, head_check):
         raise BadRecord(HEAD_BYTES + length)
+
     try:
         record = Record(RecordType(kind), payload)
     except ValueError:
@@ -197,6 +200,7 @@ def writing_of(outputs: Outputs, identity: ServerId) -> Writing:
         records.append(Record(RecordType.BINDING, cbor.encode(outputs.joined_cluster)))
     if outputs.hard_state is not None:
         records.append(Record(RecordType.HARD_STATE, cbor.encode(outputs.hard_state)))
+
     installed = outputs.installed
     if installed is not None:
         last_index = installed.index
@@ -204,6 +208,7 @@ def writing_of(outputs: Outputs, identity: ServerId) -> Writing:
     if outputs.truncate_after is not None:
         last_index = outputs.truncate_after
         records.append(Record(RecordType.CUT, cbor.encode((last_index,))))
+
     names = installed is not None and installed.membership.is_filled_by(identity)
     level = 0 if installed is None else installed.level
     if outputs.entries:
@@ -213,6 +218,7 @@ def writing_of(outputs: Outputs, identity: ServerId) -> Writing:
         if others:
             names = names or any_names(outputs.entries, identity)
             level = max([level, *(data for data in others if isinstance(data, int))])
+
     return Writing(
         records,
         outputs.joined_cluster,
@@ -260,6 +266,7 @@ def header_from(payload: bytes) -> Header:
     fields = array(cbor.decode(payload), 1 + len(Header._fields))
     if fields[0] != FORMAT:
         raise DecodeError("a segment in an unknown format")
+
     number, size_bytes, identity, cluster, hard_state, covered, filled, has_first_batch, before = (
         fields[1:]
     )

@@ -82,6 +82,7 @@ def _decode(data: bytes) -> Manifest:
         written = facts["format"]
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
         raise damage from None
+
     if not is_right or type(written) is not int:
         raise damage
     if written > FORMAT + LEVEL_SUPPORTED:
@@ -89,6 +90,7 @@ def _decode(data: bytes) -> Manifest:
             f"it has format {written}, and this version of raftudp reads formats up to"
             f" {FORMAT + LEVEL_SUPPORTED}; run the version that wrote it, or a later one"
         )
+
     server = facts.get("server")
     newest = facts.get("newest_segment")
     if not (

@@ -103,11 +103,13 @@ def recover(
                 f"it belongs to the server {found.server}, not to {server}; give each server a"
                 " directory of its own"
             )
+
         _remove_asides(files)
         if found is None:
             _require_empty(files)
             write_manifest(files, Manifest(server))
             return recovery
+
         _remove_unannounced(files, found)
         if found.newest_segment:
             _read_state(files, found, make_state_machine, recovery)
@@ -182,6 +184,7 @@ def _read_state(
     covered = read_covered(files, found.newest_segment)
     snapshots = sorted(index for name in files.names() if (index := snapshot_index(name)))
     useless: list[str] = []
+
     while True:
         index = snapshots[-1] if snapshots else 0
         content = read_log(files, found.newest_segment, covered, index)
@@ -195,12 +198,14 @@ def _read_state(
         except DamageError as damage:
             recovery.notes.append(f"{damage}; the previous state and the log are used instead")
             useless.append(snapshot_name(snapshots.pop()))
+
     if useless:
         recovery.set_aside = disk_log.set_aside(files, useless)
     if content.is_torn:
         recovery.notes.append(
             "the last write was incomplete and was removed; it had not been acknowledged"
         )
+
     identity = content.identity
     log_state = content.log_state
     if identity.name != found.server:
@@ -208,9 +213,11 @@ def _read_state(
     if log_state.cluster is None:
         _start_empty(files, found, content)
         return
+
     log_state.was_member |= head.membership.is_filled_by(identity)
     tail = [cut_record(index), *entry_records(index + 1, content.entries)]
     recovery.log.resume(identity, log_state, covered.items(), snapshots, tail, level=found.level)
+
     assert log_state.cluster is not None
     state = RecoveredState(
         log_state.cluster, log_state.hard_state, head, content.entries, log_state.was_member
@@ -282,6 +289,7 @@ def read_log(files: Files, newest: int, covered: dict[int, Index], snapshot: Ind
     first = first_segment_for(snapshot, covered)
     if first is None:
         raise DamageError(f"the log before index {snapshot} is missing")
+
     replay = None
     is_torn = False
     until: RecordBoundary | None = None
@@ -291,6 +299,7 @@ def read_log(files: Files, newest: int, covered: dict[int, Index], snapshot: Ind
         is_torn = is_torn or content.is_torn
         until = content.header.before
         contents.append(content)
+
     for content in reversed(contents):
         if replay is None:
             replay = _Replay(content.header, snapshot)

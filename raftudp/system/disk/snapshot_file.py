@@ -94,6 +94,7 @@ def read_snapshot(files: Files, index: Index, take: Callable[[Slice], None]) -> 
         raise DamageError(f"{name} is damaged: {error}") from None
     finally:
         file.close()
+
     if decoder.head is None or not decoder.is_complete:
         raise DamageError(f"{name} is incomplete")
     if decoder.head.index != index:

@@ -121,6 +121,7 @@ class LogWorker(Worker):
         """The time until which this thread does all writes, because a write by the event loop was
         slow.
         """
+
         self.latest_write_us = 0
         """How long the latest write to the log took. For a slow one, pauses are left out."""
         self.written_us = 0
@@ -135,6 +136,7 @@ class LogWorker(Worker):
         self._lag = Lag()
         self.durations = Durations()
         """A histogram of the durations of all writes to the log."""
+
         self.is_reported = False
         super().__init__("log-writer", tell)
 
@@ -335,8 +337,10 @@ class DiskWriter:
         self._where = where
         self._reported = 0
         self._streams = 0
+
         self._snapshots = Worker("snapshot-writer", wake)
         self._writer = LogWorker(log, wake, writes_all=not may_block_loop)
+
         self.write: Callable[[Writing], None] = self._writer.put
         """A function that queues a `Writing`, to be made durable after all earlier ones.
         `take_durable` reports when it is durable.

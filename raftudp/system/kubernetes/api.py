@@ -180,6 +180,7 @@ class KubernetesApi:
         }
         if body is not None:
             headers["Content-Type"] = "application/json"
+
         try:
             connection = http.client.HTTPSConnection(
                 self._host, self._port, timeout=self._timeout_s, context=self._trust()

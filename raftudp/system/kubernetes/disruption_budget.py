@@ -25,14 +25,17 @@ def create_disruption_budget(place: str, api: KubernetesApi | None = None) -> bo
     namespace, _, name = place.partition("/")
     if not namespace or not name or "/" in name:
         raise ConfigurationError(f"{place} is not valid; write the StatefulSet as NAMESPACE/NAME")
+
     api = api or KubernetesApi.of_this_pod()
     if api is None:
         raise ConfigurationError(
             f"no budget was created for {place}: this works only in a pod with a service account"
         )
+
     found = api.read(object_path("apis/apps/v1", namespace, "statefulsets", name))
     if found is None:
         raise KubernetesError(f"no budget was created: there is no such StatefulSet: {place}")
+
     for version in VERSIONS:
         path = object_path(f"apis/{version}", namespace, "poddisruptionbudgets")
         try:

@@ -70,9 +70,11 @@ def _facts(pod: Object, now_s: float) -> Iterator[str]:
     conditions = {each["type"]: each for each in status.get("conditions", ())}
     unmet = {kind for kind, each in conditions.items() if each.get("status") != "True"}
     node = f" on the node {specification['nodeName']}" if "nodeName" in specification else ""
+
     for each in _replica(pod):
         if error := _last_error(_recent_end(each, now_s)):
             yield f'the replica said "{error}"'
+
     if "deletionTimestamp" in pod.get("metadata", {}):
         yield f"Terminating{node}"
     elif "Ready" in unmet or not is_running(pod):
@@ -82,6 +84,7 @@ def _facts(pod: Object, now_s: float) -> Iterator[str]:
     for each in (status, *conditions.values()):
         if each.get("reason") not in _SUMMARIES:
             yield _reason(each)
+
     limits = {
         each["name"]: each.get("resources", {}).get("limits", {})
         for each in specification.get("containers", ())
@@ -99,6 +102,7 @@ def _container_facts(container: Object, limits: Object, now_s: float) -> Iterato
         yield f"{subject} waits with {_reason(state['waiting'])}"
     elif "running" in state and name != CONTAINER and not container.get("ready"):
         yield f"{subject} is not ready"
+
     if end := _recent_end(container, now_s):
         code = end.get("exitCode")
         restarts = container.get("restartCount", 0)

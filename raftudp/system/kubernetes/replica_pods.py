@@ -73,6 +73,7 @@ def stuck_pods(api: KubernetesApi, namespace: str, names: Iterable[str]) -> dict
         stateful_set = None if place is None else read_stateful_set(api, namespace, place[0])
         if place is None or stateful_set is None:
             continue
+
         path = object_path("api/v1", namespace, "pods", name)
         if (pod := api.read(path)) is None:
             if place[1] in _ordinals(stateful_set):

@@ -94,6 +94,7 @@ class ConfigMapMarker:
             owner = None
         if not owner:
             return found
+
         reference = {key: owner["metadata"][key] for key in ("name", "uid")}
         reference = {"apiVersion": "apps/v1", "kind": "StatefulSet", **reference}
         has_volumes = bool(owner["spec"].get("volumeClaimTemplates"))
@@ -102,6 +103,7 @@ class ConfigMapMarker:
             for each in found["metadata"].get("ownerReferences") or ()
             if each["uid"] != reference["uid"]
         ]
+
         owners = others if has_volumes else [*others, reference]
         metadata = {**found["metadata"], "ownerReferences": owners}
         return {**found, "metadata": metadata}

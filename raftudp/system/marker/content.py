@@ -83,6 +83,7 @@ def content_to_json(content: MarkerContent) -> str:
         }
         for member in content.membership.members
     ]
+
     fields: dict[str, object] = {
         "state": content.state.value,
         "cluster_id": cluster.cluster_id.hex(),
@@ -123,6 +124,7 @@ def _content_from_json(text: str) -> MarkerContent:
     epoch = fields["epoch"]
     if type(epoch) is not int:
         raise ValueError("the epoch is not a number")
+
     cluster = Cluster(_identifier(fields["cluster_id"]), epoch, _identifier(fields["epoch_id"]))
     members = tuple(
         Member(str(member["name"]), str(member["address"]), _identifier(member["incarnation"]))

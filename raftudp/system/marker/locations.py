@@ -25,11 +25,13 @@ def marker_at(place: str, setting: str = "--marker") -> Marker:
     is_config_map = place.startswith(CONFIG_MAP)
     if not is_config_map and (not _LIKE_CONFIG_MAP.match(place) or Path(place).exists()):
         return FileMarker(place)
+
     namespace, _, name = place.removeprefix(CONFIG_MAP).partition("/")
     if not is_config_map or not namespace or not name or "/" in name:
         raise ConfigurationError(
             f"{setting} {place}: not valid; write a ConfigMap as {CONFIG_MAP}NAMESPACE/NAME"
         )
+
     api = KubernetesApi.of_this_pod()
     if api is None:
         raise ConfigurationError(

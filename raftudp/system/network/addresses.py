@@ -63,6 +63,7 @@ def parse_host_port(text: str) -> HostPort:
     host, colon, digits = text.strip().rpartition(":")
     if not colon or not digits.isascii() or not digits.isdigit() or len(digits) > 5:
         raise ConfigurationError(wanted)
+
     if host.startswith("[") and host.endswith("]"):
         host = host[1:-1]
         if not _is_ip(host, 6):
@@ -71,6 +72,7 @@ def parse_host_port(text: str) -> HostPort:
         raise ConfigurationError(wanted)
     if len(text) > ADDRESS_BYTES_MAXIMUM:
         raise ConfigurationError(f"an address has at most {ADDRESS_BYTES_MAXIMUM} characters")
+
     port = int(digits)
     if not 1 <= port <= 65_535:
         raise ConfigurationError(f"{text!r}: a port is a number from 1 to 65535")
@@ -102,17 +104,20 @@ def parse_named_servers(text: str) -> tuple[tuple[str, str], ...]:
                 f"{part!r} is not NAME=HOST:PORT{unusual_characters(part)}; write it as in"
                 " ss-0=10.0.0.1:6000"
             )
+
         check_name(name)
         if name in servers:
             raise ConfigurationError(
                 f"the name {name} occurs twice; give each server a name of its own"
             )
+
         host_port = str(parse_host_port(address))
         if host_port in servers.values():
             raise ConfigurationError(
                 f"the address {host_port} occurs twice; give each server an address of its own"
             )
         servers[name] = host_port
+
     if not 1 <= len(servers) <= MEMBERS_MAXIMUM:
         raise ConfigurationError(f"give 1 to {MEMBERS_MAXIMUM} servers, as NAME=HOST:PORT,...")
     return tuple(servers.items())
@@ -389,14 +394,17 @@ class AddressBook:
         place.is_resolving = False
         if not found:
             return
+
         if place.heard_us is not None and now_us - place.heard_us < SILENCE_US:
             place.tried.clear()
         elif place.heard_us is not None:
             place.heard_from = None
+
         if place.tried.issuperset(found):
             place.tried.clear()
         place.resolved = next(address for address in found if address not in place.tried)
         place.tried.add(place.resolved)
+
         silent = [
             identity
             for identity, (_, when_us) in self._sources.items()

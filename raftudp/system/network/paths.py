@@ -106,6 +106,7 @@ class SizeSearch:
         self.datagram_bytes = min(self.datagram_bytes, route_bytes)
         if route_bytes < self._passed_bytes:
             self._start_again()
+
         passed = self._passed_bytes
         lost = self._lost_bytes
         if self.is_settled:
@@ -114,6 +115,7 @@ class SizeSearch:
                 self._raised_us = now_us
                 return [passed + 1, passed]
             return [passed]
+
         self._raised_us = now_us
         if lost is None or lost > route_bytes:
             self._unanswered = [route_bytes]
@@ -152,6 +154,7 @@ class SizeSearch:
             if self._losses >= ATTEMPTS:
                 self._start_again()
             return
+
         if lost:
             self._losses = self._losses + 1 if lost[-1] == self._lost_bytes else 1
             self._lost_bytes = lost[-1]
@@ -232,6 +235,7 @@ class Paths(Generic[ReceiverT]):
         self._maximum_bytes = maximum_bytes
         self._encrypt = encrypt
         self._on_deadline = on_deadline
+
         self._paths: OrderedDict[ReceiverT, _Path] = OrderedDict()
         """The state of MTU discovery, by receiver. The receiver that was probed longest ago comes
         first.
@@ -333,11 +337,13 @@ class Paths(Generic[ReceiverT]):
         path.is_used = path.is_answered = False
         self._paths.move_to_end(receiver)
         self._wake(receiver, path, now_us + path.timeout_us)
+
         first = PROBE + path.round * _SIZES
         # A probe is the first part of two. The second one is never sent.
         empty = self._encrypt(receiver, Part(first, 0, 2, SMALL_PROBE_BYTES, b""))
         if empty is None:
             return
+
         overhead_bytes = len(empty[0]) + _LENGTH_BYTES
         address = empty[1]
         route_bytes = min(self._socket.route_bytes(address), self._maximum_bytes)

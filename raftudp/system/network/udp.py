@@ -159,6 +159,7 @@ class UdpSocket:
         """
         self._socket = bind(host, port, socket.SOCK_DGRAM)
         self._configure()
+
         self.family = self._socket.family
         is_ipv6 = self.family == socket.AF_INET6
         self._packet_info = (
@@ -170,6 +171,7 @@ class UdpSocket:
         datagrams to these addresses are answered without setting a source address, because the
         kernel chooses the right one.
         """
+
         self._native = (
             None
             if native.DatagramSocket is None
@@ -180,6 +182,7 @@ class UdpSocket:
         """The native module's socket, which receives and sends in place of the Python code except
         after an error. None if the native module is not active, or the socket is closed.
         """
+
         self._pairs: dict[tuple[PlainAddress, bytes], SocketAddress] = {}
         """A cache of the addresses to which answers are sent (see `_pair`). The key is the peer's
         address and the IP_PKTINFO data of its datagram.
@@ -191,6 +194,7 @@ class UdpSocket:
         """
         if is_server and IS_LINUX and self._is_wildcard():
             self._watch_addresses()
+
         self.has_gso = self._supports_gso()
         """Whether the kernel can send several datagrams in one call (generic segmentation offload).
         """
@@ -201,6 +205,7 @@ class UdpSocket:
         """The smallest datagram size for which GSO was refused, by peer."""
         self._refusals: list[GsoRefusal] = []
         self._kernel_drops = 0
+
         self.errors: Counter[str] = Counter()
         """The number of failed sends and receives, by a name such as `send ENETUNREACH`."""
         self.send_errors: dict[SocketAddress, str] = {}
@@ -247,6 +252,7 @@ class UdpSocket:
             option = socket.IPV6_RECVPKTINFO
         if not self._set_if_known(level, option, 1):
             return
+
         addresses = own_addresses()
         self.tells_addresses = has_several_addresses(addresses)
         if self.family == socket.AF_INET6:
@@ -338,6 +344,7 @@ class UdpSocket:
         """
         if self._native is not None:
             return self._native.receive(maximum, 1)
+
         batch: list[Datagram] = []
         receive = self._receive_with_ancillary_data
         for _ in range(maximum):
@@ -377,6 +384,7 @@ class UdpSocket:
         """
         if len(self._pairs) >= PAIRS_MAXIMUM:
             self._pairs.clear()
+
         key = (peer, packet_info)
         if self.family == socket.AF_INET6:
             own = packet_info[:-_INTERFACE_BYTES]
@@ -389,6 +397,7 @@ class UdpSocket:
             # may be a broadcast address.
             own = packet_info[_INTERFACE_BYTES : 2 * _INTERFACE_BYTES]
             packet_info = bytes(_INTERFACE_BYTES) + own + bytes(_INTERFACE_BYTES)
+
         if not self.tells_addresses:
             if own in self._usual_addresses:
                 self._pairs[key] = peer
@@ -398,6 +407,7 @@ class UdpSocket:
             self._pairs.clear()
             if self._native is not None:
                 self._native.forget_senders()
+
         pair = self._pairs[key] = AddressPair(peer[0], peer[1], peer, packet_info)
         return pair
 
@@ -537,6 +547,7 @@ class UdpSocket:
         if type(address) is AddressPair:
             ancillary.append((*self._packet_info, address.packet_info))
             peer = address.peer
+
         try:
             self._socket.sendmsg([data for data, _ in segments], ancillary, 0, peer)
         except OSError as error:

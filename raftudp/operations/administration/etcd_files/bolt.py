@@ -173,6 +173,7 @@ class _Walk:
         free = _PAGE.size + count * _ELEMENT_BYTES
         if kind not in (_BRANCH, _LEAF) or free > size_bytes or (depth and not count):
             raise _invalid_page(start)
+
         is_leaf = kind == _LEAF
         read_bytes = len(data)
         table = data[at:free] if free <= read_bytes else self._read(start + at, free - at)
@@ -186,6 +187,7 @@ class _Walk:
             if at + distance != key_at or free > size_bytes or key_bytes > _KEY_BYTES_MAXIMUM:
                 raise _invalid_page(start)
             at += _ELEMENT_BYTES
+
             if free <= read_bytes:
                 key = data[key_at:value_at]
                 value = data[value_at:free]
@@ -194,6 +196,7 @@ class _Walk:
                 value = self._read(start + value_at, value_bytes)
             if key <= self._last_key or key < self._key_minimum:
                 raise DecodeError(f"the keys of the page at byte {start} are out of order")
+
             if not is_leaf:
                 self._key_minimum = key
                 yield from self.leaves(fields[2], depth + 1)

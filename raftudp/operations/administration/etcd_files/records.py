@@ -71,6 +71,7 @@ def _usual_change(record: bytes) -> Fields | None:
     key_end = 2 + record[1]
     if (numbers := _AFTER_KEY.match(record, key_end)) is None:
         return None
+
     created, modified, version, value_bytes = numbers.groups()
     value_at = numbers.end()
     lease = 0
@@ -78,6 +79,7 @@ def _usual_change(record: bytes) -> Fields | None:
         if (rest := _AFTER_VALUE.fullmatch(record[value_end:])) is None:
             return None
         lease = _number(rest[1])
+
     key = record[2:key_end]
     value = record[value_at:value_end]
     return [key, _number(created), _number(modified), _number(version), value, lease, value_at]
@@ -115,6 +117,7 @@ def _fields(record: bytes, absent: Fields) -> Fields:
     at = 0
     last = 0
     size_bytes = len(record)
+
     try:
         while at < size_bytes:
             field = record[at] >> 3
@@ -125,6 +128,7 @@ def _fields(record: bytes, absent: Fields) -> Fields:
                 number, at = _varint(record, at - 1)
             if field <= last or kind != (_NUMBER if absent[field - 1] == 0 else _BYTES):
                 raise DecodeError("a field is repeated, or has a wrong type")
+
             last = field
             if kind == _BYTES:
                 fields[field - 1] = record[at : at + number]
@@ -133,6 +137,7 @@ def _fields(record: bytes, absent: Fields) -> Fields:
                 fields[field - 1] = number - 2**64 if number >= 2**63 else number
     except IndexError:
         raise DecodeError("a field is unknown or incomplete") from None
+
     if at > size_bytes:
         raise DecodeError("a field is longer than its record")
     return fields

@@ -142,6 +142,7 @@ class EtcdSnapshot:
         has_checksum = self._verify_checksum()
         if self._bolt.bucket(b"key") is None or self._bolt.bucket(b"meta") is None:
             raise DecodeError("it is a file of bbolt, but etcd's buckets are missing")
+
         index.executescript(_SCHEMA)
         revision, changes = self._index_keys()
         leases = (
@@ -153,6 +154,7 @@ class EtcdSnapshot:
             "UPDATE keys SET lease = 0 WHERE lease AND lease NOT IN (SELECT id FROM leases)"
         ).rowcount
         index.commit()
+
         self.facts: Final = self._facts(revision, changes, has_checksum=has_checksum)
         self._bolt.require_unchanged()
 
@@ -247,6 +249,7 @@ class EtcdSnapshot:
                 key, row = _row_from(record, offset, revision, is_deletion=is_deletion)
             except DecodeError as error:
                 raise DecodeError(f"in the record of revision {revision}, {error}") from None
+
             latest[key] = row
             changes += 1
             size_bytes += _ROW_BYTES + len(key)
@@ -254,6 +257,7 @@ class EtcdSnapshot:
                 self._update_index(latest)
                 latest = {}
                 size_bytes = 0
+
         self._update_index(latest)
         return revision, changes
 
@@ -282,11 +286,13 @@ class EtcdSnapshot:
                 f"{self} has the revision {revision}, and raftudp continues only from revisions up"
                 f" to {ETCD_REVISION_MAXIMUM}. Copy the keys with `raftudp import` instead."
             )
+
         totals = "SELECT count(*), total(length(key) + value_bytes) FROM keys"
         keys, data_bytes = self._index.execute(totals).fetchone()
         (leases,) = self._index.execute("SELECT count(*) FROM leases").fetchone()
         largest = "SELECT key FROM keys ORDER BY value_bytes DESC LIMIT ?"
         alarms = {records.alarm_from(name) for name, _, _ in self._bolt.items(b"alarm")}
+
         etcd = EtcdFacts(
             has_checksum=has_checksum,
             largest_keys=[
@@ -302,6 +308,7 @@ class EtcdSnapshot:
             alarms=sorted(alarms),
             refusal=self._refusal(),
         )
+
         return BackupFacts(
             made_at="",
             made_by=shown_key(self._value(b"cluster", b"clusterVersion")).removesuffix(".0"),
