@@ -89,5 +89,5 @@ class BackupExcerpt:
 
     outline = slices
 
-    def leased_keys(self) -> Iterator[bytes]:
-        return (key for key in self._backup.leased_keys() if key.startswith(RESERVED_PREFIX))
+    def keys_with_ttl(self) -> Iterator[bytes]:
+        return (key for key in self._backup.keys_with_ttl() if key.startswith(RESERVED_PREFIX))

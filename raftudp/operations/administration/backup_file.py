@@ -201,7 +201,7 @@ class CheckedBackup(Protocol):
         may omit the rest of each record, such as the value, to be faster.
         """
 
-    def leased_keys(self) -> Iterator[bytes]:
+    def keys_with_ttl(self) -> Iterator[bytes]:
         """The keys that have a time to live of their own, in order."""
 
 
@@ -238,7 +238,7 @@ class OwnBackup:
             if file.tell() != self.facts.size_bytes:
                 raise DecodeError("it has another size now")
 
-    def leased_keys(self) -> Iterator[bytes]:
+    def keys_with_ttl(self) -> Iterator[bytes]:
         if self.facts.leased_keys:
             with self._opened() as file:
                 for taken in times_to_live(file.read):

@@ -527,7 +527,7 @@ class _Pass:
 
     def __init__(self, backup: CheckedBackup, *, needs_values: bool = True) -> None:
         self._slices = backup.slices() if needs_values else backup.outline()
-        self._keys_with_ttl = backup.leased_keys()  # despite its name, not the keys with a lease
+        self._keys_with_ttl = backup.keys_with_ttl()
 
     def sections(self) -> Iterator[_Section]:
         next_with_ttl = next(self._keys_with_ttl, None)

@@ -72,9 +72,11 @@ class EditedBackup:
 
     outline = slices
 
-    def leased_keys(self) -> Iterator[bytes]:
+    def keys_with_ttl(self) -> Iterator[bytes]:
         """The file's keys that have their own time to live, except those that are left out."""
-        return (key for key in self._backup.leased_keys() if self._edits.get(key, b"") is not None)
+        return (
+            key for key in self._backup.keys_with_ttl() if self._edits.get(key, b"") is not None
+        )
 
     def _new(self, keys: list[bytes]) -> list[RecordsSlice]:
         return [RecordsSlice([key], [record]) for key in keys if (record := self._edits[key])]

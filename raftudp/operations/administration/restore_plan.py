@@ -170,5 +170,5 @@ class _NoData:
 
     outline = slices
 
-    def leased_keys(self) -> Iterator[bytes]:
+    def keys_with_ttl(self) -> Iterator[bytes]:
         return iter(())

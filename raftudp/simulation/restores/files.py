@@ -65,7 +65,7 @@ class SimulatedBackup:
 
     outline = slices
 
-    def leased_keys(self) -> Iterator[bytes]:
+    def keys_with_ttl(self) -> Iterator[bytes]:
         return iter(sorted(self.contents.timed))
 
 

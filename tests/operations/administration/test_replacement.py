@@ -206,7 +206,7 @@ def test_the_comparison_does_not_depend_on_the_slices(place: Path) -> None:
         slices = [RecordsSlice(part, [data[key][0] for key in part]) for part in parts]
         leased = [key for key in keys if data[key][1]]
         return data, SimpleNamespace(
-            facts=facts, slices=slices.__iter__, leased_keys=leased.__iter__
+            facts=facts, slices=slices.__iter__, keys_with_ttl=leased.__iter__
         )
 
     for _ in range(200):
@@ -279,7 +279,7 @@ def test_a_comparison_reads_the_backup_once(
     def with_leases(leases: list[int], count: int = 1) -> SimpleNamespace:
         slices = [LeasesSlice([lease_name(one)], [b""]) for one in leases]
         passes = [iter([RecordsSlice([b"a"], [bytes(8)]), *slices]) for _ in range(count)]
-        return SimpleNamespace(facts=facts, slices=passes.pop, leased_keys=lambda: iter(()))
+        return SimpleNamespace(facts=facts, slices=passes.pop, keys_with_ttl=lambda: iter(()))
 
     assert (
         BackupComparison(with_leases(present, 2), with_leases([1, 3])).is_restored() == is_restored

@@ -166,7 +166,7 @@ def test_backups_of_each_format(number: int) -> None:
     assert (facts.leases, ttls_ms.get(lease_name(7))) == (
         (1, 3_600_000) if number > 1 else (0, None)
     )
-    assert (next(backup.leased_keys()), facts.dropped_keys) == (b"expiring", 1)
+    assert (next(backup.keys_with_ttl()), facts.dropped_keys) == (b"expiring", 1)
     assert facts.revision >= max(one.revision for one in saved)
 
 

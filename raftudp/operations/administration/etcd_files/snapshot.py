@@ -212,7 +212,7 @@ class EtcdSnapshot:
                     [granted_at + ttl_ms.to_bytes(8) for _, ttl_ms in leases],
                 )
 
-    def leased_keys(self) -> Iterator[bytes]:
+    def keys_with_ttl(self) -> Iterator[bytes]:
         # In etcd, no key has a time to live of its own.
         return iter(())
 

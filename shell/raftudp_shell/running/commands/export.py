@@ -103,7 +103,7 @@ class Export:
         prefix = self._prefix
         with open_backup(source_at(self._backup_path(), self._standard_input)) as backup:
             result = self._write(items_of(backup, prefix), backup.facts.revision)
-            for key in backup.leased_keys():
+            for key in backup.keys_with_ttl():
                 if key.startswith(prefix) and not is_protected(key, prefix):
                     self._warnings.add(f"the key has a time to live. {_KEYS_STAY}", text_of(key))
         for warning in backup.facts.data_warnings:
