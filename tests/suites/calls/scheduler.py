@@ -188,9 +188,12 @@ def _random_bytes(size: int) -> bytes:
 def install() -> None:
     """There is no way back."""
     os.sched_setaffinity(0, [random.choice(list(os.sched_getaffinity(0)))])  # see `run_next`
-    threading.Thread, threading.Condition, queue.SimpleQueue = Thread, Condition, SimpleQueue
+    threading.Thread = Thread
+    threading.Condition = Condition
+    queue.SimpleQueue = SimpleQueue
     threading.current_thread = lambda: scheduler.threads[0]
-    select.poll, selectors.DefaultSelector = Poll, Selector
+    select.poll = Poll
+    selectors.DefaultSelector = Selector
     time.sleep = lambda seconds: scheduler.wait(bool, seconds)
     time.clock_gettime_ns = time.monotonic_ns = time.thread_time_ns = lambda *_: scheduler.now_ns
     time.clock_gettime = time.monotonic = time.perf_counter = lambda *_: scheduler.now_ns / 1e9

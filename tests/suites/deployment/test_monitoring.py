@@ -159,9 +159,10 @@ def case_of(
     series = []
     for metric, values in metrics.items():
         plain, _, own = metric.removesuffix("}").partition("{")
-        series += [{"series": f"{plain}{{{labels},{own}}}", "values": values}] * bool(values)
+        if values:
+            series.append({"series": f"{plain}{{{labels},{own}}}", "values": values})
     expression = 'count by (alertname, peer) (ALERTS{alertstate="firing"})'
-    peers = {alert: ',peer="ss-1"' * alert.startswith("Member") for alert in alerts}
+    peers = {alert: ',peer="ss-1"' if alert.startswith("Member") else "" for alert in alerts}
     samples = [{"labels": f'{{alertname="Raftudp{a}"{peers[a]}}}', "value": 1} for a in alerts]
     test = {"expr": expression, "eval_time": time, "exp_samples": samples}
     return {"name": name, "interval": "1m", "input_series": series, "promql_expr_test": [test]}

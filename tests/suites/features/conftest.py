@@ -45,5 +45,6 @@ def other(cluster: RealCluster) -> Iterator[Client]:
 
 @pytest.fixture(params=[Client, AsyncClient])
 def client(request: Any, cluster: RealCluster, other: Client, done: Any) -> Iterator[Any]:
-    yield (client := request.param(cluster.servers, key_file=cluster.key_file, timeout=TIMEOUT_S))
+    client = request.param(cluster.servers, key_file=cluster.key_file, timeout=TIMEOUT_S)
+    yield client
     done(client.close())

@@ -172,7 +172,8 @@ def test_an_error_of_the_kernel_is_shown_while_it_lasts(monkeypatch: pytest.Monk
             patch.setattr(socket.socket, "sendto", refuse)
             patch.setattr(socket.socket, "sendmsg", refuse)
             for command in ("status", "why", "members"):
-                with redirect_stderr(output := io.StringIO()):
+                output = io.StringIO()
+                with redirect_stderr(output):
                     Shell(client, stdout=output).onecmd(command)
                 text = " ".join(output.getvalue().split())
                 assert told in text and "key" not in text

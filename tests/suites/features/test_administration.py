@@ -100,11 +100,13 @@ def test_three_replicas_tolerate_one_failure() -> None:
     with LocalCluster() as local:
         client = local.client(timeout=TIMEOUT_S)
         client.put("a", "1")
-        local.kill(first := local.leader())
+        first = local.leader()
+        local.kill(first)
         assert client.increment("a") == 2 and local.leader() != first
         local.start(first)
         local.wait_until_ready()
-        local.partition([cut := local.leader()], [name for name in local.names if name != cut])
+        cut = local.leader()
+        local.partition([cut], [name for name in local.names if name != cut])
         assert client.increment("a") == 3
         wait_until(lambda: local.leader() != cut)
         local.heal()

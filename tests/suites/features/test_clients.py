@@ -143,7 +143,8 @@ def test_a_lock_has_one_holder(client: Any, other: Client, done: Any) -> None:
 @tries(Client="run_as_leader close")
 def test_a_leader_runs_with_the_lock(client: Any, other: Client, done: Any) -> None:
     def lead(held: Any) -> bool:
-        return (holder := other.holder("leader")) is not None and holder.token == held.token
+        holder = other.holder("leader")
+        return holder is not None and holder.token == held.token
 
     async def lead_async(held: Any) -> bool:
         return lead(held)
@@ -229,7 +230,8 @@ def test_a_view(client: Any, other: Client, done: Any) -> None:
     assert is_a(view, "TypedView", client) and done(view.update("a", lambda n: n + 1)) == 2
     assert other.list_names() == [b"elsewhere", b"n/a"]
     assert done(view.get("a")) == 2 and done(view.items()) == [("a", 2)]
-    change = done(following(watch := view.watch()))
+    watch = view.watch()
+    change = done(following(watch))
     assert isinstance(change, raftudp.TypedChange) and change[:2] == ("a", 2)
     assert is_a(watch, "TypedWatch", client) and watch.position
     done(watch.close())

@@ -37,7 +37,8 @@ def test_a_relay_cannot_read_an_answer(cluster: RealCluster, other: Client) -> N
 
 
 def test_another_key_gets_no_answer(cluster: RealCluster, tmp_path: Path) -> None:
-    (file := tmp_path / "key").write_text(new_key_text())
+    file = tmp_path / "key"
+    file.write_text(new_key_text())
     file.chmod(0o600)
     with Client(cluster.servers, key_file=file) as client, pytest.raises(NoAnswer):
         client.get("a", timeout=0.5)

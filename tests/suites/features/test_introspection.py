@@ -60,7 +60,8 @@ def test_the_objects_in_each_state() -> None:
         seen.extend([client.compare_and_set("a", "0", "1"), client.transact(put={"b": "1"})])
         seen.extend([*client.status(timeout=TIMEOUT_S), client.explain(timeout=TIMEOUT_S)])
         seen.extend([client.compare(), client.store("ss-0")])
-        (jobs := client.queue("jobs/", int, ttl=LONG_S)).put(1)
+        jobs = client.queue("jobs/", int, ttl=LONG_S)
+        jobs.put(1)
         jobs.work(seen.append, until_empty=True)
         with client.lock("n", ttl=LONG_S) as held, client.lease(LONG_S) as lease:
             seen.extend([held, lease, client.holder("n"), client.lease_info(lease), jobs.counts()])
@@ -72,7 +73,8 @@ def test_the_objects_in_each_state() -> None:
             own.append(job)
 
         own = [*unused_objects(client), await client.view("numbers/", int).mirror()]
-        await (jobs := client.queue("jobs/", int, ttl=LONG_S)).put(1)
+        jobs = client.queue("jobs/", int, ttl=LONG_S)
+        await jobs.put(1)
         await jobs.work(note, until_empty=True)
         async with client, client.lock("n", ttl=LONG_S) as held, client.lease(LONG_S) as lease:
             own.extend([held, lease])

@@ -45,7 +45,8 @@ def test_a_watch_learns_of_the_end_of_its_replica(
         client.mirror("a") as mirror,
     ):
         wait_until(watched_replicas)
-        client.stop(old := watched_replicas()[-1])
+        old = watched_replicas()[-1]
+        client.stop(old)
         assert cluster.wait_until_ended(old) == 0
         client.put("a", "1")
         mirror.sync()

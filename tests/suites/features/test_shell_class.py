@@ -82,7 +82,8 @@ def test_each_command_has_a_method() -> None:
 
 
 def test_results_and_help_go_to_stdout(other: Client) -> None:
-    Shell(other, stdout=(buffer := io.StringIO())).onecmd("status")
+    buffer = io.StringIO()
+    Shell(other, stdout=buffer).onecmd("status")
     assert "leader" in buffer.getvalue()
     assert "Say hello." in printed(MyShell(other), "help")
     assert "rules" in printed(MyShell(other), "help")
@@ -116,7 +117,8 @@ def test_a_script_runs_queued_lines_and_goes_on_after_eof(other: Client) -> None
         def do_play(self, line: str) -> None:
             self.cmdqueue.append(line)
 
-    shell = Playing(other, stdout=(buffer := io.StringIO()))
+    buffer = io.StringIO()
+    shell = Playing(other, stdout=buffer)
     shell.run_all(["play greet Ada", "EOF", "greet Grace"])
     assert buffer.getvalue() == "hello Ada\nhello Grace\n" and shell.exit_status == 2
 
@@ -197,7 +199,8 @@ def test_ctrl_c_ends_the_queued_lines_and_the_script(other: Client) -> None:
         def do_wait(self, _: str) -> None:
             raise KeyboardInterrupt
 
-    (shell := Queueing(other)).run_all(["play", "put a 2"])
+    shell = Queueing(other)
+    shell.run_all(["play", "put a 2"])
     assert other.get("a") is None and not shell.cmdqueue and shell.exit_status
 
 

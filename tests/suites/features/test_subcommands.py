@@ -229,7 +229,8 @@ def test_the_etcd_gateway(run: Program) -> None:
 @contextmanager
 def gateway(run: Program, command: str) -> Iterator[Http]:
     """A running gateway, and a caller with the administrator's token."""
-    create_token_file(file := run.directory / "token")
+    file = run.directory / "token"
+    create_token_file(file)
     (port,) = free_ports(1, socket.SOCK_STREAM)
 
     def listens() -> bool:

@@ -19,8 +19,11 @@ TRIED: set[str | CodeType] = set()
 def methods_of(name: str) -> dict[str, CodeType]:
     """The public methods and properties of an exported class."""
     exported = getattr(raftudp, name)
+    if not inspect.isclass(exported):
+        return {}
+
     found = {}
-    for method in dir(exported) if inspect.isclass(exported) else ():
+    for method in dir(exported):
         member = getattr(exported, method)
         function = inspect.unwrap(getattr(member, "fget", member))
         if not method.startswith("_") and hasattr(function, "__code__"):

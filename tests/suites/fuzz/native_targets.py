@@ -210,7 +210,8 @@ def transactions() -> Run:
         return None
 
     def run(_chance: random.Random, change: Change) -> None:
-        natively = decoded(data := change(example))
+        data = change(example)
+        natively = decoded(data)
         with patch.object(keyspace, "decode_transaction", None):
             assert natively == decoded(data)
         with suppress(codec.DecodeError):

@@ -37,8 +37,9 @@ DEFAULTS = [
     "-verbosity=0",
 ]
 SEALER = envelope.DatagramEncryptor(None, b"p" * 16)
-SEALED, PLAIN = envelope.DatagramDecryptor(KEYS), envelope.DatagramDecryptor(None)
-"""One decryptor for all datagrams, as in a replica, because it detects repeated ones."""
+# One decryptor for all datagrams, as in a replica, because it detects repeated ones.
+SEALED = envelope.DatagramDecryptor(KEYS)
+PLAIN = envelope.DatagramDecryptor(None)
 
 
 def read_message(data: bytes) -> None:

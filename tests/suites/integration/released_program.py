@@ -337,7 +337,8 @@ def fill_the_store(client: Client) -> None:
     for size in (300_000, 15_000, 500):
         with raises(error):
             for number in range(100):
-                client.put(key := f"fill/{size}/{number}", LARGE[:size])
+                key = f"fill/{size}/{number}"
+                client.put(key, LARGE[:size])
         assert client.get(key) is None
     assert client.delete("large").found and client.put(key, "again")
 

@@ -89,7 +89,8 @@ def test_decorators_work_with_asyncio(cluster: RealCluster, client: Client) -> N
 
 def test_an_object_is_for_one_block(client: Client) -> None:
     """A second one is refused, and does not end the first."""
-    with (block := client.lease(LONG_S)) as lease:
+    block = client.lease(LONG_S)
+    with block as lease:
         with pytest.raises(ClientError, match="for each block"), block:
             pass
         assert client.leases() == [lease.id]

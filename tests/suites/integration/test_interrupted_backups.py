@@ -28,7 +28,8 @@ def test_the_leader_restarts(tmp_path: Path, moment: str) -> None:
 
         def restart(_: object) -> None:
             if to_restart:
-                cluster.kill(name := to_restart.pop())
+                name = to_restart.pop()
+                cluster.kill(name)
                 cluster.start(name)
                 client.put("later", "")
 

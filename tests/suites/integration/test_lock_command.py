@@ -334,7 +334,8 @@ def test_a_slow_supervisor_repeats_no_ctrl_c(locker: Locker) -> None:
         program, words, cwd=str(ROOT), env=clean_environment(), encoding="utf-8", timeout=TIMEOUT_S
     ) as holder:
         holder.expect(r"parent (\d+)\.\s+ready")
-        os.kill(supervisor := int(holder.match[1]), signal.SIGSTOP)
+        supervisor = int(holder.match[1])
+        os.kill(supervisor, signal.SIGSTOP)
         try:
             for _ in range(3):
                 holder.sendintr()

@@ -39,11 +39,13 @@ def check_ends(durability: str, directory: Path) -> None:
     cluster = cluster_of(NEW, durability, directory)
     with cluster, cluster.client(timeout=TIMEOUT_S) as client:
         wait_for_voters(client, *cluster.names)
-        starts = dict.fromkeys(PROMISED_S, began := time.monotonic())
+        began = time.monotonic()
+        starts = dict.fromkeys(PROMISED_S, began)
         client.put("key", "", ttl=TTL_S)
         client.increment("counter", ttl=TTL_S)
         client.put("lease", "", lease=client.grant_lease(TTL_S))
-        client.put("renewed", "", lease=(renewed := client.grant_lease(TTL_S)))
+        renewed = client.grant_lease(TTL_S)
+        client.put("renewed", "", lease=renewed)
 
         time.sleep(RESTARTS_AT_S[0])
         starts["renewed"] = time.monotonic()

@@ -66,7 +66,8 @@ def test_backups_go_on_after_going_back(machines: Machines, tmp_path: Path) -> N
     machines.set_up("ss-0", "--backups")
     machines.backups.mkdir()
     machines.run("ss-0", "init")
-    (previous := tmp_path / "previous").mkdir()
+    previous = tmp_path / "previous"
+    previous.mkdir()
     unpack_package(PREVIOUS, previous)
     words = re.sub("ss-0=.*", f"ss-0=127.0.0.1:{machines.ports['ss-0']}", setup).split()
     subprocess.run(

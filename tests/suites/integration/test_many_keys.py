@@ -237,7 +237,8 @@ def test_a_command_with_the_application_key_fails_without_a_traceback(
     cluster: LocalCluster, tmp_path: Path, capsys: Captured
 ) -> None:
     """After a failure the shell asks for the status, which this key does not allow."""
-    (key_file := tmp_path / "key").write_text(application_key_text(cluster.key_file.read_text()))
+    key_file = tmp_path / "key"
+    key_file.write_text(application_key_text(cluster.key_file.read_text()))
     with Client(list(cluster.addresses.values()), key_file=key_file, timeout=30) as application:
         assert shell(application, "get k", "status") == 1
     assert "the application key does not allow this" in capsys.readouterr().err

@@ -148,7 +148,8 @@ def test_scripts_get_plain_text(shell: Open, term: str, echo: bool) -> None:
 
     window = shell({"TERM": term}, echo=echo, preexec_fn=without_spinner)
     for line in ("get fruit/pear --raw", f"get {' ' * 100} fruit/pear --raw"):
-        assert window.run(f"{line}\n") == f"{line}\r\n" * echo + f"2\r\n{PROMPT}"
+        echoed = f"{line}\r\n" if echo else ""
+        assert window.run(f"{line}\n") == f"{echoed}2\r\n{PROMPT}"
     assert window.run("ge\tfruit/pear --ra\t\n").endswith(f"2\r\n{PROMPT}")
     assert window.output.count(b"raftudp>") == 4
 

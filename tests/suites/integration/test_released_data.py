@@ -116,7 +116,8 @@ def test_old_clients_work_with_long_times(release: str, other: RealCluster, tmp_
         run_program(release, other, "renew_long_leases")
         client.put("key", "", ttl=HOUR_S)
         client.increment("counter", ttl=HOUR_S)
-        python_of(release, other, *RAFTUDP, "backup", file := tmp_path / "backup")
+        file = tmp_path / "backup"
+        python_of(release, other, *RAFTUDP, "backup", file)
         empty(client)
         options = ("--marker", other.marker_file, "--yes", client.cluster_id.hex())
         python_of(release, other, *RAFTUDP, "restore", file, *options)

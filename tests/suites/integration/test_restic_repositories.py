@@ -127,7 +127,9 @@ def test_credentials_that_cannot_delete_are_enough(store: RestStore) -> None:
 
 def test_a_snapshot_that_cannot_be_deleted_keeps_its_data(store: RestStore) -> None:
     add(store, OWN, "2020-01-01")
-    store.refused, told, data = "DELETE /snapshots/.*", list[str](), store.names("/data/")
+    told = list[str]()
+    data = store.names("/data/")
+    store.refused = "DELETE /snapshots/.*"
     upload(keep=1, tell=told.append)
     assert data < store.names("/data/") and "old backups were not deleted" in told[-1]
     store.refused = ""

@@ -67,7 +67,8 @@ def make_leader(cluster: RealCluster, client: Client, name: str) -> None:
 
 def use(cluster: RealCluster, client: Client, watch: Watch, lease: int) -> None:
     """A request of each kind, from a client that has known the replica's other version."""
-    revision = client.put("large", value := os.urandom(40_000), lease=lease).revision
+    value = os.urandom(40_000)
+    revision = client.put("large", value, lease=lease).revision
     assert next(watch) == (b"large", value, revision, False)
     assert client.list("large", revision=revision) == [client.get("large")] != []
     assert client.renew_lease(lease).ttl == 600 and lease in client.leases()
@@ -239,7 +240,8 @@ def check_new_commands(release: str, cluster: RealCluster) -> None:
     assert release in python_of(NEW, cluster, *RAFTUDP, "status", "--json", status=None)
     assert PREVIOUS in python_of(NEW, cluster, *RAFTUDP, "why", status=None)
     assert PREVIOUS in python_of(NEW, cluster, *RAFTUDP, "put", "a", "1", status=1)
-    python_of(NEW, cluster, *RAFTUDP, "backup", file := cluster.directory / "backup")
+    file = cluster.directory / "backup"
+    python_of(NEW, cluster, *RAFTUDP, "backup", file)
     assert (b"counter", b"99") in [item[:2] for item in backup_file.items(file)]
 
 

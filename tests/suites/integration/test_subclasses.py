@@ -43,7 +43,8 @@ def own(request: pytest.FixtureRequest, cluster: RealCluster, done: Done) -> Ite
     async def create() -> Own:
         return Own()
 
-    yield (client := done(create()))
+    client = done(create())
+    yield client
     done(client.close())
 
 

@@ -140,7 +140,8 @@ class Cluster:
 
     def _write_base(self) -> None:
         """In `home`, deploy/base is the real one with the images of this run."""
-        (layer := self.home / "deploy/base").mkdir(parents=True, exist_ok=True)
+        layer = self.home / "deploy/base"
+        layer.mkdir(parents=True, exist_ok=True)
         base = os.path.relpath(ROOT / "deploy/base", layer)
         (layer / "kustomization.yaml").write_text(
             "apiVersion: kustomize.config.k8s.io/v1beta1\nkind: Kustomization\n"

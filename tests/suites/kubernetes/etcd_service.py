@@ -22,7 +22,8 @@ _CALL = """
 import http.client, json, pathlib, ssl, sys
 host, path, body, headers, identity = json.load(sys.stdin)
 context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+context.check_hostname = False
+context.verify_mode = ssl.CERT_NONE
 if identity:
     pathlib.Path("/tmp/identity.pem").write_text(identity)
     context.load_cert_chain("/tmp/identity.pem")
@@ -99,7 +100,8 @@ class EtcdService(Cluster):
         """A call in JSON, by default through the Service. Without a body it is a GET."""
         headers = {"Authorization": token} if token else {}
         text = None if body is None else json.dumps(body)
-        request = [host or self.name, path, text, headers, self._identity * has_certificate]
+        identity = self._identity if has_certificate else ""
+        request = [host or self.name, path, text, headers, identity]
         words = ("exec", "-i", self.client, "--", "python", "-c", _CALL)
         return Answer(*json.loads(self.kubectl(*words, text=json.dumps(request))))
 

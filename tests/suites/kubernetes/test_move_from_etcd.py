@@ -57,8 +57,9 @@ POST = (
     "import sys, urllib.request as r\n"
     "print(r.urlopen(sys.argv[1], sys.argv[2].encode(), timeout=5).read().decode())"
 )
-KEY, VALUE = "bW92ZWQ=", "eWVz"
-"""`moved` and `yes`."""
+# `moved` and `yes`.
+KEY = "bW92ZWQ="
+VALUE = "eWVz"
 
 
 @pytest.fixture

@@ -66,7 +66,8 @@ class Returns:
             for number in range(RETURNS):
                 leader = cluster.last_elected()
                 victim = NAMES[number // 2 % 3] if number % 2 else leader
-                self.leaders_killed += victim == leader
+                if victim == leader:
+                    self.leaders_killed += 1
                 self._return(victim, watcher)
             lab.heal()
             self.operations = [one for client in clients for one in client.finish()]

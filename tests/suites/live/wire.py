@@ -100,8 +100,10 @@ class Wire:
             return
         self.counts["forwarded"] += 1
         delays = self._weather.copies(self._random)
-        self.counts["lost"] += not delays
-        self.counts["doubled"] += len(delays) > 1
+        if not delays:
+            self.counts["lost"] += 1
+        if len(delays) > 1:
+            self.counts["doubled"] += 1
         for delay_s in delays:
             self._number += 1
             if delay_s:
@@ -112,7 +114,8 @@ class Wire:
                 self._send(cable, frame, self._number)
 
     def _send(self, cable: socket.socket, frame: bytes, number: int) -> None:
-        self.counts["overtaken"] += number < self._latest
+        if number < self._latest:
+            self.counts["overtaken"] += 1
         self._latest = max(self._latest, number)
         self._transmit(cable, frame)
 

@@ -141,10 +141,14 @@ class Trials:
         for name in sorted(names, key=self._cost_s.__getitem__):
             file = name.partition("::")[0]
             spent[file] += self._cost_s[name]
-            nearness = path.is_relative_to(Path("raftudp", *Path(file).parts[1:-1])) + 2 * (
-                path.stem in file
-            )
-            ranks[name] = spent[file] / 5 ** (nearness + 2 * (name in self._killers[mutant.path]))
+            nearness = 0
+            if path.is_relative_to(Path("raftudp", *Path(file).parts[1:-1])):
+                nearness += 1
+            if path.stem in file:
+                nearness += 2
+            if name in self._killers[mutant.path]:
+                nearness += 2
+            ranks[name] = spent[file] / 5**nearness
         return sorted(ranks, key=ranks.__getitem__)
 
     def _first(self, names: Sequence[str], seconds: float) -> Sequence[str]:

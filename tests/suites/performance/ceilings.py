@@ -68,7 +68,8 @@ def rows(seconds: float, rounds: int) -> Iterable[list[str]]:
         for load in LOADS:
             yield [str(load), *row(partial(measure, load), roles, rounds)]
         (port,) = tcp_ports(1)
-        roles[gateway := side.start_server("etcd", port, *OPEN)] = "gateway"
+        gateway = side.start_server("etcd", port, *OPEN)
+        roles[gateway] = "gateway"
         target = api_loads.Target(lambda: port, [gateway], side.processes())
         for name, calls in ("updates", api_loads.update_objects), ("reads", api_loads.read_keys):
             yield [f"{name}, etcd's API", *row(partial(calls, target, seconds), roles, rounds)]

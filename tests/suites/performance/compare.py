@@ -159,7 +159,8 @@ def measure(group: Group, options: argparse.Namespace) -> Iterator[tuple[str, Me
                 while waiting:
                     name = waiting.pop(0)
                     is_enough = stopping_rule(name, options)
-                    load, peers = group.loads[name], peers_of(name)
+                    load = group.loads[name]
+                    peers = peers_of(name)
                     sides = alternate(pair, load, is_enough, options.seconds, limit_s, peers)
                     used = versions + release_of(name)
                     yield name, Measured(*sides, options.seconds, *where, used)
@@ -176,7 +177,8 @@ def text_of(name: str, measured: Measured) -> str:
     rows = []
     shown = {row.figure for row in ROWS if row.load == name}
     for (figure, ours), peer in product(measured.ours.items(), peers_of(name) or [""]):
-        theirs = measured.theirs.get(key := data.key_of(figure, peer), [])
+        key = data.key_of(figure, peer)
+        theirs = measured.theirs.get(key, [])
         cells = [spread_text(side) if side else "" for side in (ours, theirs)]
         has_ratio = theirs and all(ours) and all(theirs)
         ratio = Estimate.of(ours, theirs).text() if has_ratio else ""

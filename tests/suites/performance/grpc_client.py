@@ -34,7 +34,9 @@ INITIAL_WINDOW_SETTING = 4
 CANCEL = 8
 FRAME_HEAD = struct.Struct(">IBI")
 """The length and the type, the flags, and the stream."""
-FRAME_BYTES, DEFAULT_WINDOW_BYTES, OWN_WINDOW_BYTES = 16_384, 65_535, 2**30
+FRAME_BYTES = 16_384
+DEFAULT_WINDOW_BYTES = 65_535
+OWN_WINDOW_BYTES = 2**30
 """The own window is never raised again: no benchmark receives so much on one connection."""
 FIRST_DYNAMIC_INDEX = 62
 CLOSED = "the connection was closed"
@@ -142,7 +144,8 @@ class Connection(asyncio.Protocol):
         """The first call with a header adds it to the server's table. Later ones name its index."""
         if block := self._header_blocks.get(method):
             return block
-        block, known = b"\x83\x86", len(self._table)  # POST and http are in the static table
+        block = b"\x83\x86"  # POST and http are in the static table
+        known = len(self._table)
         for header in (
             (":path", f"/etcdserverpb.{method}"),
             (":authority", "127.0.0.1"),

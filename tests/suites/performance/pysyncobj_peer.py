@@ -33,7 +33,9 @@ class Store(SyncObj):
 
 def run(store: Store, outstanding: int, seconds: float) -> Figure:
     latencies = Latencies()
-    done, failed, given = 0, 0, 0
+    done = 0
+    failed = 0
+    given = 0
     start = time.monotonic() + seconds / 4
     end = start + seconds
     over = threading.Event()

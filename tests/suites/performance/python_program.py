@@ -51,7 +51,8 @@ class Measurement:
     def wait_for_start(self) -> None:
         """Called by one thread that does nothing else."""
         time.sleep(max(0, self._start - time.monotonic()))
-        self._servers_s, self._own_s = processor_s(self._servers), time.process_time()
+        self._servers_s = processor_s(self._servers)
+        self._own_s = time.process_time()
 
     def record(self, times: list[tuple[float, float]]) -> None:
         """When each operation of a thread or task began and ended."""

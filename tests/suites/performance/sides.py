@@ -67,7 +67,9 @@ class Load(NamedTuple):
         return [f"--outstanding={self.outstanding}", f"--seconds={seconds}"]
 
     def __str__(self) -> str:
-        kind = f"{self.kind}s" + (f" of {self.value_bytes:,} bytes" * (self.value_bytes != 64))
+        kind = f"{self.kind}s"
+        if self.value_bytes != 64:
+            kind += f" of {self.value_bytes:,} bytes"
         if self.clients == self.outstanding:
             each = "1 client" if self.clients == 1 else f"{self.clients:,} clients, one each"
             return f"{kind}, {each}"

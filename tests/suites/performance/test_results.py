@@ -174,7 +174,8 @@ def test_a_failed_load_keeps_its_figures_and_the_next_gets_new_clusters(
 
     @contextmanager
     def start(_scale: float) -> Iterator[Pair]:
-        yield Pair(number := next(starts), number)
+        number = next(starts)
+        yield Pair(number, number)
 
     def fail(*_: object) -> Values:
         raise AbsentError("no answer")
@@ -182,7 +183,8 @@ def test_a_failed_load_keeps_its_figures_and_the_next_gets_new_clusters(
     loads = {"failover": fail, "footprint": lambda side, _: {"start": side, "turn": next(turns)}}
     monkeypatch.setattr(compare, "ROWS", [])
     monkeypatch.setattr(compare, "GROUPS", [Group(start, loads)])
-    data.save(file := tmp_path / "results", "failover", RESULTS["failover"])
+    file = tmp_path / "results"
+    data.save(file, "failover", RESULTS["failover"])
     options = compare.parse_options([*loads, "--rounds=3", f"--output={file}"])
     assert compare.run(options) == ["failover"]
     assert data.read(file)["failover"] == RESULTS["failover"]

@@ -52,7 +52,8 @@ class Api:
 
     def __init__(self, address: str, token: str) -> None:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE  # it signs its own
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE  # it signs its own
         self._connection = HTTPSConnection(address, timeout=2 * TIMEOUT_S, context=context)
         self._token = token
 

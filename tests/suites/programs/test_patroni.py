@@ -213,9 +213,8 @@ def test_patroni_waits_after_a_total_loss(
             restore = advice_of_why(installation)
         elif way == "new-machines":
             restore = arguments(RESTORE_IN_USE)
-        installation.command(
-            *restore, *["--keep", "/service/"] * (way == "keep"), "--yes", cluster_id
-        )
+        keep = ["--keep", "/service/"] if way == "keep" else []
+        installation.command(*restore, *keep, "--yes", cluster_id)
         installation.connect()
     printed = (installation.directory / "commands.log").read_text()
     assert printed.rstrip().endswith("\npatronictl failover test --candidate MEMBER")

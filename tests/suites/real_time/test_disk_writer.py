@@ -43,8 +43,9 @@ TIMEOUT_S = 60.0
 
 NOTHING = -1
 """What the loop writes by itself, so that the threads are seen at work."""
-SLOW, QUICK = -1, 10**12
-"""What a disk may take to count as quick, so that none or any does."""
+# What a disk may take to count as quick, so that none or any does.
+SLOW = -1
+QUICK = 10**12
 
 
 class Bench:

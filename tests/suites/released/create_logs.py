@@ -154,19 +154,28 @@ def draw_log(seed: int, highest_level: int) -> list[entries.Entry]:
         if level:
             add("part", b"incomplete")
             add("level", level)
-        for _ in range(500 if level >= 7 else 120 if level >= min(5, highest_level) else 30):
+        if level >= 7:
+            commands = 500
+        elif level >= min(5, highest_level):
+            commands = 120
+        else:
+            commands = 30
+        for _ in range(commands):
             operation = draw(random, machine)
             drawn = random.random()
             if level >= 6 and random.random() < (0.5 if machine.restore else 0.05):
                 operation = draw_restore(random, machine, backups)
             sequence = 0 if isinstance(operation, c.OF_LEADERS) else len(log)
-            session = CLIENT, 1 + (drawn < 0.01), sequence, max(sequence - 5, 0)
+            opened_at = 2 if drawn < 0.01 else 1
+            session = CLIENT, opened_at, sequence, max(sequence - 5, 0)
             data = encode_command(c.Command(*session, operation))
             if level < 6 and random.random() < 0.15:
                 add("part", data[:20])
                 data = data[20:]
-                term = term + (random.random() < 0.2)
-            for _ in range(1 + (random.random() < 0.03)):
+                if random.random() < 0.2:
+                    term += 1
+            copies = 2 if random.random() < 0.03 else 1
+            for _ in range(copies):
                 add("command", data[:-1] if drawn > 0.99 else data)
     return log
 

@@ -133,7 +133,8 @@ def signatures() -> dict[str, list[str]]:
 def shell_commands(node: Node) -> Iterator[str]:
     """The complete commands of the shell, and their options."""
     if node.command is not None:
-        yield (name := " ".join(node.path))
+        name = " ".join(node.path)
+        yield name
         yield from (f"{name} {option.name}" for option in node.command.options)
     for child in node.children.values():
         yield from shell_commands(child)

@@ -61,7 +61,11 @@ def test_a_folder_imports_only_those_below_it_in_the_picture() -> None:
     folders = []
     parent = ""
     for indent, name in re.findall(r"(?m)^(.*)[├└]── (\w+)/", picture):
-        folders.append(f"{parent}{name}." if indent else (parent := f"raftudp.{name}."))
+        if indent:
+            folders.append(f"{parent}{name}.")
+        else:
+            parent = f"raftudp.{name}."
+            folders.append(parent)
 
     def folder_of(module: str) -> str:
         return max((one for one in folders if f"{module}.".startswith(one)), key=len, default="")

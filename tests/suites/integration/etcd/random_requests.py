@@ -104,21 +104,20 @@ class RandomRequests:
     def next(self) -> tuple[str, Fields]:
         """The name of a call, and its request."""
         choose = self._random.choice
-        name, make, _ = self._random.choices(
-            calls := (
-                ("Range", self.range, 20),
-                ("Put", self._single_put, 25),
-                ("DeleteRange", self.delete, 4),
-                ("Txn", self.transaction, 30),
-                ("Compact", lambda: {"revision": choose((*self._recent(), FUTURE))}, 1),
-                ("LeaseGrant", lambda: {"ID": choose(LEASES), "TTL": choose((900, 10**10))}, 6),
-                ("LeaseRevoke", lambda: {"ID": choose(LEASES)}, 1.5),
-                ("LeaseTimeToLive", lambda: {"ID": choose(LEASES), "keys": choose((0, 1))}, 3),
-                ("LeaseLeases", dict, 1),
-                ("LeaseKeepAlive", lambda: {"ID": choose(LEASES)}, 2),
-                ("Watch", self.watch, 4),
-                ("cancel", dict, 2),
-            ),
-            [weight for *_, weight in calls],
-        )[0]
+        calls = (
+            ("Range", self.range, 20),
+            ("Put", self._single_put, 25),
+            ("DeleteRange", self.delete, 4),
+            ("Txn", self.transaction, 30),
+            ("Compact", lambda: {"revision": choose((*self._recent(), FUTURE))}, 1),
+            ("LeaseGrant", lambda: {"ID": choose(LEASES), "TTL": choose((900, 10**10))}, 6),
+            ("LeaseRevoke", lambda: {"ID": choose(LEASES)}, 1.5),
+            ("LeaseTimeToLive", lambda: {"ID": choose(LEASES), "keys": choose((0, 1))}, 3),
+            ("LeaseLeases", dict, 1),
+            ("LeaseKeepAlive", lambda: {"ID": choose(LEASES)}, 2),
+            ("Watch", self.watch, 4),
+            ("cancel", dict, 2),
+        )
+        weights = [weight for *_, weight in calls]
+        name, make, _ = self._random.choices(calls, weights)[0]
         return name, make()

@@ -31,7 +31,8 @@ def test_checks_answer_as_in_etcd(port: int, tmp_path: Path) -> None:
 
 def test_status_and_checks_with_and_without_a_leader(tmp_path: Path) -> None:
     """The size is never 0, because etcdctl 3.7 divides by it."""
-    (users := tmp_path / "users.toml").write_text('[users.app]\nread = ["a"]\n')
+    users = tmp_path / "users.toml"
+    users.write_text('[users.app]\nread = ["a"]\n')
     with (
         LocalCluster(3) as cluster,
         server(cluster, "--users-file", users, "--anonymous-token", "app") as port,
@@ -43,7 +44,12 @@ def test_status_and_checks_with_and_without_a_leader(tmp_path: Path) -> None:
         until(lambda: limited("Status").dbSizeQuota > client("Status").dbSize > 5_000)
         for name in set(cluster.names) - {cluster.leader()}:
             cluster.kill(name)
-        until(lambda: not (one := client("Status")).leader and one.dbSizeQuota > one.dbSize > 5_000)
+
+        def reports_size_without_leader() -> bool:
+            status = client("Status")
+            return not status.leader and status.dbSizeQuota > status.dbSize > 5_000
+
+        until(reports_size_without_leader)
         assert get(port, "/readyz/linearizable_read")[0] == 503
         until(lambda: get(port, "/livez/serializable_read")[0] == 200)
 

@@ -54,7 +54,8 @@ class Faults:
         cluster.wipe(cluster.leader())
         go_on()
         cluster.wait_until_ready()
-        cluster.pause(paused := cluster.leader())
+        paused = cluster.leader()
+        cluster.pause(paused)
         go_on()
         cluster.resume(paused)
         cluster.wait_until_ready()
@@ -207,7 +208,8 @@ def test_histories_are_linearizable(faults: Faults) -> None:
     with ExitStack() as stack:
         clients = [stack.enter_context(Grpc(port)) for port in faults.ports]
         watcher = Watcher(clients, first_revision(clients[0]))
-        (watching := threading.Thread(target=watcher.run, daemon=True)).start()
+        watching = threading.Thread(target=watcher.run, daemon=True)
+        watching.start()
         processes = [Process(number, clients) for number in range(6)]
         with repeating(*(process.step for process in processes)):
             faults.cause_all(lambda: sum(len(one.revisions) for one in processes), 200)

@@ -91,7 +91,8 @@ class Model:
                 numbers = old.create_revision, old.version + 1, lease
                 self.keys[key] = Key(key, revision, value, *numbers)
             self.events.append(self.keys.get(key, Key(key, revision)))
-        self.revision, self.moments[revision] = revision, dict(self.keys)
+        self.revision = revision
+        self.moments[revision] = dict(self.keys)
 
     def check(self, reader: Interface) -> None:
         """The present keys, and one other random read."""
@@ -118,7 +119,8 @@ class Model:
                 key: item._replace(revision=new.revision)
                 for (key, item), new in zip(sorted(self.keys.items()), keys, strict=True)
             }
-        self.revision, self.moments = revision, {revision: dict(self.keys)}
+        self.revision = revision
+        self.moments = {revision: dict(self.keys)}
 
 
 WRITES = (

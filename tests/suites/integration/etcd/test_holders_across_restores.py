@@ -99,7 +99,8 @@ def test_every_holder_can_renew_during_a_switch(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The switch lasts longer than the times to live, and than the servers' records of tokens."""
-    monkeypatch.setenv("SWITCH_BRAKE", str(brake := tmp_path / "brake"))
+    brake = tmp_path / "brake"
+    monkeypatch.setenv("SWITCH_BRAKE", str(brake))
     with (
         LocalCluster(1, machine="tests.suites.integration.etcd.endless_switch:Machine") as cluster,
         gateway_process(cluster) as (http, _),

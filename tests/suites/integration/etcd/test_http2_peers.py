@@ -171,7 +171,8 @@ def test_nghttp_writes_and_reads(port: int, tmp_path: Path, options: tuple[str, 
 
 def test_h2load_puts(port: int, client: Grpc, tmp_path: Path) -> None:
     """Each of them once."""
-    (file := tmp_path / "request").write_bytes(put(b"h2load"))
+    file = tmp_path / "request"
+    file.write_bytes(put(b"h2load"))
     url = f"http://127.0.0.1:{port}/etcdserverpb.KV/Put"
     report = output("h2load", "-n2000", "-c4", "-m100", *GRPC_HEADERS, "-d", file, url)
     assert b"2000 succeeded" in report and version(client, b"h2load") == 2_000
@@ -217,7 +218,8 @@ def test_curl_sends_json(port: int, tls: Tls, scheme: str, option: str, used: by
 
 def test_curl_shows_an_error_that_came_before_its_body(port: int, tmp_path: Path) -> None:
     """It would report only a reset of the stream."""
-    (file := tmp_path / "body").write_bytes(LARGE)
+    file = tmp_path / "body"
+    file.write_bytes(LARGE)
     options = ["-sS", "--noproxy", "*", "--http2-prior-knowledge", "-H", "Authorization: raftudp_x"]
     url = f"http://127.0.0.1:{port}/v3/kv/put"
     assert b"invalid auth token" in output("curl", *options, "--data-binary", f"@{file}", url)

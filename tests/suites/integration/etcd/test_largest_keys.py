@@ -105,7 +105,8 @@ def test_http(own: Client, http: Http) -> None:
     for is_last in (False, False, True):
         page = http(f"GET /v1/keys?prefix={quote(PREFIX)}&after={quote(after)}")
         (item,) = page["items"]
-        keys.append(after := base64.b64decode(item["key"]["base64"]))
+        after = base64.b64decode(item["key"]["base64"])
+        keys.append(after)
         assert page["more"] != is_last
     assert keys == KEYS
     assert not http(f"GET /v1/keys?prefix={quote(after)}&after={quote(after)}")["items"]
@@ -160,7 +161,8 @@ def test_the_keys_of_a_lease(
     assert client("LeaseTimeToLive", ID=lease, keys=True).keys == keys
     assert shell(own, f"lease show {lease_text(lease)}") == 0
     assert capsys.readouterr().out.count(keys[0][4:].decode()) == len(keys)
-    pages = [http(path := f"GET /v1/leases/{lease_text(lease)}?keys")]
+    path = f"GET /v1/leases/{lease_text(lease)}?keys"
+    pages = [http(path)]
     while pages[-1]["more"]:
         pages.append(http(f"{path}&after={pages[-1]['keys'][-1]}"))
     assert [key.encode() for page in pages for key in page["keys"]] == keys

@@ -56,7 +56,9 @@ def story(client: Grpc, caller: Grpc | Json, number: int) -> list[Any]:
     see("Unlock", key=b"absent")
     see("Lock", name=name + b"-negative", lease=-one)
     see("Lock", name=name, lease=one)
-    cancelled, expired, waiter = wait("Lock", two), wait("Lock", ended), wait("Lock", three)
+    cancelled = wait("Lock", two)
+    expired = wait("Lock", ended)
+    waiter = wait("Lock", three)
     cancelled.cancel()
     until(lambda: len(keys_of(client, name)) == 3)
     client("LeaseRevoke", ID=ended)
@@ -212,7 +214,8 @@ def test_jobs_and_clients_find_all_servers_by_themselves() -> None:
         size_bytes = before["etcd_mvcc_db_total_size_in_bytes"]
         assert 0 < size_bytes < before["etcd_server_quota_backend_bytes"]
         changes = "etcd_server_leader_changes_seen_total"
-        cluster.pause(leader := cluster.leader())
+        leader = cluster.leader()
+        cluster.pause(leader)
         until(lambda: metrics_of(second)[changes] > before[changes])
         cluster.pause(min(set(cluster.names) - {leader}))
         until(lambda: not metrics_of(second)["etcd_server_has_leader"])

@@ -65,7 +65,8 @@ class Programs(Load):
     def running(self) -> Iterator[Programs]:
         with self.resources as stack:
             self.load_certificates()
-            self.client, self.idle = self.new_client(), self.new_client()
+            self.client = self.new_client()
+            self.idle = self.new_client()
             self.watch = stack.enter_context(self.new_client().watch())
             self.mirror = stack.enter_context(self.new_client().mirror())
             self.held = stack.enter_context(self.new_client().lock("held", ttl=15))

@@ -21,8 +21,9 @@ from tests.suites.manual import CodeBlock
 from tests.suites.programs.soak.report import eventually
 from tests.suites.released.sources import PREVIOUS
 
-HTTP_GATEWAY, ETCD_GATEWAY = "127.0.0.1:8443", "127.0.0.1:8444"
-"""Their addresses in the guide for certificates."""
+# Their addresses in the guide for certificates.
+HTTP_GATEWAY = "127.0.0.1:8443"
+ETCD_GATEWAY = "127.0.0.1:8444"
 
 
 class Site(Hosts):

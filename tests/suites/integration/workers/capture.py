@@ -35,7 +35,8 @@ def capture(replica: str) -> Iterator[tuple[str, list[bytes]]]:
 
     with ExitStack() as stack, selectors.DefaultSelector() as selector:
         front = open_for(None)
-        (thread := threading.Thread(target=forward)).start()
+        thread = threading.Thread(target=forward)
+        thread.start()
         try:
             yield f"{host}:{front.getsockname()[1]}", datagrams
         finally:

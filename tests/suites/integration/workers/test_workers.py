@@ -63,12 +63,13 @@ def web_server(line: str, folder: Path, environment: dict[str, str]) -> Iterator
         with urlopen(f"http://127.0.0.1:{listener.getsockname()[1]}/{name}", timeout=60) as answer:
             return json.load(answer)
 
-    with (
-        socket.create_server(("127.0.0.1", 0)) as listener,
-        running(line.format(fd=(fd := listener.fileno())), folder, env=environment, pass_fds=[fd]),
-        ThreadPoolExecutor(60) as pool,
-    ):
-        yield lambda names: list(pool.map(request, names))
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        fd = listener.fileno()
+        with (
+            running(line.format(fd=fd), folder, env=environment, pass_fds=[fd]),
+            ThreadPoolExecutor(60) as pool,
+        ):
+            yield lambda names: list(pool.map(request, names))
 
 
 @contextmanager
@@ -85,7 +86,8 @@ def celery(folder: Path, environment: dict[str, str]) -> Iterator[Work]:
     for name in ("outbox", "queue", "results"):
         (folder / name).mkdir()
     sender: dict[str, Any] = {}
-    exec(settings := CELERY.format(folder=folder), sender)
+    settings = CELERY.format(folder=folder)
+    exec(settings, sender)
     sender["app"].conf.broker_transport_options["data_folder_out"] = str(folder / "outbox")
     (folder / "tasks.py").write_text(f"{settings}\nimport application\napp.task(application.work)")
     line = f"celery -A tasks worker -c {WORKERS} --max-tasks-per-child 3 --prefetch-multiplier 0"

@@ -75,7 +75,10 @@ def alternate(
 
 def wait_until_idle(processes: Sequence[int]) -> None:
     """What is left from one round, such as ending its watches, must not count in the next."""
-    for _ in range(PAUSES_MAXIMUM if processes else 0):
+    if not processes:
+        return
+
+    for _ in range(PAUSES_MAXIMUM):
         before_s = processor_s(processes)
         time.sleep(PAUSE_S)
         if processor_s(processes) - before_s < IDLE_SHARE * PAUSE_S:

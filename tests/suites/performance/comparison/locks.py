@@ -61,7 +61,8 @@ def _warm_up(caller: Caller, share: float) -> None:
 @contextmanager
 def _start(scale: float) -> Iterator[Pair]:
     with ZooKeeper() as zookeeper:
-        _warm_up(kazoo := Caller("kazoo", zookeeper), min(scale, 1))
+        kazoo = Caller("kazoo", zookeeper)
+        _warm_up(kazoo, min(scale, 1))
         with (
             released_source() as source,
             Raftudp(on_disk=True, source=source) as released,

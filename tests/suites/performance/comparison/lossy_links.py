@@ -78,7 +78,8 @@ def _write(loss_percent: float, writers: Callers, seconds: float) -> Values:
     """The clients connect without loss, so that a lost handshake does not set their timeouts."""
     hosts = writers.hosts
     hosts.set_links(LINK)
-    hosts.result_of(task := writers.begin("small_writes", clients=CLIENTS))
+    task = writers.begin("small_writes", clients=CLIENTS)
+    hosts.result_of(task)
     hosts.set_links(LINK._replace(loss_percent=loss_percent))
     hosts.tell(task)
     time.sleep(LENGTH * seconds)
@@ -114,7 +115,8 @@ def _with_tcp(scale: float) -> Iterator[Pair]:
     size_bytes = round(BACKUP_BYTES * scale)
 
     def back_up() -> float:
-        (file := hosts.directory / "backup").unlink(missing_ok=True)
+        file = hosts.directory / "backup"
+        file.unlink(missing_ok=True)
         return cluster.run("backup", file=str(file))
 
     with _hosts() as hosts:

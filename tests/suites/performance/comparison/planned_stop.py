@@ -127,10 +127,12 @@ async def _measure(new_caller: Callable[[], Caller], leader: Popen[Any]) -> Valu
     busy = Arrivals()
     quiet = Arrivals()
     async with AsyncExitStack() as stack, asyncio.TaskGroup() as group:
-        await (writer := new_caller()).connect(stack)
+        writer = new_caller()
+        await writer.connect(stack)
         tasks = []
         for key, arrivals in (BUSY, busy), (QUIET, quiet):
-            await (watcher := new_caller()).connect(stack)
+            watcher = new_caller()
+            await watcher.connect(stack)
             first = await writer.put(key)
             tasks.append(group.create_task(arrivals.record(watcher.revisions(key, first))))
             await arrivals.wait_for(first)

@@ -243,7 +243,8 @@ class Theirs(Etcd):
                 with suppress(AbsentError):
                     run([etcd_program("etcdctl"), f"--endpoints={leader}", "member", *words])
                     break
-        (log := self.directory / "new-member.log").touch()
+        log = self.directory / "new-member.log"
+        log.touch()
         options = ("--initial-cluster-state=existing", "--log-level=info", f"--log-outputs={log}")
         began_s = begin()
         self.start_member(place, *options)
@@ -353,7 +354,8 @@ def etcd_snapshot(scale: float) -> Iterator[tuple[Data, Path]]:
     data = Data(max(1, round(KEYS * scale)))
     with Theirs(data, members=1) as member:
         member.fill()
-        member.back_up(snapshot := member.directory / "snapshot")
+        snapshot = member.directory / "snapshot"
+        member.back_up(snapshot)
         member.stop()
         yield data, snapshot
 

@@ -94,7 +94,8 @@ class ZooKeeper(Peer):
         elections = ports[6:]
         members = [f"server.{n + 1}=127.0.0.1:{peers[n]}:{elections[n]}" for n in range(3)]
         for number, port in enumerate(clients, 1):
-            (data := self.directory / f"zookeeper-{number}").mkdir()
+            data = self.directory / f"zookeeper-{number}"
+            data.mkdir()
             (data / "myid").write_text(str(number))
             main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
             self._start_server([*self._java, main, str(_write_settings(data, port, members))])
@@ -113,7 +114,8 @@ def _write_settings(data: Path, port: int, members: Sequence[str]) -> Path:
         "admin.enableServer=false",  # all three would use the same port
         *members,
     ]
-    (file := data / "zoo.cfg").write_text("\n".join(lines))
+    file = data / "zoo.cfg"
+    file.write_text("\n".join(lines))
     return file
 
 

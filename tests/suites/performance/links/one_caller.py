@@ -84,7 +84,8 @@ def _waits(*steps: tuple[Callable[[], object], Callable[[], object]]) -> Iterato
 
 
 def _watch(one: Any, other: Any) -> Iterator[float]:
-    next(changes := other.watch())
+    changes = other.watch()
+    next(changes)
     return _waits((one.put, partial(next, changes)))
 
 

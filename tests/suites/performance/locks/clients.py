@@ -70,7 +70,8 @@ class KazooClient:
 
     @contextmanager
     def lock(self, name: str) -> Iterator[int]:
-        with (lock := self._lock_at(f"/{name}")):
+        lock = self._lock_at(f"/{name}")
+        with lock:
             yield int(lock.node[-10:])  # ZooKeeper's sequence number
 
     def put(self, key: str, value: bytes) -> None:
@@ -111,7 +112,8 @@ class EtcdClient:
 
     def _call(self, path: str, **fields: object) -> Any:
         self._connection.request("POST", f"/v3/{path}", json.dumps(fields).encode())
-        answer = json.load(response := self._connection.getresponse())
+        response = self._connection.getresponse()
+        answer = json.load(response)
         if response.status != HTTPStatus.OK:
             raise RuntimeError(f"etcd refused {path}: {answer}")
         return answer

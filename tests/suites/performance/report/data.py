@@ -49,7 +49,8 @@ def save(file: Path, name: str, measured: Measured) -> None:
     """Replace one load, which is one line. An interruption leaves the file as it was."""
     loads = sorted({**read(file), name: measured}.items())
     lines = ",\n".join(f'"{load}": {json.dumps(one._asdict())}' for load, one in loads)
-    (new := file.with_suffix(".part")).write_text(f"{{\n{lines}\n}}\n")
+    new = file.with_suffix(".part")
+    new.write_text(f"{{\n{lines}\n}}\n")
     new.replace(file)
 
 

@@ -120,7 +120,8 @@ async def test_a_contended_lock_takes_three_requests(client: Holder) -> None:
 async def test_a_hanging_renewal_delays_no_other(client: Holder) -> None:
     """Its own lock is lost by the clock."""
     async with AsyncExitStack() as blocks:
-        stuck = await (lock := client.lock("stuck", ttl=TTL_S)).__aenter__()
+        lock = client.lock("stuck", ttl=TTL_S)
+        stuck = await lock.__aenter__()
         held = await blocks.enter_async_context(client.lock("other", ttl=TTL_S))
         lease = await blocks.enter_async_context(client.lease(TTL_S))
         client.before = Pause(lambda one: isinstance(one, RenewTtl) and b"stuck" in one.key)

@@ -129,7 +129,8 @@ async def test_a_slow_grant_is_renewed_before_the_block(client: Holder) -> None:
     """Otherwise the lease would be lost when the block begins."""
 
     async def delay(operation: Any) -> None:
-        client.now_us += TTL_S * 1_000_000 * isinstance(operation, GrantLease)
+        if isinstance(operation, GrantLease):
+            client.now_us += TTL_S * 1_000_000
 
     client.before = delay
     async with client.lease(TTL_S) as lease:

@@ -205,12 +205,15 @@ def test_a_failed_job_is_freed_without_the_collector(servers: ScriptedServers) -
         lock.acquire(False)
         raise ValueError
 
-    with Client(servers.addresses, key=KEY) as client, (lock := client.lock("n", ttl=TTL_S)):
-        dropped = weakref.ref(argument := threading.Event())
-        with ThreadPoolExecutor(1) as pool:
-            pool.submit(job, argument)
-        del argument
-        assert dropped() is None
+    with Client(servers.addresses, key=KEY) as client:
+        lock = client.lock("n", ttl=TTL_S)
+        with lock:
+            argument = threading.Event()
+            dropped = weakref.ref(argument)
+            with ThreadPoolExecutor(1) as pool:
+                pool.submit(job, argument)
+            del argument
+            assert dropped() is None
 
 
 UNDER_SENTRY = """
@@ -268,8 +271,10 @@ def test_an_event_loop_can_run_in_a_job(servers: ScriptedServers) -> None:
 
 def test_a_pool_thread_keeps_no_client_alive(servers: ScriptedServers) -> None:
     with ThreadPoolExecutor(1) as pool:
-        with Client(servers.addresses, key=KEY) as client, (lock := client.lock("n", ttl=TTL_S)):
-            assert not pool.submit(lock.acquire, False).result()
+        with Client(servers.addresses, key=KEY) as client:
+            lock = client.lock("n", ttl=TTL_S)
+            with lock:
+                assert not pool.submit(lock.acquire, False).result()
         dropped = weakref.ref(client)
         del client, lock
         pool.submit(gc.collect).result()

@@ -168,5 +168,6 @@ class Watcher:
                 f"{self.name} missed a change, or got it out of order: {name} was {before},"
                 f" and is {kind} to {state} after version {self._version}"
             )
-        self.seen[name], self._version = state, state.version
+        self.seen[name] = state
+        self._version = state.version
         self._report.count("Kubernetes: watched changes")
