@@ -15,28 +15,28 @@ from raftudp.server.runtime.key_files.key_creation import create_key_file
 
 
 @pytest.fixture(autouse=True)
-def place(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def temporary_root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """The place in which temporary directories are created."""
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     return tmp_path
 
 
-def abandoned() -> Path:
+def abandoned_directory() -> Path:
     """The directory of a process that was killed: the kernel gave its lock back."""
-    child_reads, parent_writes = os.pipe()
+    read_end, write_end = os.pipe()
     child = os.fork()
     if child == 0:
-        os.write(parent_writes, os.fsencode(TemporaryDirectory().path))
+        os.write(write_end, os.fsencode(TemporaryDirectory().path))
         os._exit(0)
     os.waitpid(child, 0)
-    path = Path(os.fsdecode(os.read(child_reads, 4_096)))
-    os.close(child_reads)
-    os.close(parent_writes)
+    path = Path(os.fsdecode(os.read(read_end, 4_096)))
+    os.close(read_end)
+    os.close(write_end)
     (path / "key").write_text("secret")
     return path
 
 
-def test_nobody_else_can_look_into_it() -> None:
+def test_only_the_owner_can_read_the_directory_and_its_key() -> None:
     """There is a key in it."""
     directory = TemporaryDirectory()
     create_key_file(directory.path / "key")
@@ -46,15 +46,15 @@ def test_nobody_else_can_look_into_it() -> None:
     assert not directory.path.exists()
 
 
-def test_what_a_killed_process_left_is_removed() -> None:
+def test_the_directory_of_a_killed_process_is_removed() -> None:
     """Its key too."""
-    left, also_left = sorted([abandoned(), abandoned()])
-    assert remove_abandoned() == [left, also_left]
-    assert not left.exists()
-    assert not also_left.exists()
+    first, second = sorted([abandoned_directory(), abandoned_directory()])
+    assert remove_abandoned() == [first, second]
+    assert not first.exists()
+    assert not second.exists()
 
 
-def test_one_in_use_is_never_removed() -> None:
+def test_a_directory_in_use_is_never_removed() -> None:
     """Its owner is still running."""
     directory = TemporaryDirectory()
     assert remove_abandoned() == []
@@ -62,7 +62,7 @@ def test_one_in_use_is_never_removed() -> None:
     directory.remove()
 
 
-def test_one_that_was_left_on_purpose_stays_without_its_key() -> None:
+def test_a_directory_that_was_left_on_purpose_stays_without_its_key() -> None:
     """The logs may be needed, but the key is not."""
     directory = TemporaryDirectory()
     for name in ("key", "ss-0.log"):
@@ -73,34 +73,34 @@ def test_one_that_was_left_on_purpose_stays_without_its_key() -> None:
 
 
 @pytest.mark.parametrize(
-    "make",
+    "create_entry",
     [
         lambda path: path.mkdir(),
         lambda path: path.write_text("a file"),
-        lambda path: path.symlink_to(abandoned().rename(path.with_name("elsewhere"))),
+        lambda path: path.symlink_to(abandoned_directory().rename(path.with_name("elsewhere"))),
     ],
     ids=["being made", "a file", "a link"],
 )
-def test_what_is_no_abandoned_directory_is_let_be(
-    place: Path, make: Callable[[Path], object]
+def test_other_entries_with_the_same_prefix_are_kept(
+    temporary_root: Path, create_entry: Callable[[Path], object]
 ) -> None:
     """A directory without a lock may be in creation. Other files do not belong to raftudp."""
-    make(place / "raftudp-x")
-    before = sorted(place.rglob("*"))
+    create_entry(temporary_root / "raftudp-x")
+    before = sorted(temporary_root.rglob("*"))
     assert remove_abandoned() == []
-    assert sorted(place.rglob("*")) == before
+    assert sorted(temporary_root.rglob("*")) == before
 
 
-def test_another_users_directory_is_let_be(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_directory_of_another_user_is_kept(monkeypatch: pytest.MonkeyPatch) -> None:
     """Even by a user who has the right to delete it."""
-    path = abandoned()
+    path = abandoned_directory()
     monkeypatch.setattr(os, "geteuid", lambda: path.stat().st_uid + 1)
     assert remove_abandoned() == []
     assert path.exists()
 
 
-def test_a_key_that_was_not_written_whole_is_no_file(
-    place: Path, monkeypatch: pytest.MonkeyPatch
+def test_a_failed_write_of_a_key_leaves_no_file(
+    temporary_root: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A disk may be full; then there is nothing, and it can be tried again."""
 
@@ -109,5 +109,5 @@ def test_a_key_that_was_not_written_whole_is_no_file(
 
     monkeypatch.setattr("raftudp.server.runtime.key_files.key_creation.new_key_text", fail)
     with pytest.raises(OSError, match="No space left"):
-        create_key_file(place / "key")
-    assert list(place.iterdir()) == []
+        create_key_file(temporary_root / "key")
+    assert list(temporary_root.iterdir()) == []

@@ -26,6 +26,33 @@ from raftudp_shell.reading.prompt.suggestions import Suggestions
 from raftudp_shell.reading.prompt.terminal import PromptTerminal
 from tests.shell.fakes import FakeCluster, context_for
 
+# What a terminal sends for each key.
+UP = "\x1b[A"
+DOWN = "\x1b[B"
+APPLICATION_LEFT = "\x1bOD"
+"""The left arrow, as a terminal sends it in application mode."""
+META_F5 = "\x1b[15;9~"
+ALT_B = "\x1bb"
+ALT_F = "\x1bf"
+ESCAPE = "\x1b"
+BACKSPACE = "\x7f"
+CTRL_SPACE = "\x00"
+CTRL_A = "\x01"
+CTRL_D = "\x04"
+CTRL_E = "\x05"
+CTRL_F = "\x06"
+CTRL_G = "\x07"
+CTRL_K = "\x0b"
+CTRL_R = "\x12"
+CTRL_V = "\x16"
+CTRL_W = "\x17"
+CTRL_Y = "\x19"
+
+# What it sends when its window gets the focus, and around pasted text.
+FOCUS_IN = "\x1b[I"
+PASTE_START = "\x1b[200~"
+PASTE_END = "\x1b[201~"
+
 Editing = tuple[LineEditor, int]
 
 
@@ -67,17 +94,17 @@ def test_keys(file: Path) -> None:
     with editing() as (editor, terminal):
         for keys, line in {
             "ge\tal\t--js\t": "get alpha --json ",
-            "a b\x17\x01\x19": "ba ",
-            "get\x00 a": "get a",
-            "one two\x1bb\x0b": "one ",
-            "ab\x1bOD\x04": "a",
-            "a\x16\tb": "a\tb",
-            "a\x1b[15;9~\x1b[Ib": "ab",
-            "\x1b[A\x1b[A\x1b[B": "get new",
-            "\x12old": "get old",
-            "\x12old\x05er": "get older",
-            "a\x12old\x07": "a",
-            "\x1b[200~put a 'b\r\tc'\x1b[201~": "put a 'b\n\tc'",
+            f"a b{CTRL_W}{CTRL_A}{CTRL_Y}": "ba ",
+            f"get{CTRL_SPACE} a": "get a",
+            f"one two{ALT_B}{CTRL_K}": "one ",
+            f"ab{APPLICATION_LEFT}{CTRL_D}": "a",
+            f"a{CTRL_V}\tb": "a\tb",
+            f"a{META_F5}{FOCUS_IN}b": "ab",
+            f"{UP}{UP}{DOWN}": "get new",
+            f"{CTRL_R}old": "get old",
+            f"{CTRL_R}old{CTRL_E}er": "get older",
+            f"a{CTRL_R}old{CTRL_G}": "a",
+            f"{PASTE_START}put a 'b\r\tc'{PASTE_END}": "put a 'b\n\tc'",
         }.items():
             os.write(terminal, f"{keys}\r".encode())
             assert editor.read("> ") == line
@@ -86,22 +113,22 @@ def test_keys(file: Path) -> None:
 @pytest.mark.parametrize(
     ("mode", "keys", "line"),
     [
-        ("emacs", "\x12", ""),
-        ("emacs", "get x\x12", "get x"),
-        ("emacs", "\x12\x12", "del old"),
-        ("emacs", "\x12et ne", "get new"),
-        ("emacs", "\x12putzz", "put a b"),
-        ("emacs", "\x12o\x7fnew", "get new"),
-        ("emacs", "\x12get\x12", "get a"),
-        ("emacs", "typed\x12get\x12\x07!", "typed!"),
-        ("emacs", "\x12put\x1b[B", "get a"),
-        ("emacs", "\x12put\x06X", "pXut a b"),
-        ("emacs", "\x12put\x1bfX", "putX a b"),
-        ("emacs", "\x12\x1b[200~a b\x1b[201~", "put a b"),
-        ("vi", "\x1b/old\rAer", "del older"),
-        ("vi", "\x1b/get\rn", "get a"),
-        ("vi", "\x1b/get\rnN", "get new"),
-        ("vi", "\x12put\x1bAc", "put a bc"),
+        ("emacs", CTRL_R, ""),
+        ("emacs", f"get x{CTRL_R}", "get x"),
+        ("emacs", f"{CTRL_R}{CTRL_R}", "del old"),
+        ("emacs", f"{CTRL_R}et ne", "get new"),
+        ("emacs", f"{CTRL_R}putzz", "put a b"),
+        ("emacs", f"{CTRL_R}o{BACKSPACE}new", "get new"),
+        ("emacs", f"{CTRL_R}get{CTRL_R}", "get a"),
+        ("emacs", f"typed{CTRL_R}get{CTRL_R}{CTRL_G}!", "typed!"),
+        ("emacs", f"{CTRL_R}put{DOWN}", "get a"),
+        ("emacs", f"{CTRL_R}put{CTRL_F}X", "pXut a b"),
+        ("emacs", f"{CTRL_R}put{ALT_F}X", "putX a b"),
+        ("emacs", f"{CTRL_R}{PASTE_START}a b{PASTE_END}", "put a b"),
+        ("vi", f"{ESCAPE}/old\rAer", "del older"),
+        ("vi", f"{ESCAPE}/get\rn", "get a"),
+        ("vi", f"{ESCAPE}/get\rnN", "get new"),
+        ("vi", f"{CTRL_R}put{ESCAPE}Ac", "put a bc"),
     ],
 )
 def test_the_search(file: Path, mode: str, keys: str, line: str) -> None:
@@ -109,7 +136,7 @@ def test_the_search(file: Path, mode: str, keys: str, line: str) -> None:
     file.write_text("del old\nput a b\nget a\nget new\n")
     file.with_name(".inputrc").write_text(f"set editing-mode {mode}")
     with editing() as (editor, terminal):
-        os.write(terminal, f"\x12old\r{keys}\r".encode())
+        os.write(terminal, f"{CTRL_R}old\r{keys}\r".encode())
         assert [editor.read("> "), editor.read("> ")] == ["del old", line]
 
 

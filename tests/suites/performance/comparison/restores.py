@@ -40,15 +40,15 @@ from tests.suites.performance.sides import TIMEOUT_S, Etcd, Raftudp
 PREFIX = b"/registry/pods/"
 VALUE_BYTES = 250
 PAGE_KEYS = 5_000
-STRIDE = 1_000_003
+KEY_STRIDE = 1_000_003
 """A prime. Keys are not written in their order, because a real snapshot has them mixed too."""
 POLL_S = 0.02
 SHORT_POLL_S = 0.004
 """For a command that ends within a second."""
-KEYS = 200_000
+KEY_COUNT = 200_000
 
 
-class Result(NamedTuple):
+class TaskResult(NamedTuple):
     """Of one task on one side."""
 
     time_s: float
@@ -71,7 +71,7 @@ def checksum(pairs: Iterable[tuple[bytes, bytes]]) -> int:
     return crc
 
 
-class Data:
+class ExpectedData:
     """What each cluster must have."""
 
     def __init__(self, keys: int) -> None:
@@ -85,12 +85,12 @@ class Data:
     def transactions(self) -> Iterator[Proto]:
         for first in range(0, self.keys, ETCD_OPERATIONS_MAXIMUM):
             numbers = range(first, min(first + ETCD_OPERATIONS_MAXIMUM, self.keys))
-            keys = (key_of(number * STRIDE % self.keys) for number in numbers)
+            keys = (key_of(number * KEY_STRIDE % self.keys) for number in numbers)
             puts = [{"request_put": {"key": key, "value": value_of(key)}} for key in keys]
             yield pb.TxnRequest(success=puts)
 
 
-def run(*commands: Sequence[str], source: Path = ROOT, poll_s: float = POLL_S) -> int:
+def run_commands(*commands: Sequence[str], source: Path = ROOT, poll_s: float = POLL_S) -> int:
     """Run them at the same time. Returns the most memory of one. Raises AbsentError."""
     with ExitStack() as stack:
         log = stack.enter_context(tempfile.TemporaryFile("w+"))
@@ -119,16 +119,16 @@ def run(*commands: Sequence[str], source: Path = ROOT, poll_s: float = POLL_S) -
         return most_bytes
 
 
-def begin() -> float:
+def begin_task() -> float:
     """The time at which a task begins. It must not wait for the files of the previous one."""
     os.sync()
     return time.monotonic()
 
 
-class Ours(Raftudp):
+class RaftudpSide(Raftudp):
     """Its replicas start with the restore."""
 
-    def __init__(self, data: Data, source: Path = ROOT) -> None:
+    def __init__(self, data: ExpectedData, source: Path = ROOT) -> None:
         super().__init__(on_disk=True, source=source)
         self._data = data
         self._term = 0
@@ -136,28 +136,28 @@ class Ours(Raftudp):
     def start(self) -> None:
         pass
 
-    def restore(self, file: Path) -> Result:
+    def restore(self, file: Path) -> TaskResult:
         cluster = self.cluster
-        began_s = begin()
+        began_s = begin_task()
         for name in cluster.names:
             cluster.start(name)
-        used = self._command("restore", str(file), f"--marker={cluster.marker_file}")
-        return self._when_serving(began_s, used)
+        command_bytes = self._run_command("restore", str(file), f"--marker={cluster.marker_file}")
+        return self._result_when_serving(began_s, command_bytes)
 
-    def back_up(self, file: Path) -> Result:
-        began_s = begin()
-        used = self._command("backup", str(file))
-        return Result(time.monotonic() - began_s, self._new_terms(), used)
+    def back_up(self, file: Path) -> TaskResult:
+        began_s = begin_task()
+        command_bytes = self._run_command("backup", str(file))
+        return TaskResult(time.monotonic() - began_s, self._count_new_terms(), command_bytes)
 
-    def restart(self) -> Result:
+    def restart(self) -> TaskResult:
         self.cluster.end()
-        began_s = begin()
+        began_s = begin_task()
         for name in self.cluster.names:
             self.cluster.start(name)
-        return self._when_serving(began_s)
+        return self._result_when_serving(began_s)
 
-    def catch_up(self) -> Result:
-        begin()
+    def catch_up(self) -> TaskResult:
+        begin_task()
         cluster = self.cluster
         with cluster.client() as client:
             follower = min(set(cluster.names) - {cluster.leader(client)})
@@ -166,14 +166,16 @@ class Ours(Raftudp):
         cluster.start(follower)
         for _ in until_timeout(timeout_s=TIMEOUT_S):
             if event := cluster.became_voter(follower):
-                return Result(time_s(event) - cluster.started_s[follower], self._new_terms())
+                return TaskResult(
+                    time_s(event) - cluster.started_s[follower], self._count_new_terms()
+                )
         raise AbsentError("the empty replica did not catch up in time")
 
-    def _command(self, *words: str) -> int:
+    def _run_command(self, *words: str) -> int:
         where = (f"--servers={self.cluster.servers}", f"--key-file={self.cluster.key_file}")
-        return run([sys.executable, "-m", "raftudp", *words, *where], source=self.source)
+        return run_commands([sys.executable, "-m", "raftudp", *words, *where], source=self.source)
 
-    def _when_serving(self, began_s: float, command_bytes: int = 0) -> Result:
+    def _result_when_serving(self, began_s: float, command_bytes: int = 0) -> TaskResult:
         for _ in until_timeout(POLL_S, TIMEOUT_S):
             with suppress(ClientError), self.cluster.client() as client:
                 assert client.get(self._data.last_key, timeout=1) is not None
@@ -181,9 +183,9 @@ class Ours(Raftudp):
         time_s = time.monotonic() - began_s
         with self.cluster.client(timeout=60) as client:
             self._data.verify((item.key, item.value) for item in client.list(PREFIX))
-        return Result(time_s, self._new_terms(), command_bytes)
+        return TaskResult(time_s, self._count_new_terms(), command_bytes)
 
-    def _new_terms(self) -> int:
+    def _count_new_terms(self) -> int:
         cluster = self.cluster
         terms = {line["term"] for name in cluster.names for line in cluster.lines(name, "timeout")}
         before = self._term
@@ -191,10 +193,10 @@ class Ours(Raftudp):
         return self._term - before
 
 
-class Theirs(Etcd):
+class EtcdSide(Etcd):
     """The same tasks with etcd."""
 
-    def __init__(self, data: Data, members: int = 3) -> None:
+    def __init__(self, data: ExpectedData, members: int = 3) -> None:
         super().__init__(members)
         self._data = data
         self._term = 1
@@ -203,37 +205,41 @@ class Theirs(Etcd):
         pass
 
     def fill(self) -> None:
-        self._start_all()
-        asyncio.run(write_all(find_leader(self._clients), self._data.transactions()))
+        self._start_members()
+        asyncio.run(write_transactions(find_leader(self._clients), self._data.transactions()))
 
-    def restore(self, file: Path) -> Result:
+    def restore(self, file: Path) -> TaskResult:
         tool = shutil.which("etcdutl") or etcd_program("etcdctl")
-        wanted = ("--name", "--data-dir", "--initial-")
+        restore_flags = ("--name", "--data-dir", "--initial-")
         options = [
-            [word for word in self.member_command(place) if word.startswith(wanted)]
+            [word for word in self.member_command(place) if word.startswith(restore_flags)]
             for place in range(len(self._clients))
         ]
-        began_s = begin()
-        used = run(*([tool, "snapshot", "restore", str(file), *each] for each in options))
-        self._start_all()
-        return self._when_serving(began_s, used)
+        began_s = begin_task()
+        command_bytes = run_commands(
+            *([tool, "snapshot", "restore", str(file), *each] for each in options)
+        )
+        self._start_members()
+        return self._result_when_serving(began_s, command_bytes)
 
-    def back_up(self, file: Path) -> Result:
+    def back_up(self, file: Path) -> TaskResult:
         leader = f"--endpoints={find_leader(self._clients)}"
-        began_s = begin()
-        used = run([etcd_program("etcdctl"), leader, "snapshot", "save", str(file)])
-        return Result(time.monotonic() - began_s, self._new_terms(), used)
+        began_s = begin_task()
+        command_bytes = run_commands(
+            [etcd_program("etcdctl"), leader, "snapshot", "save", str(file)]
+        )
+        return TaskResult(time.monotonic() - began_s, self._count_new_terms(), command_bytes)
 
-    def restart(self) -> Result:
+    def restart(self) -> TaskResult:
         self.stop()
-        began_s = begin()
-        self._start_all()
-        return self._when_serving(began_s)
+        began_s = begin_task()
+        self._start_members()
+        return self._result_when_serving(began_s)
 
-    def catch_up(self) -> Result:
+    def catch_up(self) -> TaskResult:
         leader = find_leader(self._clients)
         place = next(place for place, one in enumerate(self._clients) if one != leader)
-        member = self._read_last(self._clients[place]).header.member_id
+        member = self._read_last_key(self._clients[place]).header.member_id
         self._processes[place].kill()
         self._processes[place].wait()
         shutil.rmtree(self.directory / f"etcd-{place}")
@@ -241,45 +247,48 @@ class Theirs(Etcd):
         for words in (("remove", f"{member:x}"), ("add", f"n{place}", peer)):
             for _ in until_timeout(0.5):  # etcd refuses changes in its first seconds
                 with suppress(AbsentError):
-                    run([etcd_program("etcdctl"), f"--endpoints={leader}", "member", *words])
+                    run_commands(
+                        [etcd_program("etcdctl"), f"--endpoints={leader}", "member", *words]
+                    )
                     break
         log = self.directory / "new-member.log"
         log.touch()
         options = ("--initial-cluster-state=existing", "--log-level=info", f"--log-outputs={log}")
-        began_s = begin()
+        began_s = begin_task()
         self.start_member(place, *options)
         # It may open for clients only seconds later, which is no part of the catch-up.
         if not any("applied snapshot" in log.read_text() for _ in until_timeout(POLL_S, TIMEOUT_S)):
             raise AbsentError("the empty member of etcd did not catch up in time")
         time_s = time.monotonic() - began_s
-        self._read_last(self._clients[place])
-        return Result(time_s, self._new_terms())
+        self._read_last_key(self._clients[place])
+        return TaskResult(time_s, self._count_new_terms())
 
-    def _start_all(self) -> None:
+    def _start_members(self) -> None:
         for place in range(len(self._clients)):
             self.start_member(place)
 
-    def _when_serving(self, began_s: float, command_bytes: int = 0) -> Result:
-        self._read_last(*self._clients)
+    def _result_when_serving(self, began_s: float, command_bytes: int = 0) -> TaskResult:
+        self._read_last_key(*self._clients)
         time_s = time.monotonic() - began_s
-        self._data.verify(self._pairs())
-        return Result(time_s, self._new_terms(), command_bytes)
+        self._data.verify(self._stored_pairs())
+        return TaskResult(time_s, self._count_new_terms(), command_bytes)
 
-    def _pairs(self) -> Iterator[tuple[bytes, bytes]]:
+    def _stored_pairs(self) -> Iterator[tuple[bytes, bytes]]:
         leader = find_leader(self._clients)
         for first in range(0, self._data.keys, PAGE_KEYS):
             request = pb.RangeRequest(key=key_of(first), range_end=key_of(first + PAGE_KEYS))
-            page = asyncio.run(first_answer([leader], request))
+            page = asyncio.run(first_range_answer([leader], request))
             yield from ((one.key, one.value) for one in page.kvs)
 
-    def _read_last(self, *addresses: str) -> Proto:
-        answer = asyncio.run(first_answer(addresses, pb.RangeRequest(key=self._data.last_key)))
+    def _read_last_key(self, *addresses: str) -> Proto:
+        request = pb.RangeRequest(key=self._data.last_key)
+        answer = asyncio.run(first_range_answer(addresses, request))
         assert answer.kvs
         return answer
 
-    def _new_terms(self) -> int:
+    def _count_new_terms(self) -> int:
         before = self._term
-        self._term = self._read_last(*self._clients).header.raft_term
+        self._term = self._read_last_key(*self._clients).header.raft_term
         return self._term - before
 
 
@@ -287,7 +296,7 @@ async def connection_to(address: str) -> closing[Connection]:
     return closing(await connect([int(address.rpartition(":")[2])], POLL_S))
 
 
-async def write_all(address: str, transactions: Iterable[Proto]) -> None:
+async def write_transactions(address: str, transactions: Iterable[Proto]) -> None:
     remaining = iter(transactions)
 
     async def write(connection: Connection) -> None:
@@ -298,7 +307,7 @@ async def write_all(address: str, transactions: Iterable[Proto]) -> None:
         await asyncio.gather(*(write(connection) for _ in range(8)))
 
 
-async def first_answer(addresses: Sequence[str], request: Proto) -> Proto:
+async def first_range_answer(addresses: Sequence[str], request: Proto) -> Proto:
     """Ask these members of etcd for a range, until one of them answers."""
 
     async def ask(address: str) -> Proto:
@@ -310,38 +319,40 @@ async def first_answer(addresses: Sequence[str], request: Proto) -> Proto:
     return await next(asyncio.as_completed(list(map(ask, addresses)), timeout=TIMEOUT_S))
 
 
-def one_round(kind: type[Ours | Theirs], data: Data, snapshot: Path) -> Values:
+def measure_all_tasks(
+    side_class: type[RaftudpSide | EtcdSide], data: ExpectedData, snapshot: Path
+) -> Values:
     """etcd's own backup is its snapshot, so it has one result for both kinds of restore."""
     backup = snapshot.with_name("backup")
-    with kind(data) as side:
+    with side_class(data) as side:
         results = dict.fromkeys(("move", "restore"), side.restore(snapshot))
         results["backup"] = side.back_up(backup)
         results["restart"] = side.restart()
         values = {"server_bytes": max(map(resident_bytes, side.processes()))}
         results["catch_up"] = side.catch_up()
-    if kind is Ours:
-        with Ours(data) as side:
+    if side_class is RaftudpSide:
+        with RaftudpSide(data) as side:
             results["restore"] = side.restore(backup)
     backup.unlink()
     return values | values_of(results)
 
 
-def release_round(source: Path, data: Data, snapshot: Path) -> Values:
+def measure_commands(source: Path, data: ExpectedData, snapshot: Path) -> Values:
     """The commands of the version in the folder `source`, without restart and catch-up."""
     backup = snapshot.with_name("backup")
-    with Ours(data, source) as side:
+    with RaftudpSide(data, source) as side:
         results = {"move": side.restore(snapshot), "backup": side.back_up(backup)}
     words = [sys.executable, "-m", "raftudp", "inspect", str(backup)]
-    began_s = begin()
-    used = run(words, source=source, poll_s=SHORT_POLL_S)
-    results["inspect"] = Result(time.monotonic() - began_s, 0, used)
-    with Ours(data, source) as side:
+    began_s = begin_task()
+    command_bytes = run_commands(words, source=source, poll_s=SHORT_POLL_S)
+    results["inspect"] = TaskResult(time.monotonic() - began_s, 0, command_bytes)
+    with RaftudpSide(data, source) as side:
         results["restore"] = side.restore(backup)
     backup.unlink()
     return values_of(results)
 
 
-def values_of(results: dict[str, Result]) -> Values:
+def values_of(results: dict[str, TaskResult]) -> Values:
     return {
         f"{task}_{name}": value
         for task, result in results.items()
@@ -350,9 +361,9 @@ def values_of(results: dict[str, Result]) -> Values:
 
 
 @contextmanager
-def etcd_snapshot(scale: float) -> Iterator[tuple[Data, Path]]:
-    data = Data(max(1, round(KEYS * scale)))
-    with Theirs(data, members=1) as member:
+def etcd_snapshot(scale: float) -> Iterator[tuple[ExpectedData, Path]]:
+    data = ExpectedData(max(1, round(KEY_COUNT * scale)))
+    with EtcdSide(data, members=1) as member:
         member.fill()
         snapshot = member.directory / "snapshot"
         member.back_up(snapshot)
@@ -361,16 +372,20 @@ def etcd_snapshot(scale: float) -> Iterator[tuple[Data, Path]]:
 
 
 @contextmanager
-def start(scale: float) -> Iterator[Pair]:
-    with etcd_snapshot(scale) as prepared:
-        yield Pair(*(partial(one_round, kind, *prepared) for kind in (Ours, Theirs)))
+def start_with_etcd(scale: float) -> Iterator[Pair]:
+    with etcd_snapshot(scale) as (data, snapshot):
+        ours = partial(measure_all_tasks, RaftudpSide, data, snapshot)
+        theirs = partial(measure_all_tasks, EtcdSide, data, snapshot)
+        yield Pair(ours, theirs)
 
 
 @contextmanager
 def start_with_release(scale: float) -> Iterator[Pair]:
-    with released_source() as release, etcd_snapshot(scale) as prepared:
-        yield Pair(*(partial(release_round, source, *prepared) for source in (ROOT, release)))
+    with released_source() as release, etcd_snapshot(scale) as (data, snapshot):
+        ours = partial(measure_commands, ROOT, data, snapshot)
+        theirs = partial(measure_commands, release, data, snapshot)
+        yield Pair(ours, theirs)
 
 
-GROUP = Group(start, {"restores": lambda side, _seconds: side()})
+GROUP = Group(start_with_etcd, {"restores": lambda side, _seconds: side()})
 RELEASE_GROUP = Group(start_with_release, {"release-restores": lambda side, _seconds: side()})
