@@ -272,7 +272,10 @@ class InMemoryCluster:
                     node.iterate([], [], self.now_us)
             self.deliver()
         self.now_us = end_us
-        for node in self.nodes.values() if self.receivers else ():
+        if not self.receivers:
+            return
+
+        for node in self.nodes.values():
             answers = node.answers
             node.answers = []
             for one in answers:
@@ -426,7 +429,8 @@ class InMemoryClient:
 
     def result(self, operation: Operation) -> WriteResult:
         """Let the leader execute one operation."""
-        match answers := self.execute(operation):
+        answers = self.execute(operation)
+        match answers:
             case [Called(_, sequence, revision)] if isinstance(operation, PutWithTtl | Transaction):
                 return WriteResult(sequence, Outcome.DONE, revision)  # of a lock
         return only(answers, WriteAnswer).results[0]

@@ -28,7 +28,8 @@ class TwoJobs:
             for delay in (0, 60)
         )
         self.lease = self.run(self.client.grant_lease(60)).id
-        self.first, self.next = self.add(b"a"), self.add(b"b")
+        self.first = self.add(b"a")
+        self.next = self.add(b"b")
         self.claim = self.run(self.queue.claim(self.first))
 
     def add(self, name: bytes) -> JobOffer:
@@ -57,7 +58,8 @@ class TwoJobs:
 @pytest.fixture
 def jobs() -> Iterator[TwoJobs]:
     with asyncio.Runner() as runner:
-        yield (jobs := TwoJobs(runner))
+        jobs = TwoJobs(runner)
+        yield jobs
         runner.run(jobs.client.close())
 
 

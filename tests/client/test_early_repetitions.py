@@ -92,7 +92,8 @@ def test_a_network_without_loss_pays_little(
     load: Callable[[TimedNetwork], Awaitable[None]],
 ) -> None:
     def datagrams() -> int:
-        (network := TimedNetwork()).run(load(network))
+        network = TimedNetwork()
+        network.run(load(network))
         return len(network.sent)
 
     with mock.patch.object(RepetitionBudget, "take", return_value=False):
@@ -103,7 +104,8 @@ def test_a_network_without_loss_pays_little(
 @pytest.mark.parametrize("lost", ["Watch", "WatchPage"])
 def test_an_idle_watch_is_repaired_only_after_a_change(lost: str) -> None:
     async def run() -> None:
-        await (writer := network.client()).put("a", "1")
+        writer = network.client()
+        await writer.put("a", "1")
         following = asyncio.create_task(follow(network.client(), "a"))
         await asyncio.sleep(2)
         delay_next(network, lost, None)
@@ -113,7 +115,8 @@ def test_an_idle_watch_is_repaired_only_after_a_change(lost: str) -> None:
         await writer.put("a", "last")
         await asyncio.wait_for(following, 0.01)
 
-    (network := TimedNetwork()).run(run())
+    network = TimedNetwork()
+    network.run(run())
 
 
 @pytest.mark.parametrize("late", ["Write", "AppendEntriesResponse", "WriteAnswer"])
@@ -122,10 +125,12 @@ def test_a_late_write_is_in_the_log_once(late: str, is_expired: bool) -> None:
     """An expired session costs two more entries, and the caller notices nothing."""
 
     async def run() -> None:
-        await (client := network.client()).put("a", "1")
+        client = network.client()
+        await client.put("a", "1")
         await asyncio.sleep(0.1)
-        for node in network.cluster.nodes.values() if is_expired else ():
-            node.state._sessions.by_client.clear()
+        if is_expired:
+            for node in network.cluster.nodes.values():
+                node.state._sessions.by_client.clear()
         replica = network.cluster.leader().replica
         network.delay_s = slow(late, 0.02)
         before = replica.log_entries
@@ -134,17 +139,20 @@ def test_a_late_write_is_in_the_log_once(late: str, is_expired: bool) -> None:
             delay_next(network, late, 0.02)
         await client.put("a", "2")
         await asyncio.sleep(0.1)
-        assert network.sent.count("Write") > replica.log_entries - before == 1 + 2 * is_expired
+        expected_entries = 3 if is_expired else 1
+        assert network.sent.count("Write") > replica.log_entries - before == expected_entries
         assert "Hello" not in network.sent
 
-    (network := TimedNetwork()).run(run())
+    network = TimedNetwork()
+    network.run(run())
 
 
 @pytest.mark.parametrize("late", ["Write", "WriteRefused"])
 def test_a_late_refusal_is_still_certain(late: str) -> None:
     async def run() -> None:
+        client = network.client()
         with suppress(StoreFull):
-            await (client := network.client()).put("a", "1")
+            await client.put("a", "1")
         network.sent = []
         delay_next(network, late, 0.04)
         with pytest.raises(StoreFull):
@@ -161,7 +169,8 @@ def test_a_refused_second_copy_waits_for_the_first(delay_s: float | None, error:
     """Each write would fit alone, so the leader asks for both again."""
 
     async def run() -> None:
-        await (client := network.client()).put("a", "1" * 200)
+        client = network.client()
+        await client.put("a", "1" * 200)
         delay_next(network, "Write", delay_s)
         with pytest.raises(error):
             await asyncio.wait_for(asyncio.gather(*(client.put(k, "1" * 300) for k in "bc")), 1)
@@ -186,7 +195,8 @@ def test_a_repetition_that_crosses_its_turn_takes_no_place() -> None:
         assert network.sent.count("LockWait") == 2 and not queue.waiting
         await second.release()
 
-    (network := TimedNetwork()).run(run())
+    network = TimedNetwork()
+    network.run(run())
 
 
 def test_a_replica_repeats_answers_only_within_its_budget() -> None:
@@ -201,7 +211,8 @@ def test_a_replica_repeats_answers_only_within_its_budget() -> None:
         await asyncio.sleep(0.5)
         assert 0 < network.sent.count("WatchPage") - len(keys) <= 3 * CREDITS_MAXIMUM
 
-    (network := TimedNetwork()).run(run())
+    network = TimedNetwork()
+    network.run(run())
 
 
 def test_the_search_shows_a_new_client_that_the_link_is_long() -> None:
@@ -223,7 +234,8 @@ def test_the_attempt_confirms_a_turn() -> None:
         assert network.sent.count("LockTurn") == 1
         await second.release()
 
-    (network := TimedNetwork()).run(run())
+    network = TimedNetwork()
+    network.run(run())
 
 
 def test_an_administrative_request_is_not_repeated_early() -> None:
@@ -242,7 +254,8 @@ def test_the_budget_limits_an_overload_and_recovers_in_a_quiet_hour() -> None:
     new_wait_us = RepetitionBudget().wait_us(None, 0)
     taken = 0
     for _ in range(1_000):
-        taken += budget.take(10**6)
+        if budget.take(10**6):
+            taken += 1
         budget.note_answer(None, 0, 10**6)
     assert taken == CREDITS_MAXIMUM + 10 and budget.wait_us(None, 10**6) > 10**7
     assert budget.wait_us(None, 3_600 * 10**6) == new_wait_us
@@ -253,7 +266,8 @@ def test_lists_that_are_always_slow_stop_being_repeated() -> None:
     """Their timeout follows their own round trips, although writes and gets are fast."""
 
     async def run() -> None:
-        await (client := network.client()).put("a", "1")
+        client = network.client()
+        await client.put("a", "1")
         await client.list("")
         network.keeps_order = False
         network.delay_s = slow("RangePages", 0.3)
@@ -263,7 +277,8 @@ def test_lists_that_are_always_slow_stop_being_repeated() -> None:
                 await client.list("")
         assert network.sent.count("RangePages") == 5
 
-    (network := TimedNetwork()).run(run())
+    network = TimedNetwork()
+    network.run(run())
 
 
 def test_a_watch_whose_answers_are_always_late_stops_doubting_its_replica() -> None:
@@ -278,7 +293,8 @@ def test_a_watch_whose_answers_are_always_late_stops_doubting_its_replica() -> N
         assert "Watch" in network.sent and "Status" not in network.sent
         following.cancel()
 
-    (network := TimedNetwork()).run(run())
+    network = TimedNetwork()
+    network.run(run())
 
 
 def test_lost_answers_do_not_lengthen_the_timeout_of_a_busy_watch() -> None:
@@ -296,7 +312,8 @@ def test_lost_answers_do_not_lengthen_the_timeout_of_a_busy_watch() -> None:
                 await asyncio.wait_for(waiting, 0.4)
 
     with mock.patch.object(RepetitionBudget, "take", return_value=False):
-        (network := TimedNetwork()).run(run())
+        network = TimedNetwork()
+        network.run(run())
 
 
 def test_repetitions_that_help_do_not_use_up_the_budget() -> None:

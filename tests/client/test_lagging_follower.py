@@ -75,7 +75,8 @@ def test_watches_move_after_a_second_and_do_not_return(clogged_s: float, staying
         await asyncio.gather(*(writer.put(key, "last") for key in KEYS))
         await asyncio.wait_for(following, 0.05)
 
-    (network := ThinLink()).run(run())
+    network = ThinLink()
+    network.run(run())
 
 
 def test_no_watch_ends_if_the_other_replicas_are_full(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -92,20 +93,23 @@ def test_no_watch_ends_if_the_other_replicas_are_full(monkeypatch: pytest.Monkey
         network.is_clogged = False
         await asyncio.gather(following, *(writer.put(key, "last") for key in KEYS))
 
-    (network := ThinLink()).run(run())
+    network = ThinLink()
+    network.run(run())
 
 
 def test_a_follower_that_is_behind_gives_only_changes_that_it_has() -> None:
     """The other replicas may have dropped them."""
 
     async def run() -> None:
-        await (writer := network.client()).put("a", "1")
+        writer = network.client()
+        await writer.put("a", "1")
         await asyncio.sleep(0.1)
         network.is_clogged = True
         await writer.put("a", "2")
         await asyncio.sleep(1.2)
 
-    (network := ThinLink()).run(run())
+    network = ThinLink()
+    network.run(run())
     client = InMemoryClient(network.cluster)
     slow = network.slow
     revision = slow.state.get(b"a").revision
@@ -118,14 +122,18 @@ def test_the_age_of_a_mirror_includes_the_sleep_of_the_machine() -> None:
     async def run() -> None:
         async with network.client().mirror("a") as mirror:
             awake_ns = clock.time.clock_gettime_ns
-            clock.time.clock_gettime_ns = lambda which: (
-                awake_ns(which) + (which == clock._BOOT_CLOCK) * 60 * 10**9
-            )
+
+            def after_sleep_ns(which: int) -> int:
+                slept_ns = 60 * 10**9 if which == clock._BOOT_CLOCK else 0
+                return awake_ns(which) + slept_ns
+
+            clock.time.clock_gettime_ns = after_sleep_ns
             assert mirror.age >= 60
             await asyncio.sleep(1)
             assert mirror.age < 1
 
-    (network := TimedNetwork()).run(run())
+    network = TimedNetwork()
+    network.run(run())
 
 
 def test_a_follower_that_has_caught_up_serves_watches_again() -> None:
@@ -136,7 +144,8 @@ def test_a_follower_that_has_caught_up_serves_watches_again() -> None:
         network.is_clogged = False
         await asyncio.sleep(3)
 
-    (network := ThinLink()).run(run())
+    network = ThinLink()
+    network.run(run())
     place = Place(network.slow.state.get(b"other").revision - 1)
     InMemoryClient(network.cluster).ask(network.slow, watch_of(1, b"other", place, 100), WatchPage)
 
@@ -156,4 +165,5 @@ def test_no_watch_ends_if_only_the_slow_follower_can_be_reached() -> None:
         network.is_clogged = False
         await asyncio.gather(following, writer.put("a", "last"))
 
-    (network := ThinLink()).run(run())
+    network = ThinLink()
+    network.run(run())

@@ -30,7 +30,8 @@ def test_a_lost_datagram_costs_milliseconds(name: str, tmp_path: Path) -> None:
     def time_ms(run: Run) -> float:
         return run.network.run(run.measure(OPERATIONS[name]))
 
-    usual_ms = time_ms(usual := Run(tmp_path, None))
+    usual = Run(tmp_path, None)
+    usual_ms = time_ms(usual)
     costs_ms: dict[str, int] = {}
     for place, kind in enumerate(usual.datagrams):
         cost_ms = round(time_ms(Run(tmp_path, place)) - usual_ms)

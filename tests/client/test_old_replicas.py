@@ -67,7 +67,8 @@ def test_increment_raises_no_level(silent_server: str, monkeypatch: pytest.Monke
     """Its command needs the floor. So it reads and compares until somebody raises the level."""
     world = below_the_floor()
     monkeypatch.setattr(counting, "ASK_LEVEL_AGAIN_S", 0)
-    monkeypatch.setattr(Client, "compare_and_set", swap := Mock(return_value=True))
+    swap = Mock(return_value=True)
+    monkeypatch.setattr(Client, "compare_and_set", swap)
 
     def result_of(operation: ClientOperation, _timeout_s: float) -> object:
         result = world.ask(operation)

@@ -48,7 +48,8 @@ def duration_ms(name: str, directory: Path, role: str | None = None, start_ms: i
         await asyncio.sleep(max(-start_ms, 0) / 1e3)
         took_ms = await time_ms(OPERATIONS[name](run))
 
-    took_ms, run = 0.0, Run(directory, None)
+    took_ms = 0.0
+    run = Run(directory, None)
     run.network.run(run.measure(operation))
     return took_ms
 
@@ -103,7 +104,8 @@ def test_quiet_watches_and_an_idle_worker_have_moved(name: str, count: int) -> N
         assert await time_ms(waiting) < DELAY_MS_MAXIMUM
 
     queue: Any = None
-    (network := TimedNetwork()).run(run())
+    network = TimedNetwork()
+    network.run(run())
 
 
 @pytest.mark.parametrize("name", ["ss-0", "ss-1", "ss-2"])
@@ -134,7 +136,8 @@ def test_a_watch_does_not_wait_for_unreachable_servers_in_turn(seed: int) -> Non
     async def run() -> None:
         cluster = network.cluster
         old = network.cluster.leader()
-        await (client := network.client()).get("a")
+        client = network.client()
+        await client.get("a")
         client._link.session._random.seed(seed)
         following = asyncio.create_task(follow(client, "a"))
         await asyncio.sleep(2)
@@ -147,20 +150,23 @@ def test_a_watch_does_not_wait_for_unreachable_servers_in_turn(seed: int) -> Non
         await network.client().put("a", "last")
         assert await time_ms(following) < 2 * DELAY_MS_MAXIMUM
 
-    (network := TimedNetwork(InMemoryCluster(5).create_cluster())).run(run())
+    network = TimedNetwork(InMemoryCluster(5).create_cluster())
+    network.run(run())
 
 
 @pytest.mark.parametrize("late", ["TimeoutNow", "RequestVoteResponse"])
 def test_the_search_backs_off_during_a_slow_handover(late: str) -> None:
     async def run() -> None:
-        await (client := network.client()).put("a", "1")
+        client = network.client()
+        await client.put("a", "1")
         network.delay_s = slow(late, 0.14)
         network.sent = []
         network.stop(network.cluster.leader())
         assert await time_ms(client.put("a", "2")) > 140
         assert network.sent.count("Hello") <= 6 * 3
 
-    (network := TimedNetwork()).run(run())
+    network = TimedNetwork()
+    network.run(run())
 
 
 def test_a_replica_that_announces_its_end_answers_no_server() -> None:
@@ -185,7 +191,8 @@ def test_a_client_that_ignores_the_announcement_waits_no_longer_than_after_a_cra
             return await time_ms(asyncio.gather(following, network.client().put("a", "last")))
 
         with mock.patch("raftudp.client.session.client_session.ALL_WATCHES", -1):
-            return (network := TimedNetwork()).run(run())
+            network = TimedNetwork()
+            return network.run(run())
 
     after_crash_ms = delay_ms(lambda one: one.cluster.cut_off.add(one.cluster.leader().name))
     assert delay_ms(lambda one: one.stop(one.cluster.leader())) <= after_crash_ms + 1
@@ -205,4 +212,5 @@ def test_the_next_process_of_a_replica_can_announce_its_end_too() -> None:
         await network.client().put("a", "last")
         assert await time_ms(following) < DELAY_MS_MAXIMUM
 
-    (network := TimedNetwork()).run(run())
+    network = TimedNetwork()
+    network.run(run())

@@ -69,7 +69,8 @@ def test_silence_repeats_a_part_until_the_transfer_is_given_up() -> None:
     sent_by(transport)
     repetitions = now_us = 0
     while (due_us := timers.next_us()) is not None:
-        timers.fire(now_us := due_us)
+        now_us = due_us
+        timers.fire(now_us)
         repetitions += len(sent_by(transport, now_us))
     assert 3 <= repetitions <= 6
     assert now_us == SECOND + TRANSFER_SILENCE_US

@@ -113,7 +113,8 @@ def test_a_client_that_wants_a_lock_asks_the_leader() -> None:
 def test_the_watches_of_etcd_s_api_ask_the_leader() -> None:
     """Also if another replica has answered before. The leader knows first of a commit."""
     world = changed()
-    world.session._search.leader, leader = None, world.session._search.leader
+    leader = world.session._search.leader
+    world.session._search.leader = None
     while world.ask(read()) and (watched := world.session._watched) and watched.current is leader:
         watched.current = None
     world.session._search.leader = leader

@@ -14,7 +14,10 @@ from raftudp.formats.wire.client_messages import Status
 from tests.client.world import SECOND, SessionWorld, expect, ignores
 
 LOCAL = "kv:6000"
-SITES = FRA, AMS, LON = "kv.fra.example:6000", "kv.ams.example:6000", "kv.lon.example:6000"
+FRA = "kv.fra.example:6000"
+AMS = "kv.ams.example:6000"
+LON = "kv.lon.example:6000"
+SITES = (FRA, AMS, LON)
 SHORT = tuple(f"ss-{number}.ss:6000" for number in range(3))
 FULL = tuple(f"ss-{number}.ss.raft.svc:6000" for number in range(3))
 

@@ -350,7 +350,7 @@ class Order:
 
 class Rounded(BaseModel):
     prices: list[Annotated[float, pydantic.PlainSerializer(lambda price: round(price, 0))]]
-    tags: Annotated[list[str], pydantic.PlainSerializer(lambda tags: sorted({*tags}))]
+    tags: Annotated[list[str], pydantic.PlainSerializer(lambda tags: sorted(set(tags)))]
 
 
 def test_what_loses_no_data_is_written() -> None:

@@ -20,8 +20,9 @@ from raftudp.gateways.shared.settings import GatewaySettings
 from tests.gateways.http.world import ADMINISTRATOR_TOKEN, GATEWAY_API
 from tests.timed_network import DELAY_S, TimedNetwork
 
-SOON_S, LATER_S = 0.01, 1.2
-"""When the awaited event comes. By the later time, a waiting request has had an empty answer."""
+# When the awaited event comes. By the later time, a waiting request has had an empty answer.
+SOON_S = 0.01
+LATER_S = 1.2
 
 
 class Run:
@@ -34,7 +35,8 @@ class Run:
         self._lost = lost
 
     async def measure(self, operation: Callable[[Run], Awaitable[object]]) -> float:
-        self.one, self.other = self.network.client(), self.network.client()
+        self.one = self.network.client()
+        self.other = self.network.client()
         for client in (self.one, self.other):
             await client.put("a", "1")
         async with self.stack:
@@ -51,7 +53,8 @@ class Run:
         )
 
     async def gateway(self, api: Any) -> None:
-        (token_file := self._directory / "token").write_text(ADMINISTRATOR_TOKEN)
+        token_file = self._directory / "token"
+        token_file.write_text(ADMINISTRATOR_TOKEN)
         file = self.stack.enter_context((self._directory / "log").open("a"))
         log = GatewayLog("json", "info", file.fileno())
         gateway = Gateway(GatewaySettings((), None, token_file), self.one, log)
@@ -169,7 +172,8 @@ async def lock(run: Run, pause_s: float = SOON_S) -> None:
 
 
 async def elected_worker(run: Run) -> None:
-    await (first := run.other.lock("n")).acquire()
+    first = run.other.lock("n")
+    await first.acquire()
     await waited(run, run.one.run_as_leader("n", lambda _: asyncio.sleep(0)), first.release, SOON_S)
 
 
@@ -189,7 +193,8 @@ async def http_watch(run: Run) -> None:
 
 async def http_lock(run: Run) -> None:
     await run.gateway(GATEWAY_API)
-    await (first := run.other.lock("n")).acquire()
+    first = run.other.lock("n")
+    await first.acquire()
     await waited(run, run.http("POST /v1/locks/n?wait=9"), first.release, SOON_S)
 
 

@@ -125,7 +125,8 @@ def range_page(
     number: int, start: bytes, keys: tuple[bytes, ...], *, more: bool, is_last: bool = True
 ) -> RangePage:
     """An answer with keys that have the revision 1, and empty values."""
-    page = Page(len(keys) + more, keys, ((1).to_bytes(8),) * len(keys))
+    total = len(keys) + 1 if more else len(keys)
+    page = Page(total, keys, ((1).to_bytes(8),) * len(keys))
     return RangePage(
         request=number,
         failure=Failure.NONE,

@@ -59,8 +59,14 @@ def error_of(situation: Situation) -> str:
                 AnswerSource(server.address, ServerId(name, b""), b"", answer.cluster), server, 0
             )
             roster.note_names(answer.membership)
-            usual = "not-open" if situation.leader else "not-leader" if answer.cluster else "empty"
-            reason = answer.state if answer.state in {"quorum-lost", "total-loss"} else usual
+            if answer.state in {"quorum-lost", "total-loss"}:
+                reason = answer.state
+            elif situation.leader:
+                reason = "not-open"
+            elif answer.cluster:
+                reason = "not-leader"
+            else:
+                reason = "empty"
             refusal = RefusalReason[reason.upper().replace("-", "_")]
             roster.note_refusal(server, refusal, answer.leader)
     error = roster.explain(0)

@@ -325,7 +325,12 @@ class FakeCluster:
             else ServerDigest(name, address, self.digests.get(name, "ab" * 32), 1_200, None)
             for name, address in ADDRESSES.items()
         )
-        equal = False if self.digests else None if self.silent else True
+        if self.digests:
+            equal = False
+        elif self.silent:
+            equal = None
+        else:
+            equal = True
         return Comparison(equal, self.revision, tuple(self.digests), servers)
 
     def stop(self, server: str) -> None:

@@ -283,7 +283,8 @@ def test_an_export_needs_a_place(tmp_path: Path, capsys: Captured, name: str, er
 
 def test_an_export_that_breaks_off_keeps_the_old_file(tmp_path: Path, capsys: Captured) -> None:
     """The error is that of the cluster."""
-    (file := tmp_path / "f.json").write_text("old")
+    file = tmp_path / "f.json"
+    file.write_text("old")
     cluster = FakeCluster(values={b"a": (b"1", 1), b"b": (b"2", 2)}, page_keys=1)
     cluster.failure_after_page = NoAnswer("nobody leads", "no-leader")
     assert run(cluster, f"export --file {file} --yes") == 1
@@ -303,7 +304,8 @@ def test_a_file_that_does_not_fit_is_refused(
     tmp_path: Path, capsys: Captured, text: str, error: str
 ) -> None:
     """The error says what is expected."""
-    (file := tmp_path / "f").write_text(text)
+    file = tmp_path / "f"
+    file.write_text(text)
     assert run(FakeCluster(), f"import {file} --format json --yes") == 1
     assert error in capsys.readouterr().err
 

@@ -123,7 +123,8 @@ def test_without_a_temporary_directory_the_keys_stay_in_memory(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """The pod of a replica has none."""
-    monkeypatch.setattr(sqlite3, "connect", connect := Mock(wraps=sqlite3.connect))
+    connect = Mock(wraps=sqlite3.connect)
+    monkeypatch.setattr(sqlite3, "connect", connect)
     for name in ("", ":memory:"):
         with staged_keys.staged_keys(b"p/") as staged:
             staged[b"a"] = b""

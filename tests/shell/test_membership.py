@@ -361,7 +361,8 @@ def test_no_timeout_ends_before_the_leader_refuses(
 ) -> None:
     cluster = FakeCluster()
     line = f"member {action} ss-7"
-    setattr(cluster, f"{action}_member", change := mock.Mock())
+    change = mock.Mock()
+    setattr(cluster, f"{action}_member", change)
     monkeypatch.setattr(FakeCluster, "__enter__", lambda self: self, raising=False)
     monkeypatch.setattr(FakeCluster, "__exit__", lambda *_: None, raising=False)
     monkeypatch.setattr(session, "Client", lambda *_, **__: cluster)

@@ -22,7 +22,8 @@ def test_a_single_command_adds_nothing_to_its_data_on_a_terminal(
     capsys: Captured, monkeypatch: pytest.MonkeyPatch, line: str
 ) -> None:
     as_at_a_terminal(monkeypatch)
-    monkeypatch.setattr(output, "_Spinner", spinner := Mock())
+    spinner = Mock()
+    monkeypatch.setattr(output, "_Spinner", spinner)
     cluster = FakeCluster(values={b"a": (b"1", 1)})
     assert run_shell(cluster, named={}, commands=[line], as_json=False) == 0
     assert capsys.readouterr().err == ""
@@ -36,7 +37,8 @@ def test_a_command_for_programs_shows_its_wait_only_with_a_reason(
     as_at_a_terminal(monkeypatch)
     monkeypatch.setattr(output, "PROGRESS_DELAY_S", 0)
     monkeypatch.setattr(output, "REASON_DELAY_S", 0)
-    monkeypatch.setattr("rich.console.Console.status", status := Mock())
+    status = Mock()
+    monkeypatch.setattr("rich.console.Console.status", status)
     searches: list[Thread] = []
     has_searched = Event()
 
@@ -59,7 +61,8 @@ def test_a_reason_that_is_found_after_the_command_is_not_shown(
 ) -> None:
     as_at_a_terminal(monkeypatch)
     monkeypatch.setattr(output, "REASON_DELAY_S", 0)
-    monkeypatch.setattr("rich.console.Console.status", status := Mock())
+    status = Mock()
+    monkeypatch.setattr("rich.console.Console.status", status)
     searches: SimpleQueue[Thread] = SimpleQueue()
     has_ended = Event()
 

@@ -32,7 +32,9 @@ class Screen(io.StringIO):
 def test_a_note_erases_the_spinner_first(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TERM", "xterm")
     monkeypatch.setattr(output_module, "PROGRESS_DELAY_S", 0)
-    with redirect_stderr(Screen()) as screen, (output := Output()).progress("waiting"):
-        screen.has_spinner.wait()
-        output.note("created")
+    with redirect_stderr(Screen()) as screen:
+        output = Output()
+        with output.progress("waiting"):
+            screen.has_spinner.wait()
+            output.note("created")
     assert f"{ERASE_LINE}created" in screen.getvalue()

@@ -22,7 +22,7 @@ from raftudp.simulation.world import RunResult
 @contextmanager
 def unnoticed(world: ServiceWorld, is_so: bool) -> Iterator[None]:
     """If so, the workers stand still in this block. Then no replica tells them of a loss."""
-    world.service.pause_workers(is_so * 60 * MILLION)
+    world.service.pause_workers(60 * MILLION if is_so else 0)
     yield
     world.service.pause_workers(0)
 

@@ -149,7 +149,8 @@ def test_a_run_has_a_piece_even_if_the_message_before_has_taken_the_room() -> No
 
 
 def test_heartbeats_whose_answers_wait_for_a_slow_disk_are_not_lost() -> None:
-    transfer = EntryTransfer(path := Path(1_000))
+    path = Path(1_000)
+    transfer = EntryTransfer(path)
     rounds = range(1, 2 * WATCHED_ROUNDS_MAXIMUM)
     for round_ in rounds:
         transfer.watch(round_, 1, round_)
@@ -160,7 +161,8 @@ def test_heartbeats_whose_answers_wait_for_a_slow_disk_are_not_lost() -> None:
 
 
 def test_an_overtaken_round_is_lost_only_until_all_its_answers_have_come() -> None:
-    transfer = EntryTransfer(path := Path(1_000))
+    path = Path(1_000)
+    transfer = EntryTransfer(path)
     transfer.watch(1, 2, 0)
     transfer.watch(2, 1, 0)
     transfer.answered(2, 1_000)

@@ -139,7 +139,12 @@ class Channel(Ends):
             self.post(self.response())
 
     def post(self, one: list[int] | PiecesReceived) -> None:
-        copies = 0 if self.random.random() < self.loss else 1 + (self.random.random() < 0.1)
+        if self.random.random() < self.loss:
+            copies = 0
+        elif self.random.random() < 0.1:
+            copies = 2
+        else:
+            copies = 1
         self.under_way += [one] * copies
 
 

@@ -25,7 +25,8 @@ def pending(
     keeping: Keeping = LIVE,
     source: Source = Source.SAME_CLUSTER,
 ) -> ReplicatedState:
-    begin = BEGIN._replace(keeping=keeping, source=source, revision=1_000 * (source is Source.ETCD))
+    revision = 1_000 if source is Source.ETCD else 0
+    begin = BEGIN._replace(keeping=keeping, source=source, revision=revision)
     return state_with(*present, begin, backup_of(state_with(*saved)), level=KEPT_LEASES)
 
 

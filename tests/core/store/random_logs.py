@@ -76,19 +76,20 @@ def transactions(draw: st.DrawFn) -> Transaction:
     )
 
 
+leased_puts = st.builds(
+    PutWithTtl,
+    keys,
+    values,
+    st.sampled_from([1_000, 2_000]),
+    st.none() | values | indexes,
+    st.none() | st.sampled_from([0, 5, 9]),
+)
 operations: st.SearchStrategy[Operation] = st.one_of(
     transactions(),
     st.builds(Put, keys, values),
     st.builds(Delete, keys),
     st.builds(CompareAndSet, keys, st.none() | values, values),
-    leased_puts := st.builds(
-        PutWithTtl,
-        keys,
-        values,
-        st.sampled_from([1_000, 2_000]),
-        st.none() | values | indexes,
-        st.none() | st.sampled_from([0, 5, 9]),
-    ),
+    leased_puts,
     leased_puts,
     st.builds(RenewTtl, keys, values | indexes.filter(bool), st.just(3_000)),
 )
@@ -137,7 +138,8 @@ class Log:
             self.machine.apply_level(self.next_index, step.level)
             self.model.level = max(step.level, self.model.level)
             return
-        self.term += step.new_term
+        if step.new_term:
+            self.term += 1
         if step.garbage is None:
             self.machine.apply_other(self.next_index, self.term)
         else:

@@ -293,7 +293,7 @@ def test_writes_keep_a_limited_size_of_values(
 ) -> None:
     """Each kept value is copied into the history, so a small command could fill the memory."""
     large = bytes(VALUE_BYTES_OLD)
-    first = (k.PutKey(b"a", large, 0, False, False),) * is_new_value
+    first = [k.PutKey(b"a", large, 0, False, False)] if is_new_value else []
     transaction = k.Txn((), (*first, *[k.PutKey(b"a", b"", 0, True, False)] * count), ())
     assert receipt_of([Put(b"a", b"" if is_new_value else large)], transaction).failure is failure
 

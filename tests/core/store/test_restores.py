@@ -178,7 +178,8 @@ def test_revisions_continue_above_those_of_the_backup(source: Source) -> None:
     run(state, RestoreBlock(9, 0, (records,)), SWITCH)
     is_etcd = source is Source.ETCD
     assert numbers(state, b"a") == (20, 50 if is_etcd else state.revision, 3, 0)
-    assert state.revision > 60 + ETCD_LEAD * is_etcd and state.keys_count == 1 + is_etcd
+    assert state.revision > (60 + ETCD_LEAD if is_etcd else 60)
+    assert state.keys_count == (2 if is_etcd else 1)
     assert state.store.revisions.continued(60) == (state.revision if is_etcd else 60)
 
 
@@ -256,7 +257,8 @@ def test_keys_and_machine_are_replaced_together_or_not_at_all() -> None:
     assert run(bad, WITH_MACHINE._replace(expects_empty=True)) == [Outcome.DIFFERENT]
     with pytest.raises(MachineOutOfMemory):
         run(large, SWITCH)
-    run(check := SkipCheck(large), SWITCH)
+    check = SkipCheck(large)
+    run(check, SWITCH)
     with large.skipping_next():
         assert run(large, SWITCH) == [Outcome.WRONG_MACHINE] and not check.is_safe
     found = [(one.keys_count, one.own_machine.slices()[0].data) for one in states]

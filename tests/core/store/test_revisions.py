@@ -78,8 +78,10 @@ def test_positions_survive_advances(advances: list[tuple[int, int]], unified_at:
     index = 1
     for number, (distance, minimum) in enumerate([*advances, (1, 0)]):
         if number == min(unified_at, len(advances)):
-            revisions = revisions.unified(index := index + 1)
-        revisions = revisions.advanced(index := index + distance, minimum, 1)
+            index += 1
+            revisions = revisions.unified(index)
+        index += distance
+        revisions = revisions.advanced(index, minimum, 1)
     assert Revisions.from_numbers(revisions.numbers()) == revisions
     for each in range(index + 2):
         revision = revisions.of_index(each)

@@ -13,8 +13,9 @@ from raftudp.formats.encoding.records import encode_command
 from raftudp.limits import KEY_BYTES_MAXIMUM
 from tests.core.store.words_machine import in_use
 
-BEFORE, AFTER = 15, 15
-"""The numbers of commands before the skipped one, and from it on."""
+# The numbers of commands before the skipped one, and from it on.
+BEFORE = 15
+AFTER = 15
 
 
 def executed(random: Random) -> list[tuple[Command, Result]]:

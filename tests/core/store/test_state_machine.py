@@ -192,7 +192,7 @@ def test_the_largest_command_in_parts():
 def test_joined_parts_at_the_bound_and_one_past_it(level: int, bound: int, reaches_decoding: bool):
     """Parts beyond the limit of the log's level are dropped, and the result is INVALID."""
     decoded: list[int] = []
-    size = bound + (not reaches_decoding)
+    size = bound if reaches_decoding else bound + 1
 
     def decode(data: bytes) -> Command:
         decoded.append(len(data))

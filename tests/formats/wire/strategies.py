@@ -428,6 +428,7 @@ words = st.sampled_from(["leader", "ready", "memory", "0.1.0"])
 followers = st.builds(
     w.Follower, names, integers, integers, st.none() | integers, st.none() | integers
 )
+calls = st.builds(w.Called, identifiers, integers, integers, statuses, values)
 answers = st.one_of(
     st.builds(w.HelloAnswer, integers, identifiers, hints, st.booleans(), integers, integers),
     st.builds(w.SessionOpened, identifiers, integers, integers, st.none() | integers),
@@ -549,7 +550,7 @@ answers = st.one_of(
     st.builds(
         admin_wire.DigestAnswer, integers, integers, st.booleans(), st.binary(max_size=32), integers
     ),
-    (calls := st.builds(w.Called, identifiers, integers, integers, statuses, values)),
+    calls,
     st.builds(w.CalledBatch, st.lists(calls, min_size=1, max_size=3).map(tuple)),
     st.builds(w.AskAnswer, integers, integers, statuses, values),
     st.builds(w.LifetimeAnswer, integers, st.none() | integers, keys, st.booleans()),

@@ -32,9 +32,11 @@ class Echo:
             http2.parse(now_s)
         http2.answer_ping()
         while True:
-            for stream in (changed := http2.take_changed()):
+            changed = http2.take_changed()
+            for stream in changed:
                 self._serve(stream)
-            output += (part := http2.take_output())
+            part = http2.take_output()
+            output += part
             if not (part or changed):
                 return output
 

@@ -218,7 +218,8 @@ def test_a_call_that_waits_for_a_slot_is_checked_again(
     monkeypatch.setattr(authentication, "RECORD_AGE_US_MAXIMUM", 0)
     monkeypatch.setattr(known_caller, "CHECK_AGE_US_MAXIMUM", 0)
     token = world.add_token("app", write=[""])
-    client = RawClient(world, served := raw.serve(world))
+    served = raw.serve(world)
+    client = RawClient(world, served)
     served.client.before = pause = Pause(is_put_of(b"a"))
     streams = together(client, *(put(key, token=token) for key in (b"a", b"b", b"c")))
     assert statuses(client, streams[2:]) == [8]
@@ -264,7 +265,10 @@ def test_an_operation_without_a_task_ends_once(
     if end == "close":
         world.run(client.close())
     else:
-        (cancel if end == "cancel" else client.begin_anew)()
+        if end == "cancel":
+            cancel()
+        else:
+            client.begin_anew()
         world.until(lambda: outcomes)
         cancel()
         world.run(client.put("b", ""))

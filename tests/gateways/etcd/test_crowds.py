@@ -57,7 +57,8 @@ def test_the_index_does_not_test_other_prefixes() -> None:
 
 def test_a_large_answer_in_json_takes_many_turns() -> None:
     """Its text is the same."""
-    items = [{"key": b"%d" % n, "value": bytes(5_000 * (n == 3)), "lease": n} for n in range(3_000)]
+    items = [{"key": b"%d" % n, "value": b"", "lease": n} for n in range(3_000)]
+    items[3]["value"] = bytes(5_000)
     found = pb.RangeResponse(header={"revision": 2}, kvs=items, more=True, count=9)
     answers = (
         pb.TxnResponse(succeeded=True, responses=[{"response_range": found}]),
@@ -96,7 +97,8 @@ def test_the_rights_on_a_lease_cost_a_page_for_each_prefix(foreign: bytes | None
     pages = []
 
     async def result_of(question: Any, _timeout_s: float) -> LeaseAnswer:
-        pages.append(rest := [key for key in keys if key >= question.message.first_key])
+        rest = [key for key in keys if key >= question.message.first_key]
+        pages.append(rest)
         return LeaseAnswer(0, Failure.NONE, 1, 1, 1, tuple(rest[:10]), len(rest) > 10)
 
     async def main() -> None:

@@ -96,7 +96,8 @@ def test_which_calls_need_a_slot(world: GatewayWorld, monkeypatch: pytest.Monkey
     monkeypatch.setattr(call_limits, "ETCD_GATEWAY_CALLS_MAXIMUM", 0)
     monkeypatch.setattr(call_limits, "ETCD_WAITING_BYTES_MAXIMUM", 0)
     monkeypatch.setattr(call_limits, "FEW_CALLS", 1)
-    client = RawClient(world, served := raw.serve(world))
+    served = raw.serve(world)
+    client = RawClient(world, served)
     watch = client.begin(WATCH, CREATE)
     client.until(lambda: client.responses[watch].body)
     assert client.works()
@@ -142,9 +143,8 @@ def test_a_half_closed_stream_without_watches_ends(client: RawClient, body: byte
     """Its responses are sent first."""
     response = client.call(WATCH, body)
     assert response.status == 0
-    assert [each.canceled for each in response.messages(pb.WatchResponse)] == [False, True] * bool(
-        body
-    )
+    expected = [False, True] if body else []
+    assert [each.canceled for each in response.messages(pb.WatchResponse)] == expected
 
 
 def test_a_half_closed_stream_ends_when_the_gateway_cancels_its_watch(client: RawClient) -> None:

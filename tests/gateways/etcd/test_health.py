@@ -23,7 +23,8 @@ def test_health_follows_readiness_without_a_token(served: Served, client: RawCli
         client.until(lambda: len(response.messages(pb.HealthCheckResponse)) >= count)
         return [one.status for one in response.messages(pb.HealthCheckResponse)]
 
-    known, watch = pb.ServingStatus, begin("Watch")
+    known = pb.ServingStatus
+    watch = begin("Watch")
     assert statuses(begin("Check"), 1) == statuses(watch, 1) == [known.NOT_SERVING]
     assert client.response(begin("Check", "other")).status == 5
     assert statuses(begin("Watch", "other"), 1) == [known.SERVICE_UNKNOWN]

@@ -89,7 +89,10 @@ def test_a_flood_ends_its_connection(
     start, each = FLOODS[name]
     client.send(start, *map(each, range(1, 2 * FLOOD, 2)))
     is_wrong_anyway = name in ("resets by the gateway", "acknowledgements")
-    assert client.error() in (Error.ENHANCE_YOUR_CALM, *[Error.PROTOCOL] * is_wrong_anyway)
+    allowed_errors = [Error.ENHANCE_YOUR_CALM]
+    if is_wrong_anyway:
+        allowed_errors.append(Error.PROTOCOL)
+    assert client.error() in allowed_errors
     assert RawClient(world, served).works()
 
 

@@ -67,7 +67,8 @@ def test_a_call_that_is_cancelled_during_its_write_leaves_no_key(
     world: GatewayWorld, served: Served, client: RawClient, way: str
 ) -> None:
     """The write is on its way to the replica, or its result is on the way back."""
-    setattr(served.client, way, pause := Pause(has_step(PutKey)))
+    pause = Pause(has_step(PutKey))
+    setattr(served.client, way, pause)
     stream = begin(client, "Lock", name=b"n", lease=1)
     client.until(lambda: pause.is_reached)
     client.send(reset(stream))
@@ -201,7 +202,8 @@ def test_many_waiters_cost_little_and_keep_nobody_out(
     """
     monkeypatch.setattr(call_limits, "ETCD_GATEWAY_CALLS_MAXIMUM", 4)
     monkeypatch.setattr(http2_socket, "ETCD_CALLS_MAXIMUM", 8)
-    client = RawClient(world, served := serve(world))
+    served = serve(world)
+    client = RawClient(world, served)
     requests: list[Any] = []
 
     async def record(operation: Any) -> None:

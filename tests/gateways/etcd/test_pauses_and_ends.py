@@ -156,7 +156,8 @@ def test_no_task_starts_after_the_stop(world: GatewayWorld, served: Served) -> N
 
     async def start_late() -> bool:
         await served.stop()
-        await asyncio.wait([task := served.gateway.start_task(asyncio.sleep(0))])
+        task = served.gateway.start_task(asyncio.sleep(0))
+        await asyncio.wait([task])
         return task.cancelled()
 
     assert world.run(start_late())

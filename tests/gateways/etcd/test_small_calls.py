@@ -101,7 +101,8 @@ def test_hundreds_of_small_calls_need_no_turns(
         return queue(share, work)
 
     monkeypatch.setattr(Share, "queue", record)
-    served.client.before, caller = hold, Http2(world, served)
+    caller = Http2(world, served)
+    served.client.before = hold
     txn = framed(pb.TxnRequest(success=[{"request_delete_range": {"key": b"a"}}] * parts))
     for _ in range(200):
         caller.begin("KV/Txn", txn, headers={"token": ADMINISTRATOR_TOKEN})

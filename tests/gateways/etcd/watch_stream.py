@@ -35,7 +35,8 @@ class Watches:
 
         self.caller.until(lambda: len(bodies[call]) >= end() or self.has_ended)
         assert len(bodies[call]) >= end(), self.caller.status(call)
-        message, bodies[call] = bodies[call][5 : end()], bodies[call][end() :]
+        message = bodies[call][5 : end()]
+        bodies[call] = bodies[call][end() :]
         return pb.WatchResponse.FromString(message)
 
     @property

@@ -237,7 +237,8 @@ def test_restrictions_in_the_variables_of_etcd() -> None:
 
 def test_refusals_do_not_flood_the_log() -> None:
     """And a flood for one reason does not hide another reason."""
-    refusals = tls_refusals.TlsRefusals(log := Mock())
+    log = Mock()
+    refusals = tls_refusals.TlsRefusals(log)
     for number in range(100):
         refusals.note(tls_refusals.WITHOUT_TLS, str(number), 0)
     refusals.note(tls_refusals.WITHOUT_CERTIFICATE, "0", 1)
@@ -267,7 +268,8 @@ def test_background_work_starts_again(
 ) -> None:
     """Otherwise a gateway would look healthy, and never read a file again."""
     monkeypatch.setattr("raftudp.gateways.shared.gateway.RESTART_PAUSE_S", 0)
-    monkeypatch.setattr(http.gateway.log, "exception", logged := Mock())
+    logged = Mock()
+    monkeypatch.setattr(http.gateway.log, "exception", logged)
     restarted = asyncio.Event()
 
     async def work() -> None:

@@ -111,7 +111,8 @@ def test_rights_include_others_only_in_all_three_parts() -> None:
 
 def test_a_token_file_is_private_and_keeps_its_token(tmp_path: Path) -> None:
     """Comments and empty lines are no tokens."""
-    create_token_file(path := tmp_path / "token")
+    path = tmp_path / "token"
+    create_token_file(path)
     (token,) = read_token_file(path)
     assert path.stat().st_mode & 0o777 == 0o600
     path.write_text(f"#{token}\n\n{token}\n")

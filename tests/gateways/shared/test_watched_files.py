@@ -106,8 +106,10 @@ def test_a_pipe_is_not_read_again(reader: Reader) -> None:
 
 def test_a_change_beside_a_pipe_is_refused(tmp_path: Path) -> None:
     """It can't be loaded, so it must not look as if it were in force."""
-    os.mkfifo(pipe := tmp_path / "pipe")
-    (path := tmp_path / "file").write_text("one")
+    pipe = tmp_path / "pipe"
+    os.mkfifo(pipe)
+    path = tmp_path / "file"
+    path.write_text("one")
     files = WatchedFiles("text", [pipe, path], lambda: None, Mock())
     path.write_text("two")
     assert not files.reload() and "restart" in files.error

@@ -68,7 +68,8 @@ def test_a_file_with_an_unusable_part_is_refused(tmp_path: Path, join: Join) -> 
     with pytest.raises(ConfigurationError, match="can't be used as a revocation list"):
         gateway.revoke(join(gateway.new.revoke(), gateway.old.revoke()))
     for path in (gateway.bundle, *gateway.pair):
-        path.write_bytes(join(before := path.read_bytes(), gateway.new.file.read_bytes()))
+        before = path.read_bytes()
+        path.write_bytes(join(before, gateway.new.file.read_bytes()))
         with pytest.raises(ConfigurationError, match=path.name):
             gateway.certificate.load()
         path.write_bytes(before)
@@ -122,8 +123,10 @@ def test_one_file_for_authorities_and_lists(tmp_path: Path) -> None:
 def test_a_damaged_file_is_parsed_once(tmp_path: Path, read: Callable[[Path], object]) -> None:
     """It is used as soon as it is repaired."""
     valid = Authority(tmp_path, "a").revoke() if read is read_revoked else b"[users]\n"
-    (path := tmp_path / "file").write_bytes(valid)
-    files = WatchedFiles("file", [path], load := Mock(side_effect=lambda: read(path)), Mock())
+    path = tmp_path / "file"
+    path.write_bytes(valid)
+    load = Mock(side_effect=lambda: read(path))
+    files = WatchedFiles("file", [path], load, Mock())
     for count, contents in enumerate((valid[:-3], valid[:-4], valid), start=2):
         path.write_bytes(contents)
         for _ in range(5):
@@ -136,7 +139,8 @@ def test_checks_do_not_read_a_large_file(tmp_path: Path, monkeypatch: pytest.Mon
     monkeypatch.delattr(hashlib, "file_digest")
     for name in "ab":
         (tmp_path / name).write_text(name * 2_000_000)
-    files = WatchedFiles("file", [tmp_path / "a"], load := Mock(), Mock())
+    load = Mock()
+    files = WatchedFiles("file", [tmp_path / "a"], load, Mock())
     (tmp_path / "b").rename(tmp_path / "a")
     for _ in range(5):
         files.check()

@@ -53,7 +53,8 @@ class Gateway:
         return not self.certificate.check_open(connection)
 
     def revoke(self, lists: bytes) -> None:
-        (path := self.bundle.with_name("crl")).write_bytes(lists)
+        path = self.bundle.with_name("crl")
+        path.write_bytes(lists)
         self.certificate.load_revoked(path)
 
 

@@ -146,8 +146,9 @@ DAMAGED = {
 @pytest.mark.parametrize("reason", DAMAGED)
 def test_a_damaged_file_is_refused(tmp_path: Path, reason: str) -> None:
     """Nothing is written."""
+    target = Target()
     with pytest.raises(BackupError, match=reason):
-        run_restore(prepare(tmp_path, DAMAGED[reason]), target := Target())
+        run_restore(prepare(tmp_path, DAMAGED[reason]), target)
     assert not target.steps
 
 
@@ -173,8 +174,9 @@ def test_keys_beyond_the_limits_are_named(tmp_path: Path) -> None:
     changes += [put(5, b"raftudp/a"), deletion(6, b"raftudp/a"), put(7, b"raftudp0")]
     changes += [put(8, b"large\x1b", large), put(9, long)]
     changes += [put(10 + n, b"raftudp/%02d" % n) for n in range(NAMES_MAXIMUM + 1)]
+    target = Target()
     with pytest.raises(BackupError) as refused:
-        run_restore(prepare(tmp_path, member_file(changes)), target := Target())
+        run_restore(prepare(tmp_path, member_file(changes)), target)
     lines = str(refused.value).splitlines()
     assert lines[1] == f"- 1 key longer than 4.00 KiB: {'k' * 60}..."
     assert lines[2] == "- 1 key with a value of more than 1.50 MiB: large\\x1b"
@@ -192,7 +194,8 @@ def test_a_file_that_changes_is_refused(tmp_path: Path) -> None:
         for source in (path, ReadOnce("input", redirected)):
             with pytest.raises(BackupError, match="a running etcd is changing it"):
                 read(source)
-    path.write_bytes(data := member_file([put(2, b"a", b"old" * 100_000)]))
+    data = member_file([put(2, b"a", b"old" * 100_000)])
+    path.write_bytes(data)
     with open_backup(path) as backup:
         path.write_bytes(data.replace(b"old", b"new"))
         with pytest.raises(BackupError, match="has changed"):

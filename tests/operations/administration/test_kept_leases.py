@@ -70,7 +70,8 @@ def test_the_preview_says_what_stays_and_what_comes_back(place: Path) -> None:
 
 def test_the_preview_warns_if_a_holder_loses_its_key(place: Path) -> None:
     """With --leases backup."""
-    run_restore(place, cluster_with(PRESENT), confirm := Asked(), leases=LeaseRule.BACKUP)
+    confirm = Asked()
+    run_restore(place, cluster_with(PRESENT), confirm, leases=LeaseRule.BACKUP)
     assert "- take 1 key from a living lease: lock/b" in confirm.lines
 
 
@@ -82,7 +83,8 @@ def test_an_empty_cluster_gets_young_leases_by_default(
     place: Path, present: list[Operation], rule: LeaseRule | None, leased: list[bytes]
 ) -> None:
     """One with a lease is in use: its holder has released the lock."""
-    run_restore(place, target := cluster_with(present), leases=rule)
+    target = cluster_with(present)
+    run_restore(place, target, leases=rule)
     assert [key for key, item in target.held.items() if item.lease] == leased
 
 
@@ -131,7 +133,8 @@ def test_the_preview_warns_if_a_lease_hides_permanent_data(place: Path) -> None:
     """That happens when a restore is undone. The advice brings the value back."""
     target = cluster_with([*PRESENT, Put(b"event", b"permanent")])
     run_restore(place, target, Asked(), place / "before")
-    run_restore(place, target, confirm := Asked(), place / "second", file="before")
+    confirm = Asked()
+    run_restore(place, target, confirm, place / "second", file="before")
     assert "- leave out 1 key with a lease now, and none in the backup: event" in confirm.lines
     target.apply(Delete(b"event"))
     run_restore(place, target, Asked(), place / "third", file="before")
@@ -140,7 +143,8 @@ def test_the_preview_warns_if_a_lease_hides_permanent_data(place: Path) -> None:
 
 def test_the_preview_warns_of_a_prefix_without_keys(place: Path) -> None:
     """A mistyped prefix protects nothing."""
-    run_restore(place, cluster_with(PRESENT), confirm := Asked(), keep=(b"/sync", b"lock", b"tim"))
+    confirm = Asked()
+    run_restore(place, cluster_with(PRESENT), confirm, keep=(b"/sync", b"lock", b"tim"))
     assert [line for line in confirm.lines if line.startswith("Warning")] == [
         "Warning: --keep /sync matches no key of the cluster or the backup. Did you mean sync?"
     ]
@@ -172,14 +176,16 @@ def test_tokens_are_named_and_can_be_kept(place: Path, others: list[Put]) -> Non
 
     save(cluster_with(others + tokens(b"old", b"removed", b"pg")), place / "backup")
     present = [Put(b"data", b""), *tokens(b"new", b"pg", b"recent")]
-    run_restore(place, cluster_with(present), confirm := Asked())
+    confirm = Asked()
+    run_restore(place, cluster_with(present), confirm)
     assert [line.split(". ")[0] for line in confirm.lines[1:-1] if "token" in line] == [
         "- add 1 token or user: removed",
         "- change 1 token or user: pg",
         "- delete 1 token or user: recent",
         "  To keep today's tokens and passwords, add --keep raftudp/system/tokens/",
     ]
-    target, (rotated,) = cluster_with(present), tokens(b"newer", b"pg")
+    target = cluster_with(present)
+    (rotated,) = tokens(b"newer", b"pg")
     confirm = Asked(meanwhile=lambda: target.apply(rotated))
     run_restore(place, target, confirm, place / "second", keep=(TOKEN_RECORD_PREFIX,))
     after = {key: item.value for key, item in target.held.items()}

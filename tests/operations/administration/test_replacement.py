@@ -150,7 +150,8 @@ def test_an_existing_file_must_have_all_present_data(place: Path) -> None:
 
 def test_a_backup_of_the_present_data_ends_an_interrupted_restore(place: Path) -> None:
     """Although no key changes."""
-    run_restore(place, target := interrupted(place), file="saved")
+    target = interrupted(place)
+    run_restore(place, target, file="saved")
     assert target.state.restore is None
 
 
@@ -210,7 +211,8 @@ def test_the_comparison_does_not_depend_on_the_slices(place: Path) -> None:
         )
 
     for _ in range(200):
-        (old, present), (new, backup) = drawn(), drawn()
+        old, present = drawn()
+        new, backup = drawn()
         found = BackupComparison(present, backup)
         assert (found.added.keys, found.deleted.keys) == (
             len(new.keys() - old),

@@ -283,7 +283,8 @@ AHEAD = (CLUSTER.epoch + 1) * STEP
 def test_keys_come_with_their_numbers_and_a_second_run_changes_nothing(place: Path) -> None:
     """Of the keys of raftudp, those of running processes are dropped."""
     backed_up(Source(data=stream_at_level_6(CLUSTER, SAVED)), place / "backup")
-    run_restore(place, target := Target())
+    target = Target()
+    run_restore(place, target)
     revision = target.state.revision
     assert revision >= MINIMUM + AHEAD and target.state.ttls.latest_token >= 77
     wanted = [item._replace(mod_revision=revision) for item in (TTL, LEASED, PLAIN, TOKEN)]
@@ -297,7 +298,8 @@ def test_keys_come_with_their_numbers_and_a_second_run_changes_nothing(place: Pa
 @pytest.mark.parametrize("held", [0, 2, len(ITEMS)])
 def test_a_backup_without_revisions_raises_them_above_its_index(place: Path, held: int) -> None:
     """Also for the keys that the command of an older version has written, without a question."""
-    restored(place, target := Target(ITEMS[:held]))
+    target = Target(ITEMS[:held])
+    restored(place, target)
     for item in ITEMS:
         assert target.held[item.key].create_revision == item.revision
         assert target.held[item.key].mod_revision >= 9 + STEP + AHEAD

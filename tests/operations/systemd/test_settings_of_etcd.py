@@ -11,7 +11,8 @@ from raftudp.cli.setup import setup
 
 def test_a_lost_restriction_gets_a_warning(tmp_path: Path) -> None:
     """Until the server has it too. Comments don't count."""
-    (theirs := tmp_path / "etc/default/etcd").parent.mkdir(parents=True)
+    theirs = tmp_path / "etc/default/etcd"
+    theirs.parent.mkdir(parents=True)
     theirs.write_text('#ETCD_CLIENT_CERT_AUTH=true\r\nETCD_CLIENT_CRL_FILE="/a"\r\n')
     words = ["--name=a", "--servers=a=127.0.0.1:6000", "--new-key", "--etcd", f"--root={tmp_path}"]
     output = CliRunner().invoke(setup, words).output

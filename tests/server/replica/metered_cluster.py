@@ -111,7 +111,8 @@ class Caller:
 
     def __init__(self, number: int, *, is_application: bool) -> None:
         self.client_id = b"caller %9d" % number
-        self.origin = Origin(("10.0.0.8", number), self.client_id + b"key" * is_application)
+        process = self.client_id + b"key" if is_application else self.client_id
+        self.origin = Origin(("10.0.0.8", number), process)
         self.opened_at = 0
         self.sequence = 0
         self.parts = PartReceiver()

@@ -49,7 +49,8 @@ class Scene:
 
     def __init__(self) -> None:
         self.replicas = InMemoryCluster(3).create_cluster()
-        self.client, self.leader = self.replicas.connect(), self.replicas.leader()
+        self.client = self.replicas.connect()
+        self.leader = self.replicas.leader()
         self.put(20)
 
     def put(self, count: int, value: bytes = b"before") -> None:

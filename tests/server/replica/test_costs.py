@@ -101,7 +101,8 @@ def start(request: pytest.FixtureRequest) -> Iterator[Start]:
     started: list[MeteredCluster] = []
 
     def start_cluster(*arguments: Any, **settings: Any) -> MeteredCluster:
-        started.append(cluster := MeteredCluster(*arguments, **settings))
+        cluster = MeteredCluster(*arguments, **settings)
+        started.append(cluster)
         if len(cluster.stores) == 1:  # they would make a snapshot of a gigabyte
             cluster.add_keys(LARGE_KEYS, LARGEST)
         return cluster
@@ -804,7 +805,8 @@ def test_a_restore(start: Start) -> None:
     """One is given up. The next one replaces a million keys, and keeps many locks."""
     blocks = largest_blocks()
     cluster = start(len(blocks))
-    cluster.add_keys(locks := names(limits.LOCK_PREFIX, MANY // 10))
+    locks = names(limits.LOCK_PREFIX, MANY // 10)
+    cluster.add_keys(locks)
     cluster.administer(admin_wire.RaiseLevel(LEVEL_SUPPORTED))
     begin = restore_commands.BeginRestore(1, "", restore_commands.Source.SAME_CLUSTER, 0, 0, False)
     for end in (
@@ -841,7 +843,8 @@ def test_a_switch_that_keeps_many_keys(start: Start) -> None:
     """By a huge lease, among many other leases, and by the most prefixes."""
     cluster = start()
     most = limits.RESTORE_KEPT_PREFIXES_MAXIMUM
-    cluster.add_keys(held := names(b"n", MANY // 5), lease=1)
+    held = names(b"n", MANY // 5)
+    cluster.add_keys(held, lease=1)
     cluster.add_times(list(map(lease_name, range(1, MANY // 5))), HOUR_MS, are_leases=True)
     results = begin_keeping_switch(cluster, *(key(100 * number)[:-2] for number in range(most)))
     assert outcomes(results()) == {Outcome.DONE}

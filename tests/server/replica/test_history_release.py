@@ -24,7 +24,8 @@ class Store:
         self.cluster = InMemoryCluster(1, body_bytes=2 * MIB).create_cluster()
         self.leader = self.cluster.leader()
         self.cluster.raise_level(LEVEL_SUPPORTED)
-        self.writer, self.reader = self.cluster.connect(), self.cluster.connect()
+        self.writer = self.cluster.connect()
+        self.reader = self.cluster.connect()
         self.keys = self.leader.state.store
         self.write(1)
 

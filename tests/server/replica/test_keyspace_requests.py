@@ -132,7 +132,10 @@ def test_a_recovery_ends_watches(has_advance: bool) -> None:
     )
     assert not watcher.send(leader, watch)
     cluster.cut_off = set(cluster.nodes) - {leader.name}
-    (recover if has_advance else recover_without_advance)(client, leader)
+    if has_advance:
+        recover(client, leader)
+    else:
+        recover_without_advance(client, leader)
     assert only(watcher.take(leader), w.RequestRefused).reason is w.RefusalReason.OTHER_EPOCH
     if not has_advance:
         assert client.ask(leader, watch, w.RequestRefused).reason is w.RefusalReason.NOT_READY
@@ -216,7 +219,8 @@ def test_a_full_store_has_a_small_reserve_for_claims() -> None:
     cluster = InMemoryCluster(1, data_bytes_maximum=10_000).create_cluster()
     client = cluster.connect()
     client.command(cluster.leader(), admin_wire.RaiseLevel(KEYSPACE))
-    client.execute(k.PlainPut(b"a", value := bytes(9_839)))
+    value = bytes(9_839)
+    client.execute(k.PlainPut(b"a", value))
     assert not receipt(client, GRANT).failure
     move = (k.DeleteRange(b"a"), k.PutKey(b"b", value))
     for operation in (

@@ -270,7 +270,8 @@ def test_a_follower_gives_signs_of_life_while_its_disk_is_slow() -> None:
     answer = acceptance(1, 7, 4, 0, 0)
     script.outputs = [Outputs(entries=[NOOP], first_index=4, messages=addressed(answer))]
     slow = replica(script, diary)
-    slow.handle([], [], began_us := 100_000_000)
+    began_us = 100_000_000
+    slow.handle([], [], began_us)
     for waited_us, signs in ((49_999, 0), (50_000, 1), (59_999_999, 2), (60_000_000, 2)):
         script.outputs = [Outputs(messages=addressed(answer, answer))]
         slow.handle([], [], began_us + waited_us)

@@ -32,7 +32,8 @@ class Scene:
     def __init__(self, data_bytes_maximum: int = UNLIMITED) -> None:
         self.replicas = InMemoryCluster(3, Compaction(entries=2), data_bytes_maximum, None, 60_000)
         self.client = self.replicas.create_cluster().connect()
-        self.leader, self.follower = self.replicas.leader(), self.replicas.follower()
+        self.leader = self.replicas.leader()
+        self.follower = self.replicas.follower()
         self.state = self.leader.state
         self.client.command(self.leader, admin_wire.RaiseLevel(RESTORES))
 

@@ -73,7 +73,8 @@ class Switching:
         for command in commands:
             outcome = apply(state, command).outcome
             if command.sequence and (result := early.get(command[:3])):
-                answered.append(operation := command.operation)
+                operation = command.operation
+                answered.append(operation)
                 if isinstance(operation, k.KeepLease):
                     assert state.store.leases.get(operation.lease), operations
                 else:

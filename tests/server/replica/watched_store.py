@@ -45,7 +45,9 @@ class WatchedStore:
 
     def ask(self, request: ChangesRequest, *, is_application: bool = False) -> list[Answer]:
         """The same for any kind of request."""
-        process = request.request.to_bytes(16) + b"key" * is_application
+        process = request.request.to_bytes(16)
+        if is_application:
+            process += b"key"
         translated = self.translator.translate(
             Origin(("10.0.0.9", 1), process), request, self.now_us
         )

@@ -129,10 +129,8 @@ class Running:
         self.client = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         self.client.settimeout(WAIT_S)
         self.process = os.urandom(16)
-        self._encryptor, self._decryptor = (
-            DatagramEncryptor(KEYS, self.process),
-            DatagramDecryptor(KEYS),
-        )
+        self._encryptor = DatagramEncryptor(KEYS, self.process)
+        self._decryptor = DatagramDecryptor(KEYS)
 
     def ask(self, request: Request) -> Answer:
         return decode_answer(self.opened(request).body)

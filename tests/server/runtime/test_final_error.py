@@ -39,5 +39,6 @@ def test_a_terminal_shows_the_error_once(
         patch.setattr(sys, "__stdout__", SimpleNamespace(isatty=lambda: 1 in terminals))
         patch.setattr(os, "isatty", terminals.__contains__)
         final_error.report(ConfigurationError("one\ntwo"), {"log_format": log_format})
-    assert logged == ["one", "two"] * is_logged
-    assert capsys.readouterr().err == "raftudp serve: one\nraftudp serve: two\n" * is_printed
+    assert logged == (["one", "two"] if is_logged else [])
+    printed = "raftudp serve: one\nraftudp serve: two\n" if is_printed else ""
+    assert capsys.readouterr().err == printed

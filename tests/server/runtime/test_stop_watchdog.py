@@ -27,7 +27,9 @@ lock.acquire()
 
 def test_a_running_loop_is_not_ended() -> None:
     """One iteration within the limit is enough."""
-    ticks, turns, ended_at = 0, 0, []
+    ticks = 0
+    turns = 0
+    ended_at = []
 
     def tick() -> None:
         nonlocal ticks, turns

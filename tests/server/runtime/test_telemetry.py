@@ -189,8 +189,9 @@ def test_refusals_of_planned_work_are_no_warning(
     with capture_logs() as lines:
         for action in actions:
             telemetry.handle_trace(TraceEvent(action, 3, 9, OTHER), 0)
-        for _ in range(LINES_PER_SECOND if level == "warning" else 0):
-            telemetry.handle_request(WRITE._replace(outcome="transferring"), 0)
+        if level == "warning":
+            for _ in range(LINES_PER_SECOND):
+                telemetry.handle_request(WRITE._replace(outcome="transferring"), 0)
         telemetry.handle_request(WRITE._replace(outcome=outcome), 0)
     assert (lines[-1]["outcome"], lines[-1]["log_level"]) == (outcome, level)
 

@@ -151,7 +151,8 @@ def test_a_lost_sector_before_a_later_write_is_detected() -> None:
                 spoilt = data[:place] + bytes(512) + data[place + 512 :]
                 came_back = kept_of(reopen(with_file(name, spoilt)))
                 assert holds(came_back, KEPT), f"{name}, byte {place}"
-                missed += came_back is None
+                if came_back is None:
+                    missed += 1
     assert missed > 3
 
 
@@ -218,7 +219,8 @@ def test_a_torn_write_loses_nothing_that_was_acknowledged() -> None:
             recovery = reopen(at_sync)
             came_back = kept_of(recovery)
             assert recovery.damage is None, f"step {number}, without {missing:b}"
-            torn += bool(recovery.notes)
+            if recovery.notes:
+                torn += 1
             if came_back is None:
                 assert before == Kept()
                 continue

@@ -149,7 +149,8 @@ def test_zeros_are_written_only_for_small_batches(
     write(log, creation())
     if failure:
         monkeypatch.setattr(os, "posix_fallocate", Mock(side_effect=OSError(failure, "")))
-    monkeypatch.setattr(os, "pwrite", pwrite := Mock(wraps=os.pwrite))
+    pwrite = Mock(wraps=os.pwrite)
+    monkeypatch.setattr(os, "pwrite", pwrite)
     entries = [command(1, bytes([index]) * size_bytes) for index in range(2, 20)]
     for index, entry in enumerate(entries, 2):
         write(log, Outputs(first_index=index, entries=[entry]))

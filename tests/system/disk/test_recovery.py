@@ -567,7 +567,8 @@ def test_a_write_that_is_torn_within_the_head_of_a_record() -> None:
         assert kept_of(recovery) == Kept(
             CLUSTER, HardState(1, None), 0, (*creation().entries, entries[0])
         )
-        torn += bool(recovery.notes)
+        if recovery.notes:
+            torn += 1
     assert torn > 10
 
 

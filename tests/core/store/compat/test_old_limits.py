@@ -82,7 +82,9 @@ def three_values(last: bytes) -> Operation:
 )
 def test_each_field_at_the_old_bound_and_one_past_it(build: Field, bound: int) -> None:
     """The larger command changes as little as bytes that are no command, not even its session."""
-    command, machine, other = write(1, build(bytes(bound + 1))), *map(machine_at, [KEYSPACE] * 2)
+    command = write(1, build(bytes(bound + 1)))
+    machine = machine_at(KEYSPACE)
+    other = machine_at(KEYSPACE)
     assert apply(machine, command) == other.apply_command(3, 1, b"no command")[1]
     assert machine.digest() == other.digest()
     assert apply(machine, write(1, build(bytes(bound)))).outcome is not Outcome.INVALID
@@ -93,7 +95,8 @@ def test_a_restored_key_has_its_time_to_live_only_at_level_6() -> None:
     """It keeps its numbers."""
     command = write(1, k.RestoreKey(b"k", None, b"v", 2, 7, 0, 5_000))
     assert apply(machine_at(KEYSPACE), command).outcome is Outcome.INVALID
-    apply(machine := machine_at(ONE_REVISION), command)
+    machine = machine_at(ONE_REVISION)
+    apply(machine, command)
     (item,) = machine.store.items()
     assert (item.create_revision, item.version, machine.ttls.get(b"k")) == (
         2,
