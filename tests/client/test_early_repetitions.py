@@ -1,10 +1,17 @@
-"""Early repetitions cost little without loss, and change no result."""
+"""Early repetitions cost little without loss, and change no result.
+
+An early repetition is a message that is sent again before its timeout, because its answer is late.
+Each one takes a credit from a `RepetitionBudget`. raftudp/core/congestion/README.md has the rules.
+
+The tests run on the simulated clock of a `TimedNetwork`, whose `sent` lists the name of the message
+in each datagram. `follow` reads a watch until a key gets the value "last".
+"""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from random import Random
 from typing import Any
 from unittest import mock
@@ -17,35 +24,46 @@ from tests.client.delays import follow, slow
 from tests.in_memory_cluster import InMemoryCluster
 from tests.timed_network import DELAY_S, TimedNetwork
 
+SECOND_US = 10**6
+HOUR_US = 3_600 * SECOND_US
 
-def delay_next(network: TimedNetwork, kind: str, delay_s: float | None) -> None:
+
+def no_early_repetitions() -> AbstractContextManager[object]:
+    return mock.patch.object(RepetitionBudget, "take", return_value=False)
+
+
+def delay_next_datagram(network: TimedNetwork, message_name: str, delay_s: float | None) -> None:
     """Later datagrams overtake it. None loses it."""
     network.keeps_order = delay_s is None
-    place = network.sent.count(kind) + 1
-    network.delay_s = lambda _: (
-        delay_s if network.sent[-1] == kind and network.sent.count(kind) == place else DELAY_S
-    )
+    ordinal = network.sent.count(message_name) + 1
+
+    def delay_of(_message: object) -> float | None:
+        if network.sent[-1] == message_name and network.sent.count(message_name) == ordinal:
+            return delay_s
+        return DELAY_S
+
+    network.delay_s = delay_of
 
 
-async def calls(network: TimedNetwork, count: int) -> None:
+async def put_and_get(network: TimedNetwork, rounds: int) -> None:
     client = network.client()
-    for _ in range(count):
+    for _ in range(rounds):
         await client.put("a", "1")
         await client.get("a")
 
 
-async def slow_disk(network: TimedNetwork) -> None:
+async def calls_with_slow_disks(network: TimedNetwork) -> None:
     network.delay_s = slow("AppendEntriesResponse", 0.04)
-    await calls(network, 60)
+    await put_and_get(network, 60)
 
 
-async def pauses(network: TimedNetwork) -> None:
+async def calls_with_random_pauses(network: TimedNetwork) -> None:
     random = Random(1)
     network.delay_s = lambda _: random.uniform(0.005, 0.04) if random.random() < 0.05 else DELAY_S
-    await calls(network, 1_500)
+    await put_and_get(network, 1_500)
 
 
-async def follower_down(network: TimedNetwork) -> None:
+async def writes_with_a_follower_down(network: TimedNetwork) -> None:
     network.cluster.cut_off.add(network.cluster.follower().name)
     client = network.client()
     for _ in range(30):
@@ -53,108 +71,115 @@ async def follower_down(network: TimedNetwork) -> None:
         await asyncio.sleep(0.03)
 
 
-async def slow_consumer(network: TimedNetwork) -> None:
-    following = asyncio.create_task(follow(network.client(), "a", 0.03))
+async def watch_with_a_slow_consumer(network: TimedNetwork) -> None:
+    watching = asyncio.create_task(follow(network.client(), "a", 0.03))
     client = network.client()
     for value in ["1"] * 50 + ["last"]:
         await client.put("a", value)
         await asyncio.sleep(0.04)
-    await following
+    await watching
 
 
-async def contended_lock(network: TimedNetwork) -> None:
-    async def work(client: Any) -> None:
+async def two_clients_share_a_lock(network: TimedNetwork) -> None:
+    async def hold_repeatedly(client: Any) -> None:
         for _ in range(60):
             async with client.lock("n"):
                 await asyncio.sleep(0.04)
 
-    await asyncio.gather(work(network.client()), work(network.client()))
+    await asyncio.gather(hold_repeatedly(network.client()), hold_repeatedly(network.client()))
 
 
-async def many_watches(network: TimedNetwork) -> None:
+async def many_watches_of_one_client(network: TimedNetwork) -> None:
     client = network.client()
     writer = network.client()
     keys = [f"{n:04}" for n in range(10_000)]
-    following = asyncio.gather(*(follow(client, key) for key in keys))
+    watching = asyncio.gather(*(follow(client, key) for key in keys))
     await asyncio.sleep(2)
-    await asyncio.gather(following, *(writer.put(key, "last") for key in keys))
+    await asyncio.gather(watching, *(writer.put(key, "last") for key in keys))
 
 
 @pytest.mark.parametrize(
-    "load",
+    "workload",
     [
-        *(slow_disk, follower_down, slow_consumer),
-        *(pytest.param(one, marks=pytest.mark.thorough) for one in (pauses, contended_lock)),
-        pytest.param(many_watches, marks=[pytest.mark.release, pytest.mark.timeout(600)]),
+        calls_with_slow_disks,
+        writes_with_a_follower_down,
+        watch_with_a_slow_consumer,
+        pytest.param(calls_with_random_pauses, marks=pytest.mark.thorough),
+        pytest.param(two_clients_share_a_lock, marks=pytest.mark.thorough),
+        pytest.param(
+            many_watches_of_one_client, marks=[pytest.mark.release, pytest.mark.timeout(600)]
+        ),
     ],
 )
 def test_a_network_without_loss_pays_little(
-    load: Callable[[TimedNetwork], Awaitable[None]],
+    workload: Callable[[TimedNetwork], Awaitable[None]],
 ) -> None:
-    def datagrams() -> int:
+    def count_datagrams() -> int:
         network = TimedNetwork()
-        network.run(load(network))
+        network.run(workload(network))
         return len(network.sent)
 
-    with mock.patch.object(RepetitionBudget, "take", return_value=False):
-        without = datagrams()
-    assert datagrams() / without < 1.035
+    with no_early_repetitions():
+        without_repetitions = count_datagrams()
+    with_repetitions = count_datagrams()
+    assert with_repetitions / without_repetitions < 1.035
 
 
-@pytest.mark.parametrize("lost", ["Watch", "WatchPage"])
-def test_an_idle_watch_is_repaired_only_after_a_change(lost: str) -> None:
+@pytest.mark.parametrize("lost_message", ["Watch", "WatchPage"])
+def test_an_idle_watch_is_repaired_only_after_a_change(lost_message: str) -> None:
     async def run() -> None:
         writer = network.client()
         await writer.put("a", "1")
-        following = asyncio.create_task(follow(network.client(), "a"))
+        watching = asyncio.create_task(follow(network.client(), "a"))
         await asyncio.sleep(2)
-        delay_next(network, lost, None)
-        with mock.patch.object(RepetitionBudget, "take") as take:
+        delay_next_datagram(network, lost_message, None)
+        with mock.patch.object(RepetitionBudget, "take") as take_credit:
             await asyncio.sleep(1)
-        assert not take.called
+        assert not take_credit.called
         await writer.put("a", "last")
-        await asyncio.wait_for(following, 0.01)
+        await asyncio.wait_for(watching, 0.01)
 
     network = TimedNetwork()
     network.run(run())
 
 
-@pytest.mark.parametrize("late", ["Write", "AppendEntriesResponse", "WriteAnswer"])
-@pytest.mark.parametrize("is_expired", [False, True])
-def test_a_late_write_is_in_the_log_once(late: str, is_expired: bool) -> None:
+@pytest.mark.parametrize("late_message", ["Write", "AppendEntriesResponse", "WriteAnswer"])
+@pytest.mark.parametrize("is_session_expired", [False, True])
+def test_a_late_write_is_in_the_log_once(late_message: str, is_session_expired: bool) -> None:
     """An expired session costs two more entries, and the caller notices nothing."""
 
     async def run() -> None:
         client = network.client()
         await client.put("a", "1")
         await asyncio.sleep(0.1)
-        if is_expired:
+        if is_session_expired:
             for node in network.cluster.nodes.values():
                 node.state._sessions.by_client.clear()
         replica = network.cluster.leader().replica
-        network.delay_s = slow(late, 0.02)
-        before = replica.log_entries
+        network.delay_s = slow(late_message, 0.02)
+        entries_before = replica.log_entries
         network.sent = []
-        if late != "AppendEntriesResponse":
-            delay_next(network, late, 0.02)
+        if late_message != "AppendEntriesResponse":
+            delay_next_datagram(network, late_message, 0.02)
         await client.put("a", "2")
         await asyncio.sleep(0.1)
-        expected_entries = 3 if is_expired else 1
-        assert network.sent.count("Write") > replica.log_entries - before == expected_entries
+        expected_entries = 3 if is_session_expired else 1
+        assert replica.log_entries - entries_before == expected_entries
+        assert network.sent.count("Write") > expected_entries
         assert "Hello" not in network.sent
 
     network = TimedNetwork()
     network.run(run())
 
 
-@pytest.mark.parametrize("late", ["Write", "WriteRefused"])
-def test_a_late_refusal_is_still_certain(late: str) -> None:
+@pytest.mark.parametrize("late_message", ["Write", "WriteRefused"])
+def test_a_late_refusal_of_a_write_is_still_certain(late_message: str) -> None:
     async def run() -> None:
         client = network.client()
         with suppress(StoreFull):
             await client.put("a", "1")
         network.sent = []
-        delay_next(network, late, 0.04)
+        delay_next_datagram(network, late_message, 0.04)
         with pytest.raises(StoreFull):
             await client.put("b", "1")
         assert network.sent.count("Write") == 2 and not network.cluster.leader().watcher.reports
@@ -165,13 +190,15 @@ def test_a_late_refusal_is_still_certain(late: str) -> None:
 
 
 @pytest.mark.parametrize(("delay_s", "error"), [(0.04, StoreFull), (None, OutcomeUnknown)])
-def test_a_refused_second_copy_waits_for_the_first(delay_s: float | None, error: type) -> None:
+def test_a_refused_second_copy_of_a_write_waits_for_the_first(
+    delay_s: float | None, error: type
+) -> None:
     """Each write would fit alone, so the leader asks for both again."""
 
     async def run() -> None:
         client = network.client()
         await client.put("a", "1" * 200)
-        delay_next(network, "Write", delay_s)
+        delay_next_datagram(network, "Write", delay_s)
         with pytest.raises(error):
             await asyncio.wait_for(asyncio.gather(*(client.put(k, "1" * 300) for k in "bc")), 1)
         await asyncio.sleep(1)
@@ -181,19 +208,19 @@ def test_a_refused_second_copy_waits_for_the_first(delay_s: float | None, error:
     network.run(run())
 
 
-def test_a_repetition_that_crosses_its_turn_takes_no_place() -> None:
+def test_a_repeated_lock_wait_that_crosses_its_turn_takes_no_place_in_the_queue() -> None:
     async def run() -> None:
-        first = network.client().lock("n")
-        second = network.client().lock("n")
-        await first.acquire()
+        holder = network.client().lock("n")
+        waiter = network.client().lock("n")
+        await holder.acquire()
         network.delay_s = slow("LockTurn", 0.02)
-        waiting = asyncio.create_task(second.acquire())
+        acquiring = asyncio.create_task(waiter.acquire())
         await asyncio.sleep(0.02)
-        await first.release()
-        await waiting
+        await holder.release()
+        await acquiring
         (queue,) = network.cluster.leader().replica.service.lock_queues.by_key.values()
         assert network.sent.count("LockWait") == 2 and not queue.waiting
-        await second.release()
+        await waiter.release()
 
     network = TimedNetwork()
     network.run(run())
@@ -204,10 +231,10 @@ def test_a_replica_repeats_answers_only_within_its_budget() -> None:
         client = network.client()
         writer = network.client()
         keys = [f"{n:02}" for n in range(60)]
-        following = asyncio.gather(*(follow(client, key) for key in keys))
+        watching = asyncio.gather(*(follow(client, key) for key in keys))
         await asyncio.sleep(0.1)
         network.sent = []
-        await asyncio.gather(following, *(writer.put(key, "last") for key in keys))
+        await asyncio.gather(watching, *(writer.put(key, "last") for key in keys))
         await asyncio.sleep(0.5)
         assert 0 < network.sent.count("WatchPage") - len(keys) <= 3 * CREDITS_MAXIMUM
 
@@ -215,24 +242,24 @@ def test_a_replica_repeats_answers_only_within_its_budget() -> None:
     network.run(run())
 
 
-def test_the_search_shows_a_new_client_that_the_link_is_long() -> None:
+def test_the_search_for_the_leader_shows_a_new_client_that_the_link_is_long() -> None:
     network = TimedNetwork()
     network.delay_s = lambda _: 0.015
-    network.run(calls(network, 1))
+    network.run(put_and_get(network, 1))
     assert (network.sent.count("Write"), network.sent.count("Read")) == (2, 1)
 
 
-def test_the_attempt_confirms_a_turn() -> None:
+def test_the_attempt_to_take_a_lock_confirms_that_the_turn_has_arrived() -> None:
     async def run() -> None:
-        first = network.client().lock("n")
-        second = network.client().lock("n")
-        async with first:
-            waiting = asyncio.create_task(second.acquire())
+        holder = network.client().lock("n")
+        waiter = network.client().lock("n")
+        async with holder:
+            acquiring = asyncio.create_task(waiter.acquire())
             await asyncio.sleep(0.1)
-        await waiting
+        await acquiring
         await asyncio.sleep(0.1)
         assert network.sent.count("LockTurn") == 1
-        await second.release()
+        await waiter.release()
 
     network = TimedNetwork()
     network.run(run())
@@ -251,15 +278,17 @@ def test_an_administrative_request_is_not_repeated_early() -> None:
 
 def test_the_budget_limits_an_overload_and_recovers_in_a_quiet_hour() -> None:
     budget = RepetitionBudget()
-    new_wait_us = RepetitionBudget().wait_us(None, 0)
-    taken = 0
+    initial_wait_us = RepetitionBudget().wait_us(None, 0)
+    credits_taken = 0
     for _ in range(1_000):
-        if budget.take(10**6):
-            taken += 1
-        budget.note_answer(None, 0, 10**6)
-    assert taken == CREDITS_MAXIMUM + 10 and budget.wait_us(None, 10**6) > 10**7
-    assert budget.wait_us(None, 3_600 * 10**6) == new_wait_us
-    assert sum(budget.take(3_600 * 10**6) for _ in range(100)) == CREDITS_MAXIMUM
+        if budget.take(SECOND_US):
+            credits_taken += 1
+        budget.note_answer(None, 0, SECOND_US)
+    assert credits_taken == CREDITS_MAXIMUM + 10
+    assert budget.wait_us(None, SECOND_US) > 10 * SECOND_US
+
+    assert budget.wait_us(None, HOUR_US) == initial_wait_us
+    assert sum(budget.take(HOUR_US) for _ in range(100)) == CREDITS_MAXIMUM
 
 
 def test_lists_that_are_always_slow_stop_being_repeated() -> None:
@@ -271,9 +300,9 @@ def test_lists_that_are_always_slow_stop_being_repeated() -> None:
         await client.list("")
         network.keeps_order = False
         network.delay_s = slow("RangePages", 0.3)
-        for count in (10, 5):
+        for list_calls in (10, 5):
             network.sent = []
-            for _ in range(count):
+            for _ in range(list_calls):
                 await client.list("")
         assert network.sent.count("RangePages") == 5
 
@@ -283,7 +312,7 @@ def test_lists_that_are_always_slow_stop_being_repeated() -> None:
 
 def test_a_watch_whose_answers_are_always_late_stops_doubting_its_replica() -> None:
     async def run() -> None:
-        following = asyncio.create_task(follow(network.client(), "a"))
+        watching = asyncio.create_task(follow(network.client(), "a"))
         network.keeps_order = False
         network.delay_s = slow("WatchPage", 0.5)
         await asyncio.sleep(10)
@@ -291,7 +320,7 @@ def test_a_watch_whose_answers_are_always_late_stops_doubting_its_replica() -> N
         network.sent = []
         await asyncio.sleep(10)
         assert "Watch" in network.sent and "Status" not in network.sent
-        following.cancel()
+        watching.cancel()
 
     network = TimedNetwork()
     network.run(run())
@@ -304,14 +333,14 @@ def test_lost_answers_do_not_lengthen_the_timeout_of_a_busy_watch() -> None:
         writer = network.client()
         async with network.client().watch("a") as watch:
             for number in range(40):
-                waiting = asyncio.ensure_future(anext(aiter(watch)))
+                next_change = asyncio.ensure_future(anext(aiter(watch)))
                 await asyncio.sleep(0.01)
                 if number % 4 == 3:
-                    delay_next(network, "WatchPage", None)
+                    delay_next_datagram(network, "WatchPage", None)
                 await writer.put("a", "1")
-                await asyncio.wait_for(waiting, 0.4)
+                await asyncio.wait_for(next_change, 0.4)
 
-    with mock.patch.object(RepetitionBudget, "take", return_value=False):
+    with no_early_repetitions():
         network = TimedNetwork()
         network.run(run())
 
