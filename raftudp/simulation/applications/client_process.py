@@ -75,7 +75,7 @@ class _SimulatedLink(SimulatedCaller):
         self._arrived = []
         self._completed = []
         opened = filter(None, map(self._open_packet, arrived))
-        super().receive(list(filter(self._faults.lets_pass, opened)))
+        super().receive([packet for packet in opened if self._faults.lets_pass(packet)])
         if self._has_submitted and (kept := self._faults.take_kept(self._process)):
             self.receive(kept)
         self._has_submitted = False

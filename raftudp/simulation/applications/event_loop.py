@@ -108,7 +108,7 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
         return self.now_us / MILLION
 
     def call_soon(
-        self, callback: Callable[list(Ts), object], *arguments: *Ts, context: Context | None = None
+        self, callback: Callable[[*Ts], object], *arguments: *Ts, context: Context | None = None
     ) -> asyncio.Handle:
         self._ready.append(asyncio.Handle(callback, arguments, self, context))
         self._wake_at(self.now_us + ITERATION_US)
@@ -119,7 +119,7 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
     def call_later(
         self,
         delay: float,
-        callback: Callable[list(Ts), object],
+        callback: Callable[[*Ts], object],
         *arguments: *Ts,
         context: Context | None = None,
     ) -> asyncio.TimerHandle:
@@ -128,7 +128,7 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
     def call_at(
         self,
         when: float,
-        callback: Callable[list(Ts), object],
+        callback: Callable[[*Ts], object],
         *arguments: *Ts,
         context: Context | None = None,
     ) -> asyncio.TimerHandle:
