@@ -94,8 +94,12 @@ def gather(
     With `votes`, also collect refused votes and the reports of gateways, which only `why` shows.
     """
     answering = [address_of_sender(report) for report in reports if report.answer is not None]
-    told = client.ask_diagnosis(answering), client.ask_history(answering) if votes else {}
-    asked = Evidence(reports, places, *told, used_cluster=client.cluster_id, processes=processes)
+    diagnoses = client.ask_diagnosis(answering)
+    histories = client.ask_history(answering) if votes else {}
+
+    asked = Evidence(
+        reports, places, diagnoses, histories, used_cluster=client.cluster_id, processes=processes
+    )
     return completed(with_reports(client, asked) if votes else asked)
 
 

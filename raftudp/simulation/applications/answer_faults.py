@@ -45,7 +45,8 @@ class AnswerFaults:
         kind = self._random.choice(KINDS)
         self._kept.setdefault(packet.receiver, []).append(packet)
         if kind == "forgotten":
-            for one in answer.answers if isinstance(answer, CalledBatch) else (answer,):
+            answers = answer.answers if isinstance(answer, CalledBatch) else (answer,)
+            for one in answers:
                 if isinstance(one, Called):
                     self._forget_receipt(one)
         return kind == "repeated"

@@ -563,7 +563,8 @@ class KeyspaceExecutor:
         if (number := sum_of(record, by)) is None:
             return 0
         gets_lease = record is None and ttl_ms > 0 and not self.store.has_windows
-        return KEY_MEMORY_BYTES * gets_lease + self.store.growth_of_put(key, b"%d" % number)
+        lease_bytes = KEY_MEMORY_BYTES if gets_lease else 0
+        return lease_bytes + self.store.growth_of_put(key, b"%d" % number)
 
     def _change_lease(
         self, operation: KeepLease | LogRenewal | RevokeLease | ExpireLease, index: int

@@ -52,8 +52,10 @@ def key_of(request: Proto) -> bytes:
     # The client checks the length too, but by then the key would be in the audit log. The range
     # after a key begins with that key and a zero byte.
     excess = len(key) - KEY_BYTES_MAXIMUM
-    if excess > 0 and excess > bool(getattr(request, "range_end", b"")):
-        raise EtcdError(*failures.TOO_LARGE)
+    if excess > 0:
+        allowed_excess = 1 if getattr(request, "range_end", b"") else 0
+        if excess > allowed_excess:
+            raise EtcdError(*failures.TOO_LARGE)
     return key
 
 
