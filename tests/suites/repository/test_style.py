@@ -7,6 +7,7 @@ import re
 import shutil
 import subprocess
 from collections.abc import Iterable, Iterator
+from itertools import takewhile
 from pathlib import Path
 
 import pytest
@@ -15,7 +16,7 @@ import raftudp
 from tests.suites.released.names import COMMANDS
 from tests.suites.repository.files import ROOT, TOP_LEVEL
 from tests.suites.repository.generated import api_reference
-from tests.suites.repository.source_code import SOURCES, tree_of
+from tests.suites.repository.source_code import SOURCES, statements, tree_of
 
 TESTS = sorted(ROOT.glob("tests/**/*.py"))
 
@@ -91,6 +92,35 @@ def test_exceptions_from_the_rules_have_reasons() -> None:
         for number, line in enumerate(path.read_text().splitlines(), 1)
         if lacks_a_reason(line) or re.search(r"\b(TODO|FIXME|XXX|HACK)\b", line)
     ]
+
+
+def is_packed(node: ast.AST) -> bool:
+    """Whether `node` has the form `a, b = x, y`, and is no swap."""
+    if not isinstance(node, ast.Assign) or not isinstance(node.value, ast.Tuple):
+        return False
+
+    values = sorted(map(ast.unparse, node.value.elts))
+    for target in node.targets:
+        if isinstance(target, ast.Tuple | ast.List) and len(target.elts) == len(values):
+            return sorted(map(ast.unparse, target.elts)) != values
+    return False
+
+
+def comment_above(path: Path, line_number: int) -> str:
+    """The comment that ends directly above a line. Empty if there is none."""
+    earlier_lines = path.read_text().splitlines()[: line_number - 1]
+    comment = takewhile(lambda line: line.lstrip().startswith("#"), reversed(earlier_lines))
+    return "\n".join(comment)
+
+
+def test_an_assignment_has_one_value() -> None:
+    """A swap is allowed, and so is a statement whose comment says why it must be indivisible."""
+    assert not [
+        f"{path.relative_to(ROOT)}:{node.lineno}"
+        for path in [*SOURCES, *TESTS]
+        for node in statements(tree_of(path))
+        if is_packed(node) and "# One statement, because " not in comment_above(path, node.lineno)
+    ], "write one assignment on each line, or begin a comment with `# One statement, because`"
 
 
 def test_patterns_have_no_possessive_quantifiers() -> None:
