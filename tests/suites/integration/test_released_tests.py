@@ -63,6 +63,13 @@ LATER_FILES = {
         "suites/real_time": "repeated_signals",
         "suites/integration": "django signals_at_exit",
     },
+    "0.11.6": {
+        "client": "claims counting named_replicas",
+        "suites/features": "address_forms durations shared_host_name shell_class shell_scripts",
+        "suites/real_time": "repeated_signals",
+        "suites/real_time/client": "restarted_up",
+        "suites/integration": "django signals_at_exit",
+    },
 }
 """By release: its files that the previous release lacks."""
 _SINCE_0_11_1 = {

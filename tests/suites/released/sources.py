@@ -23,6 +23,7 @@ COMMITS = {
     "0.11.3": "4b936215",
     "0.11.4": "1c190fd0",
     "0.11.5": "eee5c7bd",
+    "0.11.6": "fe5c14f7",
 }
 RELEASES = tuple(COMMITS)
 PREVIOUS = "0.10.0"
