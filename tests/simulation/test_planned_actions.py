@@ -11,12 +11,12 @@ from raftudp.core.consensus.outputs import ServerStatus
 from raftudp.server.replica.expiry.ttl_expiry import TtlExpiry
 from raftudp.server.runtime.stopping.graceful_shutdown import GracefulShutdown
 from raftudp.simulation.checks.violations import Violation
-from raftudp.simulation.planned_actions.runs import PlannedWorld, random_planned_run
-from raftudp.simulation.planned_actions.stateful_set import (
+from tests.marks import thorough
+from tests.simulation.planned_actions.runs import PlannedWorld, random_planned_run
+from tests.simulation.planned_actions.stateful_set import (
     LAST_COPY_TIMEOUT_US,
     STOP_TIMEOUT_US,
 )
-from tests.marks import thorough
 
 QUICK_SEEDS = 3
 SEEDS = 300

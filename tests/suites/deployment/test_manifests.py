@@ -8,9 +8,9 @@ import kubernetes_validate
 import pytest
 
 from raftudp.server.runtime.configuration import DEFAULTS
-from raftudp.simulation.planned_actions import stateful_set as simulated_set
 from raftudp.system.network.addresses import parse_named_servers
 from tests.marks import thorough
+from tests.simulation.planned_actions import stateful_set as simulated_set
 from tests.suites.deployment.manifests import (
     DEPLOY,
     environment_of,

@@ -1,3 +1,3 @@
 """Runs without crashes, in which an operator's actions on Kubernetes overlap. See
-raftudp/simulation/planned_actions/README.md.
+tests/simulation/planned_actions/README.md.
 """

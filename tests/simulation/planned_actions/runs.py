@@ -16,17 +16,17 @@ from raftudp.diagnosis.scaled_down import with_missing_pods
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.environment.simulated_clock import MILLION
 from raftudp.simulation.network.transport import address_of
-from raftudp.simulation.planned_actions.expiry_probe import ExpiryProbe
-from raftudp.simulation.planned_actions.stateful_set import (
-    STOP_TIMEOUT_US,
-    StatefulSet,
-    ordinal_of,
-)
 from raftudp.simulation.schedules.world_schedules import ScriptedWorld
 from raftudp.simulation.servers.process import Environment, Process
 from raftudp.simulation.settings import DrawnFaults
 from raftudp.simulation.trace_lines import Incident
 from raftudp.simulation.world import SLICE_US, Counts
+from tests.simulation.planned_actions.expiry_probe import ExpiryProbe
+from tests.simulation.planned_actions.stateful_set import (
+    STOP_TIMEOUT_US,
+    StatefulSet,
+    ordinal_of,
+)
 
 REPLICAS_MINIMUM: Final = 3
 REPLICAS_MAXIMUM: Final = 7
