@@ -515,12 +515,19 @@ MEMBERS_WITHOUT_PODS = Case(
     "members-without-pods",
     "{servers} {servers:is a member|are members} of the cluster, but the StatefulSet is too small"
     " and has no {servers:pod for it|pods for them}. {effect}",
-    "A member leaves only while it runs. To get a smaller cluster, start all members, wait until"
-    " they are Ready, and then scale down.",
+    "A member leaves by itself only while it runs. To get a smaller cluster, start all members,"
+    " wait until they are Ready, and then scale down.",
     "To start {servers:it|them}",
     commands.scale,
     is_urgent=True,
 )
+REMOVE_WITHOUT_POD = Case(
+    "",
+    "",
+    purpose="To remove the member {servers} without starting a pod",
+    command=lambda it: commands.in_shell(*it.site, f"member remove {it.servers[0]}"),
+)
+FREE_NAME = UNDO_REMOVAL._replace(purpose="Then, to free its name for a later scale-up")
 
 START = Case("", "", "", "To start {servers:it|them}", _start)
 START_BESIDE_UP = Case(

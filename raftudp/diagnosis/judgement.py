@@ -285,6 +285,7 @@ def _cluster(evidence: Evidence) -> Finding:
 
     found = _with_pods(_with_restart(found, evidence), evidence).then(_blocked_join(evidence))
     found = _with_low_limits(found, evidence).then(_waiting_stop(evidence))
+    found = _with_removals(found, evidence)
 
     if here is None:
         return found
@@ -1142,6 +1143,18 @@ def _members_without_pods(evidence: Evidence) -> Finding:
         has_spare = len(staying) > voters.needed
         effect = f"The cluster tolerates {'fewer failures' if has_spare else 'no failure'} now."
     return advice.MEMBERS_WITHOUT_PODS.found(evidence.site, evidence.without_pod, effect=effect)
+
+
+def _with_removals(found: Finding, evidence: Evidence) -> Finding:
+    """Add to a finding the commands that remove the members without pods, if a leader can do so."""
+    if evidence.leader is None or not Voters(evidence).have_majority():
+        return found
+
+    lines = [found.footnote]
+    for name in evidence.without_pod:
+        lines.append(str(advice.REMOVE_WITHOUT_POD.found(evidence.site, [name])))
+        lines.append(str(advice.FREE_NAME.found(evidence.site, [name])))
+    return found._replace(footnote="\n".join(lines).strip())
 
 
 def _with_pods(found: Finding, evidence: Evidence) -> Finding:

@@ -87,3 +87,13 @@ def test_the_second_leaving_replica_waits_for_the_member_that_can_return() -> No
     assert "ss-3 was told to stop, and waits for ss-0, at most" in text
     assert "uncordon" in text
     assert "Don't kill ss-3" in text
+
+
+def test_a_member_without_a_pod_can_be_removed_also_during_a_drain() -> None:
+    evidence = scaled_down(leaving=["ss-3"], ended=["ss-4"])
+
+    found = judge(replace(evidence, pods={"ss-0": PODS["drained"]}))
+
+    assert "member remove ss-4" in found.footnote
+    assert "member add ss-4" in found.footnote
+    assert "member remove ss-0" not in str(found)

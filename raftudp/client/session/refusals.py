@@ -79,9 +79,9 @@ TEXTS: Final = {
     RefusalReason.ALREADY_MEMBER: "that name is already a member",
     RefusalReason.LAST_MEMBER: "it is the only member, and can't be removed",
     RefusalReason.UNSAFE: (
-        "not all other members are running and caught up, so a change could stop the cluster."
-        " 'status' shows them. Try again when they are. If several members are missing, first start"
-        " all of them but one (an empty server with the same name is enough), then remove that one"
+        "too few of the other members are running and caught up, so the removal could stop the"
+        " cluster. 'status' shows them. Bring back those that are down, or remove them first."
+        " A leader before 0.11.7 needs all other members"
     ),
     RefusalReason.OTHER_EPOCH: (
         "the recovery epoch is not higher than the present one, or belongs to another cluster"

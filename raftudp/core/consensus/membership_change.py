@@ -25,11 +25,11 @@ from typing import NamedTuple
 from raftudp.core.consensus import membership
 from raftudp.core.consensus.log import entry_bytes
 from raftudp.core.consensus.outputs import Refusal
-from raftudp.core.consensus.quorum import quorum_size
+from raftudp.core.consensus.quorum import is_quorum
 from raftudp.core.consensus.role_state import Newcomer, Removal, UnconfirmedAnswer
-from raftudp.core.consensus.state import NEVER, State
+from raftudp.core.consensus.state import State
 from raftudp.core.consensus.trace import Action
-from raftudp.core.consensus.vocabulary import Entry, EntryKind, Member, Membership, Role, ServerId
+from raftudp.core.consensus.vocabulary import Entry, EntryKind, Membership, Role, ServerId
 from raftudp.limits import VOTERS_MAXIMUM
 
 REQUEST_ELECTION_TIMEOUTS = 16
@@ -67,13 +67,11 @@ def handle_leave(state: State, sender: ServerId, now_us: int) -> bool:
     """
     if state.role is not Role.LEADER or not _may_give_up_membership(state, sender):
         return False
+
     deadline_us = now_us + LEAVE_ELECTION_TIMEOUTS * state.configuration.election_timeout_us_maximum
-    leadership = state.as_leader
-    known = leadership.removals.get(sender.name)
-    if known is None:
-        leadership.removals[sender.name] = Removal(now_us, deadline_us, is_dismissed=False)
-    else:
-        known.deadline_us = max(known.deadline_us, deadline_us)
+    removal = state.as_leader.removals.setdefault(sender.name, Removal(now_us, deadline_us))
+    removal.is_leaving = True
+    removal.deadline_us = max(removal.deadline_us, deadline_us)
     return True
 
 
@@ -104,9 +102,7 @@ def request_removal(state: State, token: Hashable, name: str, now_us: int) -> Ch
         return _answer_by_membership(state, token, Refusal.LAST_MEMBER)
 
     timeout_us = REQUEST_ELECTION_TIMEOUTS * state.configuration.election_timeout_us_maximum
-    known = state.as_leader.removals.setdefault(
-        name, Removal(now_us, now_us + timeout_us, is_dismissed=True)
-    )
+    known = state.as_leader.removals.setdefault(name, Removal(now_us, now_us + timeout_us))
     known.is_dismissed = True
     known.deadline_us = max(known.deadline_us, now_us + timeout_us)
     known.tokens.append(token)
@@ -226,20 +222,9 @@ def next_change(state: State, now_us: int) -> NextMembership | None:
             return change
 
     for name, removal in leadership.removals.items():
-        member = state.membership.member(name)
-        # A round sent in the same microsecond may have begun before the request, so require a later
-        # one.
-        if (
-            name != state.identity.name
-            and member is not None
-            and _is_everyone_healthy(state, removal.requested_us + 1, now_us, besides=name)
-        ):
-            resulting = membership.removed(
-                state.membership, name, is_dismissed=removal.is_dismissed
-            )
-            if _keeps_quorum(state, resulting, now_us, removal.requested_us + 1):
-                about = ServerId(name, member.instance_id) if member.instance_id else None
-                return NextMembership(Action.REMOVE, resulting, about)
+        change = _remove(state, name, removal, now_us)
+        if change is not None:
+            return change
     return None
 
 
@@ -332,9 +317,7 @@ def _vacate(
         return None
 
     heard_us = _answered_round_us(state, predecessor)
-    progress = state.as_leader.progress.get(predecessor)
-    delay_us = 0 if progress is None else progress.delay_us
-    if heard_us >= now_us - state.configuration.election_timeout_us_maximum - delay_us:
+    if not _is_silent(state, predecessor, now_us):
         if heard_us > newcomer.first_proved_us and not newcomer.is_duplicate_reported:
             newcomer.is_duplicate_reported = True
             state.note(Action.DUPLICATE_IDENTITY, newcomer.identity)
@@ -349,6 +332,39 @@ def _vacate(
     if not _keeps_quorum(state, resulting, now_us):
         return None
     return NextMembership(Action.VACATE, resulting, predecessor)
+
+
+def _remove(state: State, name: str, removal: Removal, now_us: int) -> NextMembership | None:
+    """Return REMOVE for the member `name`, or None if it must still wait."""
+    member = state.membership.member(name)
+    if member is None or name == state.identity.name:
+        return None
+
+    identity = ServerId(name, member.instance_id) if member.instance_id else None
+    is_down = identity is None or _is_silent(state, identity, now_us)
+    # A round sent in the same microsecond may have begun before the request.
+    asked_us = removal.requested_us + 1
+
+    # A member that is down or leaving is lost to the quorum anyway. One that works is not, so the
+    # cluster gives it up only while no other member has failed.
+    is_working = not is_down and not removal.is_leaving
+    if is_working and not _is_everyone_healthy(state, asked_us, now_us, besides=name):
+        return None
+
+    resulting = membership.removed(state.membership, name, is_dismissed=removal.is_dismissed)
+    if not _has_quorum_answered(state, resulting, asked_us, now_us):
+        return None
+    return NextMembership(Action.REMOVE, resulting, identity)
+
+
+def _is_silent(state: State, identity: ServerId, now_us: int) -> bool:
+    """Whether a member has not answered for the longest election timeout and its usual delay."""
+    timeout_us = state.configuration.election_timeout_us_maximum
+    progress = state.as_leader.progress.get(identity)
+    if progress is not None:
+        timeout_us += progress.delay_us
+
+    return _answered_round_us(state, identity) < now_us - timeout_us
 
 
 def _answered_round_us(state: State, identity: ServerId) -> int:
@@ -368,36 +384,32 @@ def _is_committed(state: State) -> bool:
     return state.log.membership_index <= state.commit_index
 
 
-def _is_healthy(state: State, member: Member, since_us: int, asked_us: int = -NEVER) -> bool:
-    """Whether the member has an instance that this leader can count on (`State.is_healthy`)."""
-    if member.instance_id is None:
-        return False
-    return state.is_healthy(ServerId(member.name, member.instance_id), since_us, asked_us)
-
-
-def _keeps_quorum(state: State, resulting: Membership, now_us: int, asked_us: int = -NEVER) -> bool:
+def _keeps_quorum(state: State, resulting: Membership, now_us: int) -> bool:
     """Whether the membership `resulting` has a quorum of members that are not vacant, are caught
-    up, and were heard from within an election timeout. See `State.is_healthy` for `asked_us`.
+    up, and were heard from within an election timeout.
     """
     since_us = now_us - state.configuration.election_timeout_us_minimum
-    healthy = sum(_is_healthy(state, member, since_us, asked_us) for member in resulting.members)
-    return healthy >= quorum_size(resulting)
+    healthy = [one for one in resulting.identities() if state.is_healthy(one, since_us)]
+    return is_quorum(resulting, healthy)
+
+
+def _has_quorum_answered(state: State, resulting: Membership, asked_us: int, now_us: int) -> bool:
+    """Whether a quorum of the membership `resulting` is among `State.confirmed_members`."""
+    return is_quorum(resulting, state.confirmed_members(asked_us, now_us))
 
 
 def _is_everyone_healthy(state: State, asked_us: int, now_us: int, besides: str = "") -> bool:
-    """Whether *every* member except this leader and `besides` has a running replica that is caught
-    up and was heard from recently. Each must have answered a message that was sent after the change
-    was requested, at `asked_us`, and must have the latest membership.
+    """Whether *every* member except this leader and `besides` is among `State.confirmed_members`.
 
-    Voluntary membership changes require this. Otherwise a change could stop the cluster although
-    only one replica lost its data.
+    An addition and the removal of a working member require this. Otherwise they could stop the
+    cluster although only one replica lost its data.
     """
-    since_us = now_us - state.configuration.election_timeout_us_minimum
+    confirmed = {identity.name for identity in state.confirmed_members(asked_us, now_us)}
     return all(
-        _is_healthy(state, member, since_us, asked_us)
+        member.name in confirmed
         for member in state.membership.members
         if member.name not in (besides, state.identity.name)
-    ) and all(state.knows_membership(other) for other in state.others() if other.name != besides)
+    )
 
 
 def _fits(state: State, resulting: Membership) -> bool:

@@ -216,8 +216,10 @@ class Removal:
     requested_us: int
     deadline_us: int
     """When the removal is given up and `tokens` are refused."""
-    is_dismissed: bool
-    """True if an administrator requested the removal, false if the server leaves by itself."""
+    is_dismissed: bool = False
+    """Whether an administrator has requested the removal."""
+    is_leaving: bool = False
+    """Whether the server itself has requested it."""
     tokens: list[Hashable] = field(default_factory=list)
 
 

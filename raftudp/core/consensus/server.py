@@ -943,7 +943,6 @@ class Server:
                 if not state.shutdown.is_leaving:
                     state.shutdown.is_leaving = True
                     state.shutdown.leave_deadline_us = now_us
-                    stop_permission.withdraw(state)
             case StopRequested():
                 stop_permission.begin(state, now_us)
             case _:

@@ -228,6 +228,19 @@ class State:
             return True
         return self.as_leader.progress[identity].match_index >= self.log.membership_index
 
+    def confirmed_members(self, asked_us: int, now_us: int) -> list[ServerId]:
+        """The members that this leader counts when it decides on a stop, an addition or a removal.
+
+        Each is caught up, has the latest membership, and has recently answered a round that was
+        sent at or after `asked_us`.
+        """
+        since_us = now_us - self.configuration.election_timeout_us_minimum
+        return [
+            identity
+            for identity in self.membership.identities()
+            if self.is_healthy(identity, since_us, asked_us) and self.knows_membership(identity)
+        ]
+
     def is_left_behind(self, follower: ServerId) -> bool:
         """Whether this follower is known not to support the committed feature level."""
         supported = self.as_leader.progress[follower].level

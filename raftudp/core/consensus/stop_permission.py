@@ -11,7 +11,7 @@ if two of three servers are told to stop at once, the second stops only when the
 from __future__ import annotations
 
 from raftudp.core.consensus.messages import MayStop, Stopping
-from raftudp.core.consensus.quorum import quorum_size
+from raftudp.core.consensus.quorum import is_quorum
 from raftudp.core.consensus.state import NEVER, State
 from raftudp.core.consensus.trace import Action
 from raftudp.core.consensus.vocabulary import Role, ServerId
@@ -22,17 +22,6 @@ def begin(state: State, now_us: int) -> None:
     if not state.shutdown.is_stopping:
         state.shutdown.is_stopping = True
         state.shutdown.stop_deadline_us = now_us
-
-
-def withdraw(state: State) -> None:
-    """Stop asking for permission, and give up one that was granted.
-
-    A permission must be used at once, because the leader counts again on a member that keeps
-    answering. A server that waits for its removal would use it too late.
-    """
-    state.shutdown.is_stopping = False
-    state.shutdown.may_stop = False
-    state.shutdown.stop_deadline_us = NEVER
 
 
 def ask(state: State, now_us: int) -> tuple[ServerId, Stopping] | None:
@@ -69,35 +58,18 @@ def handle_request(state: State, sender: ServerId, now_us: int) -> MayStop | Non
     leadership.disk_lag.update(leadership.persisted_index, state.commit_index, now_us)
     asked_us = min(leadership.stopping[sender], now_us)
     leadership.stopping[sender] = asked_us
-    since_us = now_us - state.configuration.election_timeout_us_minimum
-    if _is_removal_near(state, sender, since_us):
-        return None  # with permission, it would end before its removal and stay a member
+
+    # A round sent in the same microsecond may have begun before the request.
+    confirmed = state.confirmed_members(asked_us + 1, now_us)
 
     # Without this count, B and C could both get permission in a cluster of three: each request
-    # alone leaves a quorum. A server with permission does not count as healthy.
-    remaining = sum(
-        # A round sent in the same microsecond may have begun before the request.
-        state.is_healthy(identity, since_us, asked_us + 1) and state.knows_membership(identity)
-        for identity in state.membership.identities()
-        if identity != sender
-    )
-    if remaining < quorum_size(state.membership):
+    # alone leaves a quorum. A server with permission is not confirmed.
+    remaining = [identity for identity in confirmed if identity != sender]
+    if not is_quorum(state.membership, remaining):
         return None
 
     leadership.released[sender] = now_us
     return MayStop(state.current_term)
-
-
-def _is_removal_near(state: State, server: ServerId, since_us: int) -> bool:
-    """Whether the removal of `server` was requested, and all other members are healthy, as a
-    removal requires.
-    """
-    if server.name not in state.as_leader.removals:
-        return False
-
-    others = [identity for identity in state.membership.identities() if identity != server]
-    has_vacancy = len(others) + 1 < len(state.membership.members)
-    return not has_vacancy and all(state.is_healthy(other, since_us) for other in others)
 
 
 def handle_restart(state: State, sender: ServerId) -> None:

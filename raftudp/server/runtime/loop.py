@@ -26,6 +26,7 @@ from raftudp.server.runtime.stopping.graceful_shutdown import (
     StopSettings,
 )
 from raftudp.server.runtime.stopping.stop_intent import ALL_STOP, Intent, StopIntent
+from raftudp.server.runtime.stopping.wait_reasons import what_it_waits_for
 from raftudp.server.runtime.transport.datagram_transport import DatagramTransport
 from raftudp.server.runtime.waker import Waker
 from raftudp.system.network.addresses import AddressBook
@@ -323,18 +324,13 @@ class Loop:
         if shutdown.should_announce_end(status):
             self._announced_end_us = now_us + ANNOUNCEMENT_US
             self._replica.announce_end(now_us)
-            if shutdown.leaves and status.membership.is_filled_by(status.identity):
-                waited_us = now_us - shutdown.began_us
-                self._telemetry.handle_missed_removal(shutdown.later_removal(status), waited_us)
         elif shutdown.may_end(status, now_us):
             self._ended = True
-            why = shutdown.what_it_waits_for(status)
+            why = what_it_waits_for(shutdown, status)
             waited_us = now_us - shutdown.began_us
             # With timeouts of 0 there was nothing to wait for.
             if why is not None and waited_us > 0:
                 self._telemetry.handle_overdue(why, waited_us, self._replica.durability)
-        elif shutdown.should_ask_permission(now_us):
-            self._replica.ask_to_stop(now_us, leaves=False)
         elif shutdown.should_transfer_leadership(status, now_us):
             self._replica.transfer_leadership(now_us)
 

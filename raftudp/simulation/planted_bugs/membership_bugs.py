@@ -93,7 +93,10 @@ def _swap(
 
 
 @bug("change-without-running-quorum", ["guard", STUCK], script="vacate_when_a_member_leaves")
-@also(Patch(membership_change, "_is_everyone_healthy", always))
+@also(
+    Patch(membership_change, "_is_everyone_healthy", always),
+    Patch(membership_change, "_has_quorum_answered", always),
+)
 @replaces(membership_change, "_keeps_quorum")
 def _keeps_any_quorum(*_: object, **__: object) -> bool:
     """Memberships are changed even if no running quorum is left."""

@@ -465,9 +465,14 @@ class Process:
         """Begin a graceful shutdown, as the real event loop does on SIGTERM. With `leaves`, the
         server also leaves the cluster.
         """
-        self.begin_shutdown(
-            GracefulShutdown(self.now_us(), STOP_TIMEOUT_US, leaves=leaves, peers=["another"])
+        shutdown = GracefulShutdown(
+            self.now_us(),
+            STOP_TIMEOUT_US,
+            leaves=leaves,
+            peers=["another"],
+            keeps_data=self.disk is not None,
         )
+        self.begin_shutdown(shutdown)
 
     def begin_shutdown(self, shutdown: GracefulShutdown) -> None:
         """Follow `shutdown` from now on. It replaces an earlier one only if it makes the server
@@ -533,9 +538,7 @@ class Process:
                 self.environment.stop_timed_out(self)
             return
 
-        if shutdown.should_ask_permission(now_us):
-            self.act(lambda now_us: self.replica.ask_to_stop(now_us, leaves=False))
-        elif shutdown.should_transfer_leadership(status, now_us):
+        if shutdown.should_transfer_leadership(status, now_us):
             self.act(self.replica.transfer_leadership)
 
     def _end(self, *, announces: bool) -> None:

@@ -305,8 +305,6 @@ class Administrators:
 
         members = newest.membership.members
         left = [member.name for member in members if member.name not in {*wanted, *running}]
-        for name in left[1:]:  # Members are removed one at a time, while all others run.
-            self._pods.add(name)
         if left:
             self.change_member(left[0], removes=True)
 

@@ -26,6 +26,7 @@ from tests.core.consensus.leading import (
     ELECTION_TIMEOUT_MS,
     HEARTBEAT_MS,
     Leading,
+    asks,
     changes,
     vacating,
 )
@@ -125,7 +126,7 @@ def test_a_removal_is_answered_when_it_is_committed() -> None:
 
 
 @pytest.mark.parametrize("trouble", ["silent", "behind", "vacant"])
-def test_a_removal_needs_every_other_member(trouble: str) -> None:
+def test_the_removal_of_a_working_member_needs_every_other_member(trouble: str) -> None:
     """It is refused after its time limit.
 
     Otherwise it could stop the cluster although only one replica lost its data.
@@ -158,6 +159,42 @@ def test_a_silent_member_can_be_removed() -> None:
     one.beat()
     assert changes(one) == ["a b !c"]
     assert one.answers["out"] is None
+
+
+def test_two_lost_members_of_five_can_be_removed() -> None:
+    one = Leading("abcde")
+    one.falls_silent("d")
+    one.falls_silent("e")
+
+    one.give(MemberRemovalRequested("first", "d"), MemberRemovalRequested("second", "e"))
+    one.beats(2 * ELECTION_TIMEOUT_MS)
+
+    assert changes(one) == ["a b c e !d", "a b c !d !e"]
+    assert one.answers == {"first": None, "second": None}
+
+
+def test_a_vacant_member_is_removed_while_another_is_down() -> None:
+    one = vacating("abcde")
+    one.answering -= {identity("c"), SECOND_C, identity("e")}
+
+    one.give(MemberRemovalRequested("out", "c"))
+    one.until(Action.REMOVE)
+
+    assert changes(one)[-1] == "a b d e !c"
+
+
+def test_a_new_leader_does_not_take_an_unheard_member_for_down() -> None:
+    """The first answer of d may be on its way."""
+    one = OneServer("abcde")
+    one.win()
+    one.replicate(["b", "c"])
+
+    one.give(MemberRemovalRequested("out", "d"))
+    for _ in range(3):
+        one.time_out()
+        one.replicate(["b", "c"])
+
+    assert one.state.membership.member("d") is not None
 
 
 def test_a_member_that_never_answered_this_leader_can_be_removed() -> None:
@@ -374,6 +411,65 @@ def test_a_server_that_left_is_not_added_again() -> None:
     assert changes(one) == ["a b"]
     one.joins(SECOND_C)
     one.until(Action.ADD)
+
+
+def test_members_leave_while_another_is_down() -> None:
+    one = Leading("abcde")
+    one.falls_silent("b")
+
+    one.receive("d", Leave(1, 1))
+    one.receive("e", Leave(1, 1))
+    one.beats(8 * HEARTBEAT_MS)
+
+    assert changes(one) == ["a b c e", "a b c"]
+
+
+def test_a_member_leaves_also_if_an_administrator_removes_it_too() -> None:
+    one = Leading("abcde")
+    one.falls_silent("b")
+
+    one.give(MemberRemovalRequested("out", "e"))
+    one.receive("e", Leave(1, 1))
+    one.until(Action.REMOVE)
+
+    assert changes(one) == ["a b c d !e"]
+
+
+@pytest.mark.parametrize("trouble", ["silent", "behind", "may stop"])
+def test_a_member_leaves_only_with_a_quorum_of_the_remaining_members(trouble: str) -> None:
+    """b is down, so the three of four that are needed include c."""
+    one = Leading("abcde")
+    one.falls_silent("b")
+    behind = one.state.log.last_index
+    one.propose(b"x")
+    if trouble == "may stop":
+        asks(one, "c")
+        one.beat()
+        assert asks(one, "c")
+    else:
+        one.falls_silent("c")
+    one.beat()
+
+    one.receive("e", Leave(1, 1))
+    for _ in range(8):
+        one.beat()
+        if trouble == "behind":
+            one.acknowledge("c", match_index=behind)
+    assert one.changes() == []
+
+    one.answering.add(identity("b"))
+    one.until(Action.REMOVE)
+
+
+def test_a_member_leaves_only_after_answers_to_a_later_round() -> None:
+    one = Leading()
+    one.beat()
+    one.falls_silent("b")
+
+    one.receive("c", Leave(1, 1))
+    one.beats(1_000)
+
+    assert one.changes() == []
 
 
 def test_a_request_to_leave_must_be_repeated() -> None:

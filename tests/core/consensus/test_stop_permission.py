@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.core.consensus.inputs import LeaveRequested, StopRequested, TransferRequested
+from raftudp.core.consensus.inputs import StopRequested, TransferRequested
 from raftudp.core.consensus.messages import Leave, MayStop, Stopping
 from raftudp.core.consensus.replication_messages import AppendEntries
 from raftudp.core.consensus.state import RELEASE_ELECTION_TIMEOUTS
@@ -93,19 +93,6 @@ def test_a_request_during_an_uncommitted_membership_rules_out_a_handover() -> No
     one.give(TransferRequested("t", None))
 
     assert one.state.as_leader.transfer.target.name == "d"
-
-
-@pytest.mark.parametrize("down", ["", "e"])
-def test_a_leaving_member_gets_permission_only_if_it_cannot_be_removed(down: str) -> None:
-    one = Leading("abcde")
-    one.falls_silent(*down)
-    one.beats(700)
-    asks(one, "b")
-    one.beat()
-
-    one.receive("b", Leave(1, 1))
-
-    assert asks(one, "b") == bool(down)
 
 
 def test_members_that_failed_since_the_request_do_not_count() -> None:
@@ -229,21 +216,6 @@ def test_permission_ends_with_the_term() -> None:
     one.receive("c", AppendEntries(3, 1, 1, 1, 1, ()))
     assert not one.state.shutdown.may_stop
     assert one.sent(Stopping, "c") == [Stopping()]
-
-
-def test_a_member_that_begins_to_leave_gives_up_its_permission() -> None:
-    """It keeps running, so the leader counts on it again. It must ask anew when it wants to end."""
-    one = stopping()
-    one.receive("b", MayStop(2))
-
-    one.give(LeaveRequested())
-    one.receive("b", MayStop(2))
-    one.wait(HEARTBEAT_MS)
-    assert not one.state.shutdown.may_stop
-    assert one.sent(Stopping) == []
-
-    one.give(StopRequested())
-    assert one.sent(Stopping, "b") == [Stopping()]
 
 
 @pytest.mark.parametrize("leaves", [False, True])

@@ -12,7 +12,8 @@ from raftudp.server.runtime.stopping.graceful_shutdown import (
     GracefulShutdown,
     StopSettings,
 )
-from raftudp.server.runtime.stopping.stop_intent import LEAVES, intent_by
+from raftudp.server.runtime.stopping.stop_intent import RETURNS, intent_by
+from raftudp.server.runtime.stopping.wait_reasons import what_it_waits_for
 from tests.in_memory_cluster import ELECTION_US, InMemoryCluster
 from tests.server.runtime import server_statuses
 
@@ -168,23 +169,19 @@ def test_a_member_without_a_disk_waits_while_its_end_would_lose_the_quorum() -> 
         status = node.replica.status(cluster.now_us)
         assert shutdown().longest_wait_us(status, 0) == LAST_COPY_TIMEOUT_US
         assert end_us_of(shutdown(), status) == LAST_COPY_TIMEOUT_US
-        assert f"It waits for {drained.name}. Start" in shutdown().what_it_waits_for(status)
+        assert f"It waits for {drained.name}. Start" in what_it_waits_for(shutdown(), status)
     cluster.cut_off.clear()
     cluster.restart(drained.name)
     cluster.run(2 * ELECTION_US)
     assert end_us_of(shutdown(), stopping.replica.status(cluster.now_us)) == 0
 
 
-def test_a_member_that_is_not_removed_in_time_needs_permission(following: ServerStatus) -> None:
-    """It leaves the cluster, and has no disk."""
-    leaving = shutdown(leaves=True)
-    assert not leaving.should_ask_permission(TIMEOUT_US - 1)
-    assert not leaving.may_end(following, TIMEOUT_US)
+def test_a_leaving_member_without_a_disk_waits_for_its_removal(following: ServerStatus) -> None:
+    """An older leader may permit its stop, and still not remove it."""
+    permitted = following._replace(may_stop=True)
 
-    assert leaving.should_ask_permission(TIMEOUT_US)
-    assert not leaving.should_ask_permission(TIMEOUT_US)
-    assert leaving.should_announce_end(following._replace(may_stop=True))
-    assert end_us_of(leaving, following) == LAST_COPY_TIMEOUT_US
+    assert end_us_of(shutdown(leaves=True), following) == LAST_COPY_TIMEOUT_US
+    assert end_us_of(shutdown(leaves=True), permitted) == LAST_COPY_TIMEOUT_US
 
 
 def test_one_of_two_members_waits_for_its_removal(following: ServerStatus) -> None:
@@ -218,31 +215,34 @@ def test_a_follower_names_its_own_network_as_a_possible_cause(
 ) -> None:
     """A missing member and a lost request look the same to it. A leader knows whom it hears."""
     stop = shutdown(leaves=leaves)
-    reason = str(stop.what_it_waits_for(following))
+    reason = str(what_it_waits_for(stop, following))
     assert "Start that member" in reason
     assert f"check the network from it to {following.leader.name}" in reason
-    assert "check the network" not in str(stop.what_it_waits_for(leading._replace(followers=())))
+    assert "check the network" not in str(what_it_waits_for(stop, leading._replace(followers=())))
 
 
 def test_a_leaving_pod_gives_the_same_advice_as_why(following: ServerStatus) -> None:
     settings = StopSettings(TIMEOUT_US, LAST_COPY_TIMEOUT_US, ())
     pod = settings.shutdown_for(intent_by("ss", 2, replicas=2), 0, has_disk=False)
-    other = settings.shutdown_for(LEAVES, 0, has_disk=False)
 
-    assert "scale up and down again" in str(pod.what_it_waits_for(following))
-    assert "'member remove " in str(other.what_it_waits_for(following))
+    reason = str(what_it_waits_for(pod, following))
+
+    assert f"'member remove {following.identity.name}'" in reason
+    assert f"'member add {following.identity.name}'" in reason
 
 
 def test_the_reason_for_waiting(following: ServerStatus, leading: ServerStatus) -> None:
     """There is none if the replica may end."""
     alone = following._replace(leader=None)
-    assert "no other member could take over" in str(shutdown().what_it_waits_for(leading))
-    assert "no majority of the members has all data" in str(shutdown().what_it_waits_for(following))
-    assert "there is no leader" in str(shutdown().what_it_waits_for(alone))
-    leaves = shutdown(leaves=True).what_it_waits_for(following)
+    assert "no other member could take over" in str(what_it_waits_for(shutdown(), leading))
+    assert "no majority of the members has all data" in str(
+        what_it_waits_for(shutdown(), following)
+    )
+    assert "there is no leader" in str(what_it_waits_for(shutdown(), alone))
+    leaves = what_it_waits_for(shutdown(leaves=True), following)
     assert f"'member remove {following.identity.name}'" in str(leaves)
-    assert shutdown().what_it_waits_for(following._replace(may_stop=True)) is None
-    assert shutdown().what_it_waits_for(following._replace(cluster=None)) is None
+    assert what_it_waits_for(shutdown(), following._replace(may_stop=True)) is None
+    assert what_it_waits_for(shutdown(), following._replace(cluster=None)) is None
 
 
 def test_a_follower_ends_with_permission_of_its_leader(following: ServerStatus) -> None:
@@ -289,7 +289,7 @@ def test_two_members_stop_one_after_the_other() -> None:
 
 @pytest.mark.parametrize("was_to_return", [False, True])
 def test_a_server_that_leaves_permanently_is_removed(was_to_return: bool) -> None:
-    """If all other members are running, this takes a few heartbeats, and the cluster continues.
+    """This takes a few heartbeats, and the cluster continues.
 
     The server may have been told to stop before it was known that it leaves.
     """
@@ -307,27 +307,25 @@ def test_a_pod_waits_long_if_the_cluster_needs_it_because_members_have_no_pods(
     following: ServerStatus,
 ) -> None:
     """Five members have three pods, so the disruption budget allows an eviction."""
-    names = [member.name for member in following.membership.members]
-    pods = [name for name in names if name != following.identity.name]
     missing = tuple(Member(name, f"{name}:1", b"i" * 16) for name in ("ss-3", "ss-4"))
     five = following._replace(membership=Membership(following.membership.members + missing))
+    settings = StopSettings(TIMEOUT_US, LAST_COPY_TIMEOUT_US, ())
 
-    def end_us(status: ServerStatus, peers: list[str]) -> int:
-        stop = GracefulShutdown(
-            0, TIMEOUT_US, leaves=False, peers=peers, missing_pods_timeout_us=LAST_COPY_TIMEOUT_US
-        )
-        return end_us_of(stop, status)
+    def pod_with_volume(replicas: int) -> GracefulShutdown:
+        intent = intent_by("ss", int(following.identity.name[-1]), replicas)
+        return settings.shutdown_for(intent, 0, has_disk=True)
 
-    assert end_us(five, pods) == LAST_COPY_TIMEOUT_US
-    stop = GracefulShutdown(0, TIMEOUT_US, leaves=False, peers=pods, missing_pods_timeout_us=1)
-    assert "have no pods: ss-3, ss-4. Scale" in str(stop.what_it_waits_for(five))
-    assert end_us(five._replace(may_stop=True), pods) == 0
-    assert end_us(five._replace(leader=None), pods) == TIMEOUT_US
-    assert end_us(five, [*pods, "ss-3"]) == end_us(following, pods) == TIMEOUT_US
+    assert end_us_of(pod_with_volume(3), five) == LAST_COPY_TIMEOUT_US
+    assert "have no pods: ss-3, ss-4. Scale" in str(what_it_waits_for(pod_with_volume(3), five))
+    assert end_us_of(pod_with_volume(3), five._replace(may_stop=True)) == 0
+    assert end_us_of(pod_with_volume(3), five._replace(leader=None)) == TIMEOUT_US
+    assert end_us_of(pod_with_volume(4), five) == TIMEOUT_US
+    assert end_us_of(pod_with_volume(3), following) == TIMEOUT_US
+    assert end_us_of(settings.shutdown_for(RETURNS, 0, has_disk=True), five) == TIMEOUT_US
 
 
-@pytest.mark.parametrize("last_copy_timeout_us", [0, 9])
-def test_beside_members_that_are_too_old_a_replica_ends_at_once(last_copy_timeout_us: int) -> None:
+@pytest.mark.parametrize("keeps_data", [False, True])
+def test_beside_members_that_are_too_old_a_replica_ends_at_once(keeps_data: bool) -> None:
     """Unless it has data that is only in its memory."""
     me = server_statuses.LEADER.identity
     status = server_statuses.LEADER._replace(
@@ -335,7 +333,6 @@ def test_beside_members_that_are_too_old_a_replica_ends_at_once(last_copy_timeou
         membership=Membership((Member(me.name, "host:1", me.instance_id),)),
         too_old_members=("ss-1",),
     )
-    shutdown = GracefulShutdown(
-        0, 5, leaves=False, peers=["ss-1"], last_copy_timeout_us=last_copy_timeout_us
-    )
-    assert shutdown.may_end(status, 0) == (not last_copy_timeout_us)
+    shutdown = GracefulShutdown(0, 5, leaves=False, peers=["ss-1"], keeps_data=keeps_data)
+
+    assert shutdown.may_end(status, 0) == keeps_data

@@ -236,10 +236,10 @@ def test_a_stop_can_turn_out_to_be_permanent(
     assert told == [False, True]
 
 
-def test_a_leaving_replica_asks_for_permission_after_its_timeout(
+def test_a_leaving_replica_with_the_only_copy_waits_beyond_its_stop_timeout(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """It has the only copy of the data. When the longer wait ends too, it warns of the loss."""
+    """When the longer wait ends too, it warns of the loss."""
     requests: queue.SimpleQueue[bool] = queue.SimpleQueue()
     monkeypatch.setattr(Replica, "ask_to_stop", lambda *_, leaves: requests.put(leaves))
     intent = StopIntent(lambda: LEAVES._replace(peers=("ss-1",)), start=at_once)
@@ -252,26 +252,29 @@ def test_a_leaving_replica_asks_for_permission_after_its_timeout(
         running.wait_until_it_leads()
         running.loop.request_stop()
         assert requests.get(timeout=WAIT_S) is True
-        assert requests.get(timeout=WAIT_S) is False
+        running.ask(Hello(1))
 
         running.skipped_us = 10**9
         assert running.ended()
 
+    assert requests.empty()
     assert "stop_timeout_over" in [line["event"] for line in lines]
 
 
-def test_a_leaving_replica_warns_if_it_ends_as_a_member(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(loop.GracefulShutdown, "should_announce_end", lambda *_: True)
+def test_a_leaving_replica_warns_if_it_ends_as_a_member() -> None:
     intent = StopIntent(lambda: LEAVES, start=at_once)
 
-    with capture_logs() as lines, closing(Running(intent, others=2)) as running:
+    with (
+        capture_logs() as lines,
+        closing(Running(intent, others=2, stop_timeout_us=1_000)) as running,
+    ):
         running.create_cluster()
         running.loop.request_stop()
         assert running.ended()
 
     (warning,) = [line for line in lines if line["event"] == "stop_timeout_over"]
-    assert "was not removed" in warning["message"]
-    assert "'member remove ss-0'" in warning["what_to_do"]
+    assert "is not removed" in warning["why"]
+    assert "'member remove ss-0'" in warning["why"]
 
 
 def test_a_replica_with_a_disk_does_not_wait_for_the_last_copy(

@@ -317,10 +317,10 @@ inline change_for_newcomer(newcomer) {
   done
 }
 
-inline remove_member(name) {   /* REMOVE */
+inline remove_member(name) {   /* REMOVE of a member that leaves */
   find_healthy();
   proposed = membership & ~entry_of(0, only(name), instance_with(membership, name));
-  is_ready = (names_of(instances(proposed) & healthy) == names(proposed));
+  is_ready = is_quorum(proposed, healthy);
   change_membership()
 }
 

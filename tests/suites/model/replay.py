@@ -265,7 +265,9 @@ class ModelScript(Script):
         self._pause(name)
         self.cluster.step(name, MemberRemovalRequested("remove", member))
         for removal in self._state(name).as_leader.removals.values():
-            removal.is_dismissed = False  # as for a server that leaves: its name may join again
+            # The model's server leaves: a quorum is enough, and its name may join again.
+            removal.is_leaving = True
+            removal.is_dismissed = False
         self._await_change(name)
 
     def _await_change(self, name: str, newcomer: str = "") -> None:

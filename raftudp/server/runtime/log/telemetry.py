@@ -663,18 +663,6 @@ class Telemetry:
             means=means,
         )
 
-    def handle_missed_removal(self, what_to_do: str, waited_us: int) -> None:
-        """Warn that this leaving replica ends with permission to stop, but stays a member."""
-        self.log_event(
-            logging.WARNING,
-            "stop_timeout_over",
-            message=f"{self.subject} stops now, although it was not removed from the cluster.",
-            why="a removal needs all other members, and one of them is down or behind",
-            waited_s=waited_us / 1_000_000,
-            means="it stays a member, and counts as failed",
-            what_to_do=what_to_do,
-        )
-
     def handle_path(self, change: PathChange) -> None:
         """Log the new maximum size of datagrams to another replica. A size below
         `DATAGRAM_BYTES_MINIMUM` is logged as a warning.

@@ -42,6 +42,7 @@ from raftudp.server.runtime.status.pod_events import (
     WAITS_FOR_OTHERS,
 )
 from raftudp.server.runtime.stopping.graceful_shutdown import GracefulShutdown
+from raftudp.server.runtime.stopping.wait_reasons import what_it_waits_for
 from raftudp.server.runtime.transport.datagram_transport import DatagramTransport
 from raftudp.server.runtime.transport.peer_versions import too_old_finding
 from raftudp.system.network.udp import UdpSocket
@@ -375,7 +376,7 @@ class StatusPublisher:
         """
         if shutdown is None or now_us - shutdown.began_us < QUIET_WAIT_US:
             return None
-        if (why := shutdown.what_it_waits_for(status)) is None:
+        if (why := what_it_waits_for(shutdown, status)) is None:
             return None
 
         left_s = shutdown.longest_wait_us(status, now_us) // 1_000_000

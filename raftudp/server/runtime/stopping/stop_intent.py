@@ -62,6 +62,8 @@ class Intent(NamedTuple):
     """
     peers: tuple[str, ...] | None = None
     """The names of the other members that should exist. None: use those in the settings."""
+    is_pod: bool = False
+    """Whether `peers` are the other pods of the replica's StatefulSet."""
 
 
 RETURNS: Final = Intent(leaves=False, why="--on-stop return")
@@ -84,8 +86,10 @@ def intent_by(name: str, ordinal: int, replicas: object, start: object = 0) -> I
     peers = tuple(f"{name}-{other}" for other in others if other != ordinal)
     if ordinal not in ordinals:
         why = f"the StatefulSet is scaled to {replicas}, without {name}-{ordinal}"
-        return Intent(leaves=True, why=why, peers=peers)
-    return Intent(leaves=False, why=f"the StatefulSet has {replicas} replicas", peers=peers)
+        return Intent(leaves=True, why=why, peers=peers, is_pod=True)
+
+    why = f"the StatefulSet has {replicas} replicas"
+    return Intent(leaves=False, why=why, peers=peers, is_pod=True)
 
 
 def _is_count(value: object) -> TypeGuard[int]:

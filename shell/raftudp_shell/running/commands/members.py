@@ -11,6 +11,7 @@ from raftudp.client.calls import MEMBER_TIMEOUT_S
 from raftudp.client.inspection.directory import numbers_in_order
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.client.results import ServerReport
+from raftudp.common.sentences import Names
 from raftudp.core.consensus.vocabulary import Member
 from raftudp.diagnosis.advice import START_BESIDE_UP, START_WITH_DISK, WOULD_BE_FEW
 from raftudp.diagnosis.commands import (
@@ -150,8 +151,12 @@ def remove(context: CommandContext, name: str, *, yes: str = "") -> CommandResul
 
     context.client.remove_member(name, **_timeout(context))
     text = f"{name} is removed, and can't join again before 'member add {name}'"
-    message = f"{text}. {_tolerated(len(left))}" if is_member else text
-    return server_action("member remove", name, message)
+    if is_member:
+        text += f". {_tolerated(len(left))}"
+        silent = Names(other for other in Evidence(reports).silent if other in left)
+        if silent:
+            text += f", but {silent} {silent:does|do} not answer"
+    return server_action("member remove", name, text)
 
 
 def _timeout(context: CommandContext) -> dict[str, float]:
