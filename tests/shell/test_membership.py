@@ -372,3 +372,11 @@ def test_no_timeout_ends_before_the_leader_refuses(
     with pytest.raises(SystemExit):
         launcher.launch(separate(words), "raftudp-shell")
     assert change.call_args.kwargs == ({"timeout": 60} if "60" in options else {})
+
+
+def test_a_removal_names_the_remaining_members_that_have_failed(capsys: Captured) -> None:
+    cluster = FakeCluster(membership=of(4), silent={"ss-1", "ss-2"})
+
+    assert run(cluster, "member remove ss-2") is ExitStatus.DONE
+
+    assert "which tolerate 1 failure, but ss-1 " in capsys.readouterr().out

@@ -235,9 +235,8 @@ def test_the_reason_for_waiting(following: ServerStatus, leading: ServerStatus) 
     """There is none if the replica may end."""
     alone = following._replace(leader=None)
     assert "no other member could take over" in str(what_it_waits_for(shutdown(), leading))
-    assert "no majority of the members has all data" in str(
-        what_it_waits_for(shutdown(), following)
-    )
+    returns = what_it_waits_for(shutdown(), following)
+    assert "no majority of the members has all data" in str(returns)
     assert "there is no leader" in str(what_it_waits_for(shutdown(), alone))
     leaves = what_it_waits_for(shutdown(leaves=True), following)
     assert f"'member remove {following.identity.name}'" in str(leaves)
