@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import subprocess
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -11,8 +12,15 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.suites.kubernetes.cluster import THREE, TIMEOUT_S, Cluster, with_own_images
-from tests.suites.kubernetes.conftest import deployed, namespace
+from tests.suites.kubernetes.cluster import (
+    REGISTRY,
+    TAG,
+    THREE,
+    TIMEOUT_S,
+    Cluster,
+    with_own_images,
+)
+from tests.suites.kubernetes.conftest import deployed, image_of, namespace
 from tests.suites.kubernetes.load import Load
 from tests.suites.kubernetes.nodes import lost, nodes_of, ready_nodes
 from tests.suites.kubernetes.release import WAIT, Release, needs_helm
@@ -177,6 +185,14 @@ def test_replicas_run_on_different_nodes(cluster: Cluster) -> None:
     assert len(set(nodes.values())) == len(THREE), nodes
 
 
+def transfer_leadership(cluster: Cluster, name: str) -> None:
+    def leader_after_transfer() -> str:
+        cluster.attempt(f"leader transfer {name}")
+        return cluster.leader()
+
+    cluster.wait_for(f"{name} as the leader", leader_after_transfer, name.__eq__)
+
+
 def test_a_lost_node_is_replaced(cluster: Cluster, tmp_path: Path, tell: Tell) -> None:
     """It had the leader, and the others continue.
 
@@ -185,13 +201,9 @@ def test_a_lost_node_is_replaced(cluster: Cluster, tmp_path: Path, tell: Tell) -
     nodes = nodes_of(cluster, *THREE, "c1")
     name = next(name for name in THREE if nodes[name] != nodes["c1"])
 
-    def leader_after_transfer() -> str:
-        cluster.attempt(f"leader transfer {name}")
-        return cluster.leader()
-
     before = cluster.instance_ids()
     with Load(cluster, tmp_path / "lost") as load:
-        cluster.wait_for(f"{name} as the leader", leader_after_transfer, name.__eq__)
+        transfer_leadership(cluster, name)
         with lost(cluster, name) as node:
             cluster.wait_for("a lost node", lambda: ready_nodes(cluster), lambda n: node not in n)
             force = block("guides/kubernetes/repair.md", "--force")
@@ -267,42 +279,79 @@ def why_with(cluster: Cluster, text: str) -> str:
     return cluster.wait_for(repr(text), why, lambda told: text in told)
 
 
-def test_a_scale_down_during_a_drain_keeps_the_quorum(own_cluster: Cluster) -> None:
-    """After the stop timeout, which is short here, one leaving replica ends and the other serves.
-
-    When the drained replica is back, the advice of `why` completes the scale-down.
-    """
-    cluster = own_cluster
-    five = cluster.replicas(5)
-    cluster.kubectl("set", "env", "statefulset/ss", "RAFTUDP_STOP_TIMEOUT=45")
-    cluster.kubectl("rollout", "status", "statefulset/ss", f"--timeout={TIMEOUT_S:.0f}s")
+def grow_to_five(cluster: Cluster) -> None:
     cluster.scale(5)
-    cluster.wait_for_voters(*five)
+    cluster.wait_for_voters(*cluster.replicas(5))
     cluster.ready_pods(5)
     cluster.shell("put before yes")
 
-    with pending_after_drain(cluster, "ss-0"):
-        cluster.kubectl("scale", "statefulset", "ss", "--replicas=3")
-        why = why_with(cluster, "ss-3 and ss-4 were told to stop, and wait for ss-0")
-        assert "uncordon" in why
-        assert "tolerates a failure" not in why
 
-        pods = cluster.wait_for("the end of a pod", cluster.pods, lambda seen: len(seen) < 5)
-        (waiting,) = pods.keys() - set(THREE)
-        why = why_with(cluster, f"{waiting} was told to stop, and waits for ss-0")
-        assert f"Don't kill {waiting}" in why
-        cluster.wait_for_output('"stop_delayed", "level": "warning"', "logs", waiting)
-        assert "WaitsForOthers" in cluster.kubectl("describe", "pod", waiting)
-        cluster.shell("put during yes")
-
+def check_three_tolerate_a_crash(cluster: Cluster) -> None:
+    """Wait until the three pods are the only members. They must keep the data if one is killed."""
     cluster.ready_pods(3)
-    why = why_with(cluster, "the StatefulSet is too small")
-    assert "statefulset ss --replicas=5" in why
-    cluster.scale(5)
-    cluster.wait_for_voters(*five)
-    cluster.scale(3)
+    cluster.wait_for_voters(*THREE)
+
+    cluster.kill("ss-1")
     cluster.wait_for_voters(*THREE)
     assert [line["value"] for line in cluster.shell("get before", "get during")] == ["yes", "yes"]
+
+
+def test_a_scale_down_ends_during_a_drain(own_cluster: Cluster, tell: Tell) -> None:
+    """Both leaving replicas are removed while the drained one is still Pending."""
+    cluster = own_cluster
+    grow_to_five(cluster)
+
+    with pending_after_drain(cluster, "ss-0"):
+        began = time.monotonic()
+        cluster.scale(3)
+        tell(f" three pods after {time.monotonic() - began:.1f} s;")
+
+        members = {member["name"] for member in cluster.leader_status()["membership"]}
+        assert members == set(THREE)
+        cluster.shell("put during yes")
+
+    check_three_tolerate_a_crash(cluster)
+
+
+@pytest.mark.parametrize("leader", ["ss-1", "ss-2"], ids=["old leader", "new leader"])
+def test_a_scale_down_during_a_drain_and_an_upgrade(
+    own_cluster: Cluster, leader: str, tmp_path: Path
+) -> None:
+    """ss-0 and ss-1 still run a release whose leader removes a member only if all others answer.
+
+    Under that leader, the leaving replicas wait beyond their stop timeout, which is short here.
+    """
+    cluster = own_cluster
+    image = f"servidor={REGISTRY}/servidor:{TAG}"
+    rollout = ("rollout", "status", "statefulset/ss", f"--timeout={TIMEOUT_S:.0f}s")
+    partition = {"spec": {"updateStrategy": {"rollingUpdate": {"partition": 2}}}}
+
+    with image_of("0.11.6", tmp_path):
+        cluster.kubectl("set", "image", "statefulset/ss", f"{image}-0.11.6")
+        cluster.kubectl(*rollout)
+
+    cluster.kubectl("patch", "statefulset/ss", "-p", json.dumps(partition))
+    cluster.kubectl("set", "image", "statefulset/ss", image)
+    cluster.kubectl("set", "env", "statefulset/ss", "RAFTUDP_STOP_TIMEOUT=10")
+    cluster.kubectl(*rollout)
+    grow_to_five(cluster)
+
+    with pending_after_drain(cluster, "ss-0"):
+        transfer_leadership(cluster, leader)
+        is_old = cluster.leader_status()["version"].startswith("0.11.6")
+        assert is_old == (leader == "ss-1")
+
+        if is_old:
+            cluster.kubectl("scale", "statefulset", "ss", "--replicas=3")
+            for pod in ("ss-3", "ss-4"):
+                cluster.wait_for_output('"stop_delayed", "level": "warning"', "logs", pod)
+            why = why_with(cluster, "ss-3 and ss-4 were told to stop, and wait for ss-0")
+            assert "uncordon" in why
+        else:
+            cluster.scale(3)
+        cluster.shell("put during yes")
+
+    check_three_tolerate_a_crash(cluster)
 
 
 def test_undeploy_ends_a_pod_that_waits(own_cluster: Cluster) -> None:
