@@ -16,12 +16,15 @@ pod_for_commands() { # pod_for_commands PODS
 }
 
 # Whether a deployment can replace the replicas that are not Ready without a loss: their containers
-# don't run, so their memory is empty, and Kubernetes replaces the last pods first.
+# don't run, so their memory is empty, and Kubernetes replaces the last pods first. One that runs with
+# too little memory has data, so it may be replaced only while a majority is Ready.
 only_broken_ones_are_unready() { # only_broken_ones_are_unready PODS READY SCALE
   local i
   (($2 == 0 || 2 * $2 > $3)) || return 1
   for ((i = $2; i < $3; i++)); do
-    ! grep -Eq "^ss-$i\|[^|]*\|." <<<"$1" || return 1
+    grep -Eq "^ss-$i\|[^|]*\|." <<<"$1" || continue
+    (($2 > 0)) || return 1
+    has_too_little_memory "$1" "ss-$i" || return 1
   done
 }
 
@@ -80,11 +83,12 @@ check_all_members_start() {
     || die "the cluster on these volumes has members up to ss-$last. With $replicas replicas the last ones would stay members and count as failed; nothing was changed. Deploy with --replicas $((last + 1)), and then again with --replicas $replicas"
 }
 
-# A size such as 1024Mi in bytes: the API server rewrites it as 1Gi.
+# A size such as 1024Mi in bytes: the API server rewrites it as 1Gi, and 0.3Gi in thousandths of a byte.
 bytes_of() { # bytes_of SIZE
   awk -v size="$1" 'BEGIN {
     unit = size; sub(/^[0-9.]+/, "", unit)
     power = unit == "" ? 0 : index("KMGTP", toupper(substr(unit, 1, 1)))
+    if (unit == "m") power = -1
     printf "%.0f\n", size * (unit ~ /i$/ ? 1024 : 1000) ^ power
   }'
 }

@@ -5,7 +5,7 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 
 registry=localhost:5001 namespace=default tag=latest replicas='' timeout=300 log_format=''
 volumes='' storage_class='' volume_size='' render='' build=yes base='' force='' client='' helm_values=''
-given=''
+given='' memory_patches=''
 
 usage() {
   cat <<EOF
@@ -14,6 +14,7 @@ usage: deploy/deployCluster.sh [OPTION...]
 Builds the images servidor and cliente, pushes them, applies the manifests, and waits until the
 cluster is created and all replicas are Ready. Works on the cluster that kubectl points to. Run it
 again to apply changes, one replica after the other. Key, marker, scale and data stay as they are.
+So does a memory limit that is higher than that of the manifests.
 
   --registry HOST     where images are pushed to and pulled from (default: $registry)
   --namespace NAME    created where it is missing (default: $namespace)
@@ -83,6 +84,8 @@ source "$here/checks.bash"
 source "$here/client-pod.bash"
 # shellcheck source=deploy/helm-values.bash
 source "$here/helm-values.bash"
+# shellcheck source=deploy/memory.bash
+source "$here/memory.bash"
 
 # The first replicas. While the set is scaled to 0, the names stay as they are for when it is scaled up.
 servers_named() {
@@ -113,18 +116,19 @@ image_of() { # image_of NAME
   if [[ -s $work/$1.digest ]]; then echo "$registry/$1@$(<"$work/$1.digest")"; else echo "$registry/$1:$tag"; fi
 }
 
-log_format_patch() { # log_format_patch KIND NAME CONTAINER
+container_patch() { # container_patch KIND NAME CONTAINER FIELD
   cat <<EOF
   - patch: |-
       apiVersion: apps/v1
       kind: $1
       metadata: {name: $2}
-      spec: {template: {spec: {containers: [{name: $3, env: [{name: RAFTUDP_LOG_FORMAT, value: $log_format}]}]}}}
+      spec: {template: {spec: {containers: [{name: $3, $4}]}}}
 EOF
 }
 
 write_kustomization() {
   local layer=$here/base servers root
+  local text_logs='env: [{name: RAFTUDP_LOG_FORMAT, value: text}]'
   [[ -z $volumes ]] || layer=$here/overlays/volumes
   servers=$(servers_named)
   # Kustomize takes only relative paths, and follows links first.
@@ -158,9 +162,10 @@ EOF
       metadata: {name: ss, annotations: {raftudp/client-image: '$(image_of cliente)'}}
 EOF
   if [[ $log_format == text ]]; then
-    log_format_patch StatefulSet ss servidor
-    log_format_patch Deployment raftudp-http gateway
+    container_patch StatefulSet ss servidor "$text_logs"
+    container_patch Deployment raftudp-http gateway "$text_logs"
   fi >>"$work/kustomization.yaml"
+  printf %s "$memory_patches" >>"$work/kustomization.yaml"
   [[ -n $volumes ]] || return 0
   cat >>"$work/kustomization.yaml" <<EOF
   - target:
@@ -240,6 +245,7 @@ if [[ -z $force && ${ready:-0} -lt ${scale:-0} ]] && ! only_broken_ones_are_unre
   if [[ -n $marker ]]; then
     say "only ${ready:-0} of $scale replicas are Ready, and a deployment would replace them. One of them may have the only copy of the data. Wait until all are Ready, or deploy anyway with --force. This shows what helps:
   kubectl exec$in_namespace $(pod_for_commands "$pods") -ti -- raftudp-shell -c status"
+    advise_on_memory "$pods"
     replicas=$scale
     restore_client
     exit 1
@@ -322,6 +328,10 @@ fi
 doing='removing the Jobs of an earlier run'
 kubectl_here delete job raftudp-key raftudp-founding raftudp-budget --ignore-not-found >/dev/null
 if [[ -n $whose ]]; then restore_key "$pods"; else restore_settings; fi
+# This follows restore_settings, which brings back the limit of an earlier deployment.
+keep_higher_memory_limit "$work/all.yaml" StatefulSet ss servidor
+keep_higher_memory_limit "$work/all.yaml" Deployment raftudp-http gateway
+[[ -z $memory_patches ]] || render_to "$work/all.yaml"
 # A pod that has not started may still start its earlier image, and be Ready with it for a moment.
 keep_client_only_if Running Unknown
 say "applying the manifests: $replicas replicas in the namespace $namespace"
@@ -333,6 +343,7 @@ tell_why_not() {
   kubectl_here get pods >&2 || true
   kubectl_here get events --field-selector involvedObject.name=ss,type=Warning >&2 || true
   kubectl_here logs job/raftudp-founding --tail=5 >&2 || true
+  advise_on_memory "$(pods_seen)"
 }
 wait_for() { # wait_for WHAT COMMAND...
   doing="waiting for $1, $timeout s"

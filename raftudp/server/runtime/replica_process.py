@@ -149,6 +149,7 @@ def _serve(configuration: Configuration, log_worker: FileWorker, *, has_parent: 
         site=Site(configuration.servers, _places(configuration)),
         disk=data.disk,
         report_event=pod_events(configuration.name),
+        is_data_limit_given=configuration.is_data_limit_given,
     )
     loop = Loop(
         replica=replica,

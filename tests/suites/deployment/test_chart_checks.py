@@ -128,6 +128,19 @@ def test_few_replicas_without_volumes_are_not_restarted(count: int) -> None:
     assert "--set replicaCount=3" in refusal(few, *present)
 
 
+def test_more_memory_is_accepted_while_the_last_pod_is_not_ready() -> None:
+    """A rollout with too little memory stops there. For another pod, the error names the option."""
+    container = {"name": "servidor", "state": {"running": {"startedAt": "now"}}, "ready": False}
+    status = {"containerStatuses": [container]}
+    last_pod = {"kind": "Pod", "metadata": {"name": "raftudp-2"}, "status": status}
+    present = (running("resources.limits.memory=320Mi", ready=2), marker(3), last_pod)
+
+    assert not refusal("resources.limits.memory=1Gi", *present)
+
+    container["ready"] = True
+    assert "--set force=true" in refusal("resources.limits.memory=1Gi", *present)
+
+
 def test_a_cluster_on_volumes_starts_with_all_its_members() -> None:
     """After a removal, and after a scale to 0. Members that have left need no pod."""
     values = "persistence.enabled=true"

@@ -12,6 +12,7 @@ import pytest
 import yaml
 
 from raftudp import __version__
+from raftudp.server.runtime.status.pod_events import TOO_LITTLE_MEMORY
 from tests.suites.deployment.manifests import DEPLOY, ROOT, run
 from tests.suites.deployment.stand_ins import StandIns
 from tests.suites.released.sources import COMPATIBLE, PREVIOUS, TOO_OLD
@@ -528,6 +529,78 @@ def test_a_wrong_image_can_be_corrected(
     assert (done.returncode == 0) is is_allowed, done.stderr
     working = next((line.partition("|")[0] for line in pods.splitlines() if "|now" in line), "c1")
     assert is_allowed or f"kubectl exec {working} -ti -- raftudp-shell -c status" in done.stderr
+
+
+def report_too_little_memory(cluster: StandIns, pod: str, readiness: str) -> None:
+    """Describe three running pods. `readiness` has the condition Ready of each."""
+    get = "kubectl --namespace default get"
+    pods = "".join(f"ss-{n}|{ready}|now\n" for n, ready in enumerate(readiness.split()))
+    selector = f"reason={TOO_LITTLE_MEMORY},involvedObject.uid=small"
+
+    cluster.answer(f"{get} statefulset ss", f"ss/raftudp-replica|3|{readiness.count('True')}||")
+    cluster.answer(f"{get} configmap raftudp-marker", "{}")
+    cluster.answer(f"{get} pods --selector app=rep", pods)
+    cluster.answer(f"{get} pod {pod}", "small")
+    cluster.answer(f"{get} events --field-selector {selector}", "event/one")
+
+
+@pytest.mark.parametrize(
+    ("pod", "readiness", "is_allowed"),
+    [
+        ("ss-2", "True True False", True),
+        ("ss-1", "True False True", False),
+        ("ss-", "True False True", False),
+        ("ss-", "True False False", False),
+        ("ss-", "False False False", False),
+    ],
+)
+def test_too_little_memory_is_repaired_or_the_refusal_has_the_command(
+    cluster: StandIns, pod: str, readiness: str, is_allowed: bool
+) -> None:
+    """With the name `ss-`, all pods have reported it."""
+    report_too_little_memory(cluster, pod, readiness)
+
+    done = cluster.run("deployCluster.sh", "--no-build")
+
+    assert (done.returncode == 0) is is_allowed, done.stderr
+    assert cluster.called("kubectl apply -f") is is_allowed
+    assert is_allowed or "kubectl set resources statefulset/ss" in done.stderr
+
+
+def test_a_rollout_that_stops_for_memory_names_the_command(cluster: StandIns) -> None:
+    report_too_little_memory(cluster, "ss-2", "True True False")
+    cluster.answer("kubectl --namespace default rollout", "timed out", status=1)
+
+    done = cluster.run("deployCluster.sh", "--no-build")
+
+    assert done.returncode == 1
+    assert "ss-2 has too little memory" in done.stderr
+    assert "kubectl set resources statefulset/ss" in done.stderr
+
+
+@pytest.mark.parametrize(
+    ("target", "running", "manifests", "kept"),
+    [
+        ("StatefulSet/ss", "2Gi", "1Gi", ["2Gi"]),
+        ("Deployment/raftudp-http", "1500M", "1Gi", ["1500M"]),
+        ("StatefulSet/ss", "", "1Gi", ["null"]),
+        ("StatefulSet/ss", "1Gi", "1024Mi", []),
+        ("StatefulSet/ss", "322122547200m", "1Gi", []),
+        ("StatefulSet/ss", "2Gi", "4Gi", []),
+        ("StatefulSet/ss", "2Gi", "", []),
+    ],
+)
+def test_a_higher_memory_limit_is_kept(
+    cluster: StandIns, target: str, running: str, manifests: str, kept: list[str]
+) -> None:
+    cluster.answer(f"kubectl --namespace default get {target}", f"{target}={running}\n")
+    cluster.answer("kubectl patch --local", f"Service/ss=\n{target}={manifests}\n")
+
+    done = cluster.run("deployCluster.sh", "--no-build")
+
+    assert done.returncode == 0, done.stderr
+    assert re.findall(r"limits: \{memory: (\w+)", cluster.texts[-1]) == kept
+    assert (f"keeping the memory limit of {target}" in done.stderr) == bool(kept)
 
 
 def test_a_deleted_key_is_taken_from_a_replica(cluster: StandIns) -> None:

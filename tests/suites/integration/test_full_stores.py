@@ -117,3 +117,20 @@ def test_a_leader_with_another_limit(tmp_path: Path) -> None:
                 if client.store(name).items == expected:
                     break
             assert client.store(name).items == expected
+
+
+def test_a_replica_becomes_ready_far_above_a_limit_that_the_user_has_set(tmp_path: Path) -> None:
+    """Only a limit that comes from the memory can fail the readiness probe."""
+    cluster = RealCluster(tmp_path, 1, disks={"ss-0": tmp_path / "data"})
+    with cluster, cluster.client(timeout=TIMEOUT_S) as client:
+        client.put("large", 200 * VALUE)
+
+        cluster.kill("ss-0")
+        cluster.environment = {SETTING: "100kB"}
+        cluster.start("ss-0")
+        wait_for_event(cluster, "ss-0", "data_full")
+        wait_until(lambda: gauge(cluster, "ss-0", "raftudp_ready") == 1)
+
+        url = f"http://127.0.0.1:{cluster.http['ss-0']}/readyz"
+        with urllib.request.urlopen(url, timeout=TIMEOUT_S) as page:
+            assert page.read().startswith(b"ready")

@@ -31,6 +31,7 @@ BURIAL_INTERVAL_S = 1.0
 LONGEST_FIRST = (
     *("mistakes", "helm_lifecycle", "helm_changes", "volumes", "helm", "changes", "losses"),
     *(
+        "memory",
         "offsite_backups",
         "operations",
         "upgrades",

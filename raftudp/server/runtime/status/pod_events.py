@@ -20,6 +20,8 @@ The manifests set it.
 """
 INTERVAL_US: Final = 600_000_000
 """The shortest time between two Events with the same reason. Kubernetes keeps each for an hour."""
+TOO_LITTLE_MEMORY: Final = "TooLittleMemory"
+"""The `reason` of the Event of a pod that fails `MemoryCheck`. deployCluster.sh looks for it."""
 WAITS_FOR_OTHERS: Final = "WaitsForOthers"
 MAY_HOLD_ONLY_COPY: Final = "MayHoldOnlyCopy"
 STOPPING: Final = frozenset({WAITS_FOR_OTHERS, MAY_HOLD_ONLY_COPY})

@@ -36,9 +36,11 @@ from raftudp.server.runtime.status.cpu_throttling import CpuThrottling
 from raftudp.server.runtime.status.health import HealthState, StatusSnapshot, message_label
 from raftudp.server.runtime.status.history_age import HistoryAge
 from raftudp.server.runtime.status.leader_waits import LeaderWaits
+from raftudp.server.runtime.status.memory_check import MemoryCheck
 from raftudp.server.runtime.status.pod_events import (
     MAY_HOLD_ONLY_COPY,
     REASONS_OF_STATES,
+    TOO_LITTLE_MEMORY,
     WAITS_FOR_OTHERS,
 )
 from raftudp.server.runtime.stopping.graceful_shutdown import GracefulShutdown
@@ -83,6 +85,7 @@ class StatusPublisher:
         site: Site = NO_SITE,
         disk: DiskStorage | None = None,
         report_event: Callable[[str, str, int], None] = lambda *_: None,
+        is_data_limit_given: bool = False,
     ) -> None:
         """`advise` returns the advice for a replica's state. `report_event` creates a Kubernetes
         Event from a reason (one word), a text and the time. It is called repeatedly while the
@@ -98,6 +101,7 @@ class StatusPublisher:
         self._site = site
         self._restore_log = RestoreLog(telemetry, site)
         self._outage_log = OutageLog(telemetry)
+        self._memory_check = MemoryCheck(telemetry, is_data_limit_given=is_data_limit_given)
         self._disk = disk
 
         self._unrecorded_backup_s: int | None = None
@@ -154,6 +158,7 @@ class StatusPublisher:
             role=ROLE_NAMES[status.role],
             state=state,
             what_to_do=what_to_do,
+            memory_shortage=self._check_memory(state, now_us),
             gauges=self._gauges(status) | self._history_gauges(now_us) | self._occasional_gauges(),
             counters={
                 "wakeups": self.wakeups,
@@ -219,6 +224,18 @@ class StatusPublisher:
         if state in REASONS_OF_STATES:
             self._report_event(REASONS_OF_STATES[state], found.line, now_us)
         return found
+
+    def _check_memory(self, state: str, now_us: int) -> str:
+        """Return `MemoryCheck.shortage`. A shortage also gets a Kubernetes Event, because the
+        kubelet does not show the text of a failed probe.
+        """
+        replica = self._replica
+        limit_bytes = replica.service.writes.data_limit.bytes_maximum
+
+        shortage = self._memory_check.shortage(state, replica.data_memory_bytes, limit_bytes)
+        if shortage:
+            self._report_event(TOO_LITTLE_MEMORY, shortage, now_us)
+        return shortage
 
     def _figures(self, status: ServerStatus, now_us: int) -> dict[str, int]:
         """Collect the measured values, by name, for clients that ask for a diagnosis."""
