@@ -6,8 +6,10 @@ from collections.abc import Callable
 
 import pytest
 
-from raftudp.core.consensus import leadership_transfer
+from raftudp.core.consensus import leadership_transfer, membership_change
 from raftudp.core.consensus.outputs import ServerStatus
+from raftudp.core.consensus.state import State
+from raftudp.core.consensus.vocabulary import Membership
 from raftudp.server.replica.expiry.ttl_expiry import TtlExpiry
 from raftudp.server.runtime.stopping.graceful_shutdown import GracefulShutdown
 from raftudp.simulation.checks.violations import Violation
@@ -21,12 +23,13 @@ from tests.simulation.planned_actions.stateful_set import (
 QUICK_SEEDS = 3
 SEEDS = 300
 PENDING_US = 3 * STOP_TIMEOUT_US
+THREE_PODS = {"ss-0", "ss-1", "ss-2"}
 
 
 @pytest.mark.parametrize("seed", [*range(QUICK_SEEDS), *thorough(*range(QUICK_SEEDS, 12))])
 def test_random_actions_keep_the_quorum(seed: int) -> None:
     counts = random_planned_run(seed)
-    assert counts.stops and counts.commits and not counts.crashes
+    assert counts.stops and counts.commits and counts.crashes <= 1
 
 
 @pytest.mark.release
@@ -39,30 +42,63 @@ def running_names(world: PlannedWorld) -> set[str]:
     return {process.name for process in world.pods.running()}
 
 
-def test_a_scale_down_during_a_drain_keeps_one_leaving_pod() -> None:
-    """That pod ends when the drained one is back."""
+def scale_down_without(world: PlannedWorld, *drained: str) -> None:
+    """Create the cluster, and scale it to three while the `drained` pods stay Pending."""
+    world.begin()
+    for name in drained:
+        world.drain(name, LAST_COPY_TIMEOUT_US)
+    world.run_s(1)
+
+    world.scale(3)
+    world.run_s(1)
+
+
+@pytest.mark.parametrize("has_volumes", [False, *thorough(True)])
+def test_a_scale_down_during_a_drain_removes_both_leaving_pods(has_volumes: bool) -> None:
+    with PlannedWorld(5, 0, has_volumes=has_volumes) as world:
+        scale_down_without(world, "ss-0")
+
+        assert running_names(world) == {"ss-1", "ss-2"}
+        assert world.stop_checks.members() == THREE_PODS
+
+
+def test_leaving_pods_wait_while_the_others_are_no_quorum() -> None:
+    with PlannedWorld(5, 0) as world:
+        scale_down_without(world, "ss-0", "ss-1")
+
+        world.run_us(STOP_TIMEOUT_US)
+
+        assert running_names(world) == {"ss-2", "ss-3", "ss-4"}
+
+
+def test_a_lost_pod_stays_a_member_until_the_operator_removes_it() -> None:
     with PlannedWorld(5, 0) as world:
         world.begin()
-        world.drain("ss-0", PENDING_US)
+        world.lose_pod("ss-4")
         world.run_s(1)
 
         world.scale(3)
-        world.schedule.run_until(world.schedule.now_us + 2 * STOP_TIMEOUT_US)
-        assert running_names(world) in ({"ss-1", "ss-2", "ss-3"}, {"ss-1", "ss-2", "ss-4"})
-
-        world.run_until(lambda: running_names(world) == {"ss-0", "ss-1", "ss-2"}, step_us=100_000)
-        world.finish()
-
-
-def test_a_scale_down_ends_if_the_missing_pod_is_scaled_away_too() -> None:
-    with PlannedWorld(5, 0) as world:
-        world.begin()
-        world.drain("ss-4", LAST_COPY_TIMEOUT_US)
         world.run_s(1)
+        assert running_names(world) == THREE_PODS
+        assert world.stop_checks.members() == THREE_PODS | {"ss-4"}
 
-        world.scale(3)
-        world.schedule.run_until(world.schedule.now_us + 2 * STOP_TIMEOUT_US)
-        assert running_names(world) == {"ss-0", "ss-1", "ss-2"}
+        counts = world.finish()
+        assert counts.additions == 2  # both names were free for the last scale-up
+
+
+def test_a_pod_with_a_volume_waits_for_members_without_pods() -> None:
+    with PlannedWorld(5, 0, has_volumes=True) as world:
+        scale_down_without(world, "ss-3", "ss-4")
+        process = world.pods.latest["ss-1"]
+
+        world.delete_pod("ss-1")
+        world.run_us(2 * STOP_TIMEOUT_US)
+        assert process.is_alive
+
+        world.remove_member("ss-3")
+        world.remove_member("ss-4")
+        world.run_s(1)
+        assert not process.is_alive
 
 
 # ---- planted bugs
@@ -86,11 +122,8 @@ def search() -> None:
 
 
 @pytest.mark.release
-@pytest.mark.parametrize("leaves", [False, True], ids=["rollout", "scale-down"])
-def test_the_search_finds_a_stop_that_ignores_the_quorum(
-    monkeypatch: pytest.MonkeyPatch, leaves: bool
-) -> None:
-    faulty = wait_only_for_the_last_copy(lambda shutdown: shutdown.leaves == leaves)
+def test_the_search_finds_a_stop_that_ignores_the_quorum(monkeypatch: pytest.MonkeyPatch) -> None:
+    faulty = wait_only_for_the_last_copy(lambda shutdown: not shutdown.leaves)
     monkeypatch.setattr(GracefulShutdown, "_needed_until_us", faulty)
 
     with pytest.raises(Violation, match="loses the quorum"):
@@ -118,6 +151,46 @@ def test_a_lost_quorum_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
         world.begin_rollout()
         with pytest.raises(Violation, match="loses the quorum"):
             world.finish()
+
+
+@pytest.mark.thorough
+def test_a_leaving_pod_that_ignores_the_quorum_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The fault shows only if no removal is possible, which random actions rarely cause."""
+    faulty = wait_only_for_the_last_copy(lambda shutdown: shutdown.leaves)
+    monkeypatch.setattr(GracefulShutdown, "_needed_until_us", faulty)
+
+    with PlannedWorld(5, 0) as world:
+        scale_down_without(world, "ss-0", "ss-1")
+
+        with pytest.raises(Violation, match="loses the quorum"):
+            world.run_us(STOP_TIMEOUT_US)
+
+
+def has_everyone_answered(state: State, resulting: Membership, asked_us: int, now_us: int) -> bool:
+    """A faulty `_has_quorum_answered`, by which a removal needs all remaining members."""
+    return set(resulting.identities()) <= set(state.confirmed_members(asked_us, now_us))
+
+
+def test_a_leaving_pod_that_ends_as_a_member_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(membership_change, "_has_quorum_answered", has_everyone_answered)
+
+    with PlannedWorld(5, 0, has_volumes=True) as world:
+        scale_down_without(world, "ss-0")
+
+        with pytest.raises(Violation, match="ends as a member"):
+            world.run_us(STOP_TIMEOUT_US)
+
+
+@pytest.mark.thorough
+def test_a_pod_with_a_volume_that_does_not_wait_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(GracefulShutdown, "members_without_pods", lambda *_: [])
+
+    with PlannedWorld(5, 0, has_volumes=True) as world:
+        scale_down_without(world, "ss-3", "ss-4")
+        world.delete_pod("ss-1")
+
+        with pytest.raises(Violation, match="does not wait for the members without pods"):
+            world.run_us(2 * STOP_TIMEOUT_US)
 
 
 def test_a_time_to_live_that_does_not_end_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:

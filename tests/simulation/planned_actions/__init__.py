@@ -1,3 +1,3 @@
-"""Runs without crashes, in which an operator's actions on Kubernetes overlap. See
+"""Runs in which an operator's actions on Kubernetes overlap. See
 tests/simulation/planned_actions/README.md.
 """

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from itertools import count
 from typing import Final
 
@@ -10,6 +11,7 @@ from raftudp.core.store.commands import PutWithTtl
 from raftudp.errors import ClientError
 from raftudp.formats.wire import client_messages as wire
 from raftudp.simulation.checks.violations import Violation
+from raftudp.simulation.clients.clients import CallerEnvironment
 from raftudp.simulation.clients.coroutine_caller import CoroutineCaller
 
 TTL_MS: Final = 1_000
@@ -21,14 +23,25 @@ PAUSE_US: Final = 250_000
 class ExpiryProbe(CoroutineCaller):
     """Writes one key with a short time to live after the other, and waits for the end of each."""
 
+    def __init__(
+        self, name: str, environment: CallerEnvironment, had_outage_since: Callable[[int], bool]
+    ) -> None:
+        """`had_outage_since` says whether the quorum was missing since a time, which excuses a
+        failure.
+        """
+        super().__init__(name, environment)
+        self._had_outage_since = had_outage_since
+
     async def _run(self) -> None:
         for number in count():
             key = b"probe/%d" % number
+            began_us = self._schedule.now_us
             result = await self._result_of(PutWithTtl(key, b"", TTL_MS, None, None))
-            if isinstance(result, ClientError):
-                raise Violation("calm", f"the write of {key!r} has failed: {result!r}")
 
-            await self._wait_for_end(key)
+            if not isinstance(result, ClientError):
+                await self._wait_for_end(key)
+            elif not self._had_outage_since(began_us):
+                raise Violation("calm", f"the write of {key!r} has failed: {result!r}")
 
     async def _wait_for_end(self, key: bytes) -> None:
         written_us = self._schedule.now_us
@@ -39,4 +52,5 @@ class ExpiryProbe(CoroutineCaller):
             if isinstance(answer, wire.LifetimeAnswer) and answer.left_us is None:
                 return
 
-        raise Violation("calm", f"{key!r} has a time to live of {TTL_MS} ms, but does not end")
+        if not self._had_outage_since(written_us):
+            raise Violation("calm", f"{key!r} has a time to live of {TTL_MS} ms, but does not end")

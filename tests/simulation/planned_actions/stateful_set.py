@@ -38,13 +38,18 @@ class StatefulSet:
         self._settings = StopSettings(STOP_TIMEOUT_US, LAST_COPY_TIMEOUT_US, tuple(pods.wanted))
         self._outdated: list[Process] = []
         """The processes that the latest rollout replaces."""
-        self.terminations = 0
-        """The number of processes that were told to stop."""
+        self.other_pods_at_stop: dict[Process, set[str]] = {}
+        """For each process that was told to stop, the other pods that were wanted at that time."""
         self._schedule.after(interval_us, self._reconcile)
 
     @property
     def replicas(self) -> int:
         return len(self._pods.wanted)
+
+    @property
+    def terminations(self) -> int:
+        """The number of processes that were told to stop."""
+        return len(self.other_pods_at_stop)
 
     @property
     def is_ready(self) -> bool:
@@ -74,16 +79,17 @@ class StatefulSet:
         """Tell the pod's process to stop, unless it has ended or is stopping already."""
         process = self._pods.latest.get(name)
         if process is not None and process.is_alive and process.shutdown is None:
-            self.terminations += 1
+            self.other_pods_at_stop[process] = set(self._pods.wanted) - {name}
             self._pass_on_intent(process)
 
     def _pass_on_intent(self, process: Process) -> None:
         """Let a stopping process read the StatefulSet, now and at intervals until it ends."""
-        if not process.is_alive:
+        if not process.is_alive or process.is_ending:
             return
 
         intent = intent_by(NAME, ordinal_of(process.name), self.replicas)
-        shutdown = self._settings.shutdown_for(intent, process.now_us(), has_disk=False)
+        has_disk = process.disk is not None
+        shutdown = self._settings.shutdown_for(intent, process.now_us(), has_disk=has_disk)
         process.begin_shutdown(shutdown)
         self._schedule.after(self._interval_us, self._pass_on_intent, process)
 
