@@ -679,6 +679,11 @@ NEWER_COPY_POSSIBLE = QUORUM_LOST._replace(
     " data.",
     command=None,
 )
+START_SILENT_FIRST = Case(
+    "",
+    "But {servers} {servers:does|do} not answer, and may have newer data.",
+    "If you can, start or reach {servers:it|them} first: a recovery may then be unnecessary.",
+)
 SAVE_COPY = Case("", "", "", "To save the data of {survivor} first", commands.member_backup)
 NO_ROLLOUT = Case("", "Do not restart or deploy replicas until the cluster is recovered.")
 SET_ASIDE = Case("", "Data that was set aside is still in {folders}")

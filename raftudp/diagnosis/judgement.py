@@ -396,6 +396,9 @@ def _quorum_lost(evidence: Evidence) -> Finding:
         found = _or_recover(found, evidence)
     else:
         found = advice.QUORUM_LOST.found(site, survivor=best.name, log=best, check=check)
+        # The survivor may have missed removals, and so count members that no longer exist.
+        if unheard := Voters(evidence).silent:
+            found = found.then(advice.START_SILENT_FIRST.found(servers=unheard))
     return _without_rollout(found._replace(advises_recovery=True), site)
 
 

@@ -97,3 +97,23 @@ def test_a_member_without_a_pod_can_be_removed_also_during_a_drain() -> None:
     assert "member remove ss-4" in found.footnote
     assert "member add ss-4" in found.footnote
     assert "member remove ss-0" not in str(found)
+
+
+def test_a_survivor_that_missed_the_scale_down_names_the_silent_member() -> None:
+    """ss-1 counts three of five members as lost, but it and ss-0 are a quorum of three."""
+    usual = Situation("empty=quorum-lost data=quorum-lost silent")
+    survivor = usual.answer("ss-1")._replace(
+        instance_id=MEMBERS[1].instance_id, membership=Membership(MEMBERS)
+    )
+    reports = [
+        ServerReport(MEMBERS[0].address, "ss-0", None, "no answer"),
+        ServerReport(MEMBERS[1].address, "ss-1", survivor, None),
+    ]
+    for member in MEMBERS[2:]:
+        empty = usual.answer("ss-0")._replace(name=member.name, instance_id=b"z" * 16)
+        reports.append(ServerReport(member.address, member.name, empty, None))
+
+    found = judge(Evidence(reports))
+
+    assert found.cause == "quorum-lost"
+    assert "But ss-0 does not answer, and may have newer data" in found.text
