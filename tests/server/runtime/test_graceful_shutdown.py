@@ -201,6 +201,19 @@ def test_a_pod_waits_long_only_without_a_disk_and_if_others_stay(
     assert end_us_of(settings.shutdown_for(intent, 0, has_disk=has_disk), following) == end_us
 
 
+@pytest.mark.parametrize(("replicas", "end_us"), [(2, TIMEOUT_US), (3, LAST_COPY_TIMEOUT_US)])
+def test_one_of_two_members_waits_if_a_third_pod_can_join(
+    following: ServerStatus, replicas: int, end_us: int
+) -> None:
+    peers = (following.leader.name, "ss-9")[: replicas - 1]
+    intent = RETURNS._replace(peers=peers, is_pod=True)
+    settings = StopSettings(TIMEOUT_US, LAST_COPY_TIMEOUT_US, ())
+
+    stop = settings.shutdown_for(intent, 0, has_disk=False)
+
+    assert end_us_of(stop, with_two_members(following)) == end_us
+
+
 def test_a_stop_timeout_of_zero_keeps_the_longer_wait(following: ServerStatus) -> None:
     stop = GracefulShutdown(
         0, 0, leaves=False, peers=["ss-1", "ss-2"], last_copy_timeout_us=LAST_COPY_TIMEOUT_US

@@ -109,13 +109,14 @@ class GracefulShutdown:
         if self._keeps_data:
             return False
 
-        # One or two members have no quorum without this one, unless it is removed. So one that will
-        # come back waits only to save the last copy of the data.
         has_spare_member = len(status.membership.members) > quorum_size(status.membership)
-        if not has_spare_member and not self.leaves:
-            return self.holds_last_copy(status)
+        can_third_join = self._is_pod and len(self._peers) >= 2
+        if has_spare_member or can_third_join or self.leaves:
+            return self._is_needed(status)
 
-        return self._is_needed(status)
+        # One or two members have no quorum without this one, however long it waits. So it waits
+        # only to save the last copy of the data.
+        return self.holds_last_copy(status)
 
     def should_announce_end(self, status: ServerStatus) -> bool:
         """Whether the replica may end, and other replicas go on serving its clients. It then runs
