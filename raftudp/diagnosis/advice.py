@@ -72,8 +72,8 @@ LIMIT_TOO_LOW = Case(
     "store-full",
     "The store uses {used}, which is more than the data limit of {limits}.",
     "Such a replica may run out of memory, and refuses writes that add data while it leads. Delete"
-    " keys that are not needed, or restart {servers} with more memory or a higher"
-    " --data-bytes-maximum.",
+    " keys that are not needed, or restart {servers} with more memory. If you have set"
+    " --data-bytes-maximum, raise that too.",
 )
 LIMIT_EXCEEDED = Case("", "The store is above the data limit of {limits}.")
 RAISE_IN_STATEFUL_SET = Case(
