@@ -379,4 +379,4 @@ def test_a_removal_names_the_remaining_members_that_have_failed(capsys: Captured
 
     assert run(cluster, "member remove ss-2") is ExitStatus.DONE
 
-    assert "which tolerate 1 failure, but ss-1 " in capsys.readouterr().out
+    assert "which tolerate 1 failure. ss-1 " in capsys.readouterr().out

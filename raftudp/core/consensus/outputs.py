@@ -65,9 +65,7 @@ class Refusal(IntEnum):
     LAST_MEMBER = 17
     """The only member can't be removed."""
     UNSAFE = 18
-    """Another member is vacant, not reachable or not caught up. A change now could stop the
-    cluster.
-    """
+    """Too few other members answer and are caught up, so the removal could stop the cluster."""
     OTHER_EPOCH = 19
     """The recovery names another cluster ID, or an epoch that is not higher than the current
     one.

@@ -28,8 +28,8 @@ def what_it_waits_for(shutdown: GracefulShutdown, status: ServerStatus) -> str |
         name = status.identity.name
         return (
             "this replica is not removed from the cluster yet, because too few of the other members"
-            f" answer. If it ends as a member, run 'member remove {name}' in the shell, and then"
-            f" 'member add {name}' to free its name{_way_out(status)}"
+            f" answer. If it ends as a member, run 'member remove {name}' in the shell when there"
+            f" is a leader, and then 'member add {name}' to free its name{_way_out(status)}"
         )
     if status.leader is None:
         return "there is no leader, and only a leader can permit the stop"

@@ -155,7 +155,7 @@ def remove(context: CommandContext, name: str, *, yes: str = "") -> CommandResul
         text += f". {_tolerated(len(left))}"
         silent = Names(other for other in Evidence(reports).silent if other in left)
         if silent:
-            text += f", but {silent} {silent:does|do} not answer"
+            text += f". {silent} {silent:does|do} not answer, which already counts against that"
     return server_action("member remove", name, text)
 
 
