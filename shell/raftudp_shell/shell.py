@@ -727,23 +727,36 @@ class Shell(cmd.Cmd):
         self.postloop()
 
     def run_all(
-        self, lines: Iterable[str | Words | Undecodable], place: str = "", *, is_typed: bool = False
+        self,
+        lines: Iterable[str | Words | Undecodable],
+        place: str = "",
+        *,
+        is_typed: bool = False,
+        stop_on_error: bool = False,
     ) -> None:
         """Run the lines of a pipe or of `-c`, until `exit` or Ctrl-C.
 
         Errors name a line by `place` and its number, such as `line 3`. An interrupted script counts
         as failed. If a user types the lines (`is_typed`), Ctrl-C between them is a normal end.
+        With `stop_on_error`, a script ends as soon as `exit_status` shows a failure.
         """
         # If one of these commands calls `run_all`, the lines of that call are a script.
         has_typed_input = self._has_typed_input
         self._has_typed_input = False
         try:
-            self._run_lines(lines, place, is_typed=is_typed or has_typed_input)
+            self._run_lines(
+                lines, place, is_typed=is_typed or has_typed_input, stop_on_error=stop_on_error
+            )
         finally:
             self._has_typed_input = has_typed_input
 
     def _run_lines(
-        self, lines: Iterable[str | Words | Undecodable], place: str, *, is_typed: bool
+        self,
+        lines: Iterable[str | Words | Undecodable],
+        place: str,
+        *,
+        is_typed: bool,
+        stop_on_error: bool,
     ) -> None:
         number = 0
         rest = iter(lines)
@@ -754,6 +767,9 @@ class Shell(cmd.Cmd):
                 line = script_line(given, f"{place} {number}" if place else "")
                 if self._run_line(line) or self._runner.was_interrupted or self._run_queued():
                     break
+                if stop_on_error and not is_typed and self.exit_status is not ExitStatus.DONE:
+                    self._report_early_end(rest, place, number)
+                    return
             else:
                 self._run_line(END_OF_INPUT)
 
@@ -767,6 +783,24 @@ class Shell(cmd.Cmd):
 
         if is_unfinished:
             self._runner.end_unfinished(f"{place} {number + 1}" if place else "")
+
+    def _report_early_end(
+        self, rest: Iterator[str | Words | Undecodable], place: str, failed_number: int
+    ) -> None:
+        """Name the first command in `rest`, which is not run. If no command can be read without
+        waiting, name the one that failed.
+        """
+        if not place:
+            return
+
+        where = f"after {place} {failed_number}"
+        with without_waiting(self.stdin):
+            for number, line in enumerate(rest, start=failed_number + 1):
+                _, _, text = self.parseline(script_line(line, "").text)
+                if text:
+                    where = f"from {place} {number} on"
+                    break
+        self._runner.output.note(f"stopped at the first failure: nothing was run {where}")
 
     def _has_work(self, lines: Iterator[str | Words | Undecodable]) -> bool:
         """Whether the lines that can be read without waiting have a command other than `exit` or

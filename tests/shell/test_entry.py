@@ -7,9 +7,10 @@ import pytest
 from raftudp.errors import ConfigurationError
 from raftudp_shell.printing.command_results import ExitStatus
 from raftudp_shell.program.options import client_addresses
+from raftudp_shell.program.session import run_shell
 from raftudp_shell.program.shell_program import main
 from tests.command_runner import CommandRunner
-from tests.shell.fakes import Captured, run_piped
+from tests.shell.fakes import Captured, FakeCluster, run_piped
 
 TEXT = "submit write año “1”\r\n# naïve\r\nsubmit write b 2"
 
@@ -87,3 +88,25 @@ def test_the_error_of_a_single_command_has_no_number() -> None:
     """There is no other command that could be meant."""
     result = CommandRunner().invoke(main, ["--servers", "127.0.0.1:9", "statsu"])
     assert result.stderr.startswith("Error: 'statsu' is unknown. Did you mean 'status'")
+
+
+@pytest.mark.parametrize(
+    ("second", "expected"),
+    [
+        ("get a", ExitStatus.DONE),
+        ("put a 2 --new", ExitStatus.FAILED),
+        ("statsu", ExitStatus.WRONG_USAGE),
+    ],
+)
+def test_stop_on_error_ends_with_the_status_of_the_first_failure(
+    capsys: Captured, second: str, expected: ExitStatus
+) -> None:
+    cluster = FakeCluster()
+    commands = ["put a 1", second, "del a"]
+
+    status = run_shell(cluster, named={}, commands=commands, as_json=False, stop_on_error=True)
+
+    has_failed = expected is not ExitStatus.DONE
+    assert status is expected
+    assert (b"a" in cluster.values) == has_failed
+    assert ("nothing was run from command 3 on" in capsys.readouterr().err) == has_failed

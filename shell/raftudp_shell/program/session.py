@@ -52,6 +52,7 @@ def run_connected(
     as_json: bool,
     encoding: str | None = None,
     program: Sequence[str] = (),
+    stop_on_error: bool = False,
 ) -> ExitStatus:
     """Run the shell with a client from `connect`, and then close the client."""
     servers, key_file, marker = connection
@@ -69,6 +70,7 @@ def run_connected(
             ),
             timeout_s=timeout_s,
             program=program,
+            stop_on_error=stop_on_error,
         )
 
 
@@ -80,6 +82,7 @@ def run_shell(
     as_json: bool,
     encoding: str | None = None,
     program: Sequence[str] = (),
+    stop_on_error: bool = False,
     processes: ProcessManager | None = None,
     controls: Controls | None = None,
     places: Places = NOWHERE,
@@ -90,6 +93,7 @@ def run_shell(
     `named` maps known server names to addresses. `encoding` is the encoding of standard input, and
     is not needed for UTF-8, or UTF-16 with a byte-order mark. `processes` and `controls` enable the
     commands of `raftudp up`. `places` and `program` determine how advised commands are written.
+    With `stop_on_error`, a script ends at its first failure.
     """
     start_collecting()
     if processes is not None:
@@ -124,14 +128,17 @@ def run_shell(
     if isinstance(sys.stdin, io.TextIOWrapper):
         sys.stdin.reconfigure(encoding="utf-8", errors="surrogateescape")
     if commands:
-        shell.run_all(commands, "command" if len(commands) > 1 else "")
+        place = "command" if len(commands) > 1 else ""
+        shell.run_all(commands, place, stop_on_error=stop_on_error)
         return shell.exit_status
 
     try:
         lines = read_lines(cast("Chunks", sys.stdin.buffer), encoding)
         if processes is None and not sys.stdin.isatty():  # `raftudp up` has a note of its own
             lines = _with_note_if_empty(lines, output)
-        shell.run_all(joined_lines(lines), "line", is_typed=sys.stdin.isatty())
+        shell.run_all(
+            joined_lines(lines), "line", is_typed=sys.stdin.isatty(), stop_on_error=stop_on_error
+        )
     except TextError as error:
         output.error(f"standard input can't be read ({error}); {ENCODING_ADVICE}")
         return max(shell.exit_status, ExitStatus.WRONG_USAGE)

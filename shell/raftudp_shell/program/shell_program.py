@@ -54,6 +54,11 @@ _EXAMPLES = examples(
     TIMEOUT_S, "How long a command waits for an answer. For a server's status, it waits one second."
 )
 @reading_options
+@click.option(
+    "--stop-on-error",
+    is_flag=True,
+    help="End at the first command from -c, a file or a pipe that fails, with its exit status.",
+)
 @click.argument("words", nargs=-1, metavar="[COMMAND]...")
 def main(
     *,
@@ -64,6 +69,7 @@ def main(
     encoding: str | None,
     commands: tuple[str, ...],
     as_json: bool,
+    stop_on_error: bool,
     words: tuple[str, ...],
 ) -> None:
     """Read and write the keys of a raftudp cluster, and administer its servers.
@@ -78,4 +84,13 @@ def main(
     except (ConfigurationError, ClientError) as error:
         raise WrongSettings(str(error)) from error
     lines: Sequence[str | Words] = [*commands, words_of(words)] if words else commands
-    sys.exit(run_connected(client, connection, timeout, lines, as_json=as_json, encoding=encoding))
+    status = run_connected(
+        client,
+        connection,
+        timeout,
+        lines,
+        as_json=as_json,
+        encoding=encoding,
+        stop_on_error=stop_on_error,
+    )
+    sys.exit(status)

@@ -275,3 +275,22 @@ def test_only_the_right_cluster_id_keeps_the_waiting_lines(answer: str, next_lin
         terminal.expect_exact("done")
         terminal.sendline("later")
         terminal.expect_exact(f"next: {next_line}")
+
+
+def test_stop_on_error_keeps_the_keys_after_a_failed_export(
+    other: Client, settings: dict[str, str], tmp_path: Path
+) -> None:
+    """The shell ends although its pipe stays open."""
+    script = "put app/a 1\nexport app/ --file absent/keys\n\n# clean up\ndel --prefix app/ --yes\n"
+    command = [sys.executable, "-m", "raftudp", "shell", "--stop-on-error"]
+
+    with Popen(command, stdin=PIPE, stderr=PIPE, env=settings, cwd=tmp_path, text=True) as shell:
+        assert shell.stdin and shell.stderr
+        shell.stdin.write(script)
+        shell.stdin.flush()
+        status = shell.wait(4 * TIMEOUT_S)
+        errors = shell.stderr.read()
+
+    assert status == 1
+    assert "nothing was run from line 5 on" in errors
+    assert other.get("app/a")
