@@ -135,6 +135,11 @@ class WatchProgress:
         return bool(self._start)
 
     @property
+    def has_begun(self) -> bool:
+        """Whether the revision is known after which the watch delivers all changes."""
+        return not isinstance(self._start, ListKeys)
+
+    @property
     def position(self) -> Position | None:
         """The position from which a new watch can resume this one. None until the consumer has
         taken the keys that existed when the watch began.

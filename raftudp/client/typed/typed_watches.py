@@ -48,6 +48,7 @@ class TypedWatch(_Decoding[Watch, T]):
     """
 
     def __enter__(self) -> Self:
+        self._watch.__enter__()
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -68,6 +69,7 @@ class AsyncTypedWatch(_Decoding["AsyncWatch", T]):
     """As `TypedWatch`, for `async for` and `async with`."""
 
     async def __aenter__(self) -> Self:
+        await self._watch.__aenter__()
         return self
 
     async def __aexit__(self, *_: object) -> None:

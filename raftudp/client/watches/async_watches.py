@@ -44,6 +44,7 @@ class AsyncWatch(WatchState):
         """The future of the pending request, which `close` cancels. None between requests."""
 
     async def __aenter__(self) -> Self:
+        await self._begin()
         return self
 
     async def __aexit__(self, *_: object) -> None:

@@ -24,6 +24,8 @@ class WatchState(NotCopied, ABC):
         self._timeout_s = timeout_s
         self._key = progress.key
         self._fork_count = fork_count()
+        self._start_error: ClientError | None = None
+        """The error of `_begin`, until a read has raised it."""
 
     def _require_process(self) -> None:
         """Raise ClientError in a forked process. Otherwise parent and child would both handle the
@@ -36,8 +38,22 @@ class WatchState(NotCopied, ABC):
     async def _ask(self, operation: WatchStep) -> Value | ClientError:
         """Submit a request and wait for its result. `close` ends the wait with an error."""
 
+    async def _begin(self) -> None:
+        """Read the initial contents, so that the watch delivers each change from now on."""
+        if self._progress.has_begun:
+            return
+
+        try:
+            await self._read()
+        except ClientError as error:
+            self._start_error = error  # programs handle errors around their reads
+
     async def _read(self) -> None:
         self._require_process()
+        if (error := self._start_error) and not self._key.is_closed:
+            self._start_error = None
+            raise error
+
         value = await self._ask(self._progress.next_request(self._timeout_s))
         self._require_process()  # a task or a greenlet can survive a fork
         if not isinstance(value, ClientError):
@@ -98,6 +114,8 @@ class Watch(WatchState):
             for change in watch:
                 print(change.key, change.value)
 
+    The watch has begun when its `with` block begins. Without `with`, it begins at its first read.
+
     Each change arrives once and in order, whatever happens to replicas and datagrams. `next` waits
     for it. It raises `ChangesLost` if changes are missing, and `NoAnswer` if no replica answers
     within the timeout. After `NoAnswer`, the iteration can continue where it stopped.
@@ -116,6 +134,7 @@ class Watch(WatchState):
         """The queue that receives the result of the pending request. None between requests."""
 
     def __enter__(self) -> Self:
+        run_blocking(self._begin)
         return self
 
     def __exit__(self, *_: object) -> None:

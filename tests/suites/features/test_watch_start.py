@@ -1,0 +1,81 @@
+"""A watch has begun when its `with` block begins."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Any
+
+import pytest
+
+from raftudp import Client, FutureRevision, NoAnswer
+from tests.suites.features.both_clients import following
+from tests.suites.integration.replicas import RealCluster, until_timeout
+
+
+def entered(watch: Any) -> Any:
+    """Begin the block of a watch of either client. The end of the client closes the watch."""
+    if hasattr(watch, "__aenter__"):
+        return watch.__aenter__()
+    return watch.__enter__()
+
+
+@pytest.mark.parametrize("kind", ["prefix", "key", "typed"])
+def test_a_watch_has_the_changes_before_its_first_read(
+    client: Any, other: Client, done: Any, kind: str
+) -> None:
+    watches = {
+        "prefix": client.watch("jobs/"),
+        "key": client.watch("jobs/7", exact=True),
+        "typed": client.view("jobs/", int).watch(),
+    }
+    watch = done(entered(watches[kind]))
+
+    writes = [other.put("jobs/7", "1"), other.delete("jobs/7"), other.put("jobs/7", "2")]
+
+    for write in writes:
+        assert done(following(watch)).revision == write.revision
+
+
+def test_all_pages_of_the_contents_are_from_the_start(
+    client: Any, other: Client, done: Any
+) -> None:
+    keys = [f"jobs/{number:02}".encode() for number in range(40)]
+    for key in keys:
+        other.put(key, bytes(100_000))
+    watch = done(entered(client.watch("jobs/")))
+
+    other.delete(keys[-1])
+    other.put("jobs/new", "")
+
+    for key in keys:
+        assert done(following(watch)).key == key
+    assert done(following(watch))[:2] == (keys[-1], None)
+
+
+def test_a_watch_with_a_start_revision_reads_nothing_on_entering(client: Any, done: Any) -> None:
+    valid = done(entered(client.watch(after=done(client.put("a", "")).revision)))
+    future = done(entered(client.watch(after=10**15)))
+
+    assert valid.is_starting
+    with pytest.raises(FutureRevision):
+        done(following(future))
+
+
+def test_the_first_read_raises_the_error_of_the_start(
+    client: Any, other: Client, done: Any, cluster: RealCluster
+) -> None:
+    """The replica is back by then, but the program must learn that its watch had not begun."""
+    other.put("a", "1")
+    cluster.pause("ss-0")
+    try:
+        watch = done(entered(client.watch("a", timeout=0.3)))
+    finally:
+        cluster.resume("ss-0")
+
+    with pytest.raises(NoAnswer):
+        done(following(watch))
+
+    for _ in until_timeout():
+        with suppress(NoAnswer):  # the timeout is short for a busy machine
+            assert done(following(watch)).key == b"a"
+            break
