@@ -43,12 +43,20 @@ settings.register_profile("random", unhurried, derandomize=False)
 settings.load_profile("unhurried")
 
 
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addini(
+        "default_marks",
+        "the expression for `-m` if the command line has neither `-m` nor a path",
+        default="not release",
+    )
+
+
 def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(fast_collection)
     config.pluginmanager.register(skip_check)
     # In `addopts`, this would also remove tests from the stages that name their files.
     if config.args_source is not pytest.Config.ArgsSource.ARGS and not config.option.markexpr:
-        config.option.markexpr = "not release"
+        config.option.markexpr = config.getini("default_marks")
 
 
 @pytest.hookimpl(wrapper=True, optionalhook=True)

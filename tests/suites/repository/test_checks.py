@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import re
+import shlex
+import subprocess
+import sys
 import tomllib
 from configparser import ConfigParser
 
@@ -33,6 +36,33 @@ def test_the_mark_every_python_is_only_where_its_environments_look() -> None:
     marked = [path for path in files if re.search(r"mark\.every_python", path.read_text())]
     assert marked
     assert [path for path in marked if not any(map(path.is_relative_to, named))] == []
+
+
+def pytest_commands() -> list[str]:
+    """The lines of tox.ini that run pytest, with the values of `[common]` filled in."""
+    text = "\n".join(section.get("commands", "") for section in TOX.values())
+    text = re.sub(r"{\[common](\w+)}", lambda found: TOX["common"][found[1]], text)
+    return [line for line in text.splitlines() if " -m pytest " in line]
+
+
+@pytest.mark.parametrize("command", pytest_commands())
+def test_an_option_keeps_the_selection_and_a_path_replaces_it(command: str) -> None:
+    words = shlex.split(re.sub(r"--ignore \S+", "", command))
+
+    assert words[-1] == "{posargs}"
+    assert [word for word in words if word.startswith("tests/") or word == "tests"] == []
+
+
+def test_the_default_marks_apply_only_without_a_path() -> None:
+    file = "tests/core/consensus/test_stop_permission.py"
+    command = [sys.executable, "-m", "pytest", "--collect-only", "-p", "no:cacheprovider"]
+    command += ["-o", f"testpaths={file}", "-o", "default_marks=every_python"]
+
+    with_option = subprocess.call([*command, "-x"], cwd=ROOT)
+    with_path = subprocess.call([*command, file], cwd=ROOT)
+
+    assert with_option == pytest.ExitCode.NO_TESTS_COLLECTED
+    assert with_path == pytest.ExitCode.OK
 
 
 @pytest.mark.parametrize(("tier", "workflow"), [("push", "test"), ("release", "scheduled")])
