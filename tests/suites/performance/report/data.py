@@ -8,6 +8,8 @@ from pathlib import Path
 from statistics import geometric_mean
 from typing import NamedTuple, TypeAlias
 
+from raftudp.version import __version__
+
 FILE = Path(__file__).resolve().parents[1] / "results.json"
 
 Rounds: TypeAlias = dict[str, list[float]]
@@ -28,6 +30,8 @@ class Measured(NamedTuple):
     commit: str
     machine: str
     versions: list[str]
+    own_version: str = __version__
+    """The version of raftudp at `commit`."""
 
     def only(self, figures: Collection[str]) -> Measured:
         ours, theirs = (

@@ -7,6 +7,7 @@ import textwrap
 from collections import defaultdict
 from collections.abc import Collection
 
+from raftudp.common.sentences import Names
 from tests.suites.performance.report.data import Results, mean_text, spread_text
 from tests.suites.performance.report.sections import SECTIONS, Section, headlines
 from tests.suites.performance.report.verdict import (
@@ -108,12 +109,13 @@ def headlines_text(results: Results, titles: Collection[str] | None = None) -> s
             f"{other}: {mean_text(one.theirs, one.unit)}",
             _winner(one.verdict, other),
         ]
-        for title, other, one, _machine in shown
+        for title, other, one, _machine, _version in shown
     ]
     if not rows:
         return NOTHING
     machines = {row.machine for row in shown}
-    about = "Each store has three servers with disks"
+    versions = Names(sorted({row.own_version for row in shown}))
+    about = f"The figures are those of raftudp {versions}. Each store has three servers with disks"
     about += ", except Redis, which has one." if any(row.other == "Redis" for row in shown) else "."
     about += " If several other systems were measured, the row shows the fastest of them."
     if len(machines) == 1:

@@ -331,6 +331,7 @@ class Headline(NamedTuple):
     other: str
     compared: Compared
     machine: str
+    own_version: str
 
     @property
     def label(self) -> str:
@@ -344,6 +345,7 @@ def headlines(results: Results) -> list[Headline]:
         for row in section.rows:
             if row.headline and (one := row.compared(results)):
                 other = row.peer or section.other
-                machine = results[row.load].machine
-                by_title[row.headline].append(Headline(row.headline, other, one, machine))
+                load = results[row.load]
+                headline = Headline(row.headline, other, one, load.machine, load.own_version)
+                by_title[row.headline].append(headline)
     return [min(rows, key=lambda row: row.compared.advantage.mean) for rows in by_title.values()]
