@@ -23,8 +23,8 @@ jobs:
           - { servers: 5, native: 1 }
           - { servers: 3, native: 0 }
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-python@v5
+      - uses: actions/checkout@v7
+      - uses: actions/setup-python@v7
         with:
           python-version: "3.13"
       - run: pip install .

@@ -17,11 +17,11 @@ jobs:
     if: vars.IMAGE_REGISTRY != ''
     runs-on: ubuntu-latest
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-python@v5
+      - uses: actions/checkout@v7
+      - uses: actions/setup-python@v7
         with:
           python-version: "3.13"
-      - uses: azure/setup-helm@v4
+      - uses: azure/setup-helm@v5
       - name: Check that the tag is the version of the package
         run: grep --line-regexp --fixed-strings "__version__ = \"${GITHUB_REF_NAME#v}\"" raftudp/version.py
       - name: Build the wheels
@@ -37,7 +37,7 @@ jobs:
           helm package deploy/chart --version "$version" --app-version "$version" --destination kubernetes
           sed -E "s|localhost:5001/([a-z]+):latest|$REGISTRY/\1:$version|" deploy/raftudp.yaml >kubernetes/raftudp.yaml
           cp deploy/backups.sh deploy/chart/monitoring/* kubernetes/
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: release
           path: |
@@ -64,13 +64,13 @@ jobs:
       contents: write
       packages: write
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v8
         with:
           name: release
-      - uses: azure/setup-helm@v4
-      - uses: docker/setup-qemu-action@v3
-      - uses: docker/setup-buildx-action@v3
+      - uses: azure/setup-helm@v5
+      - uses: docker/setup-qemu-action@v4
+      - uses: docker/setup-buildx-action@v4
       - name: Sign in to the registry
         env:
           USERNAME: ${{ vars.REGISTRY_USERNAME || github.actor }}
@@ -98,7 +98,7 @@ jobs:
     permissions:
       id-token: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: release
       - uses: pypa/gh-action-pypi-publish@release/v1

@@ -19,10 +19,10 @@ jobs:
       STAGE: ${{ inputs.stage }}
       ON_HOST: ${{ contains(fromJSON('["kubernetes", "deployments", "nodes", "old-kubernetes"]'), inputs.stage) }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # tests of upgrades run earlier releases from the history
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
       # kind needs the runner's Docker.
       - if: env.ON_HOST == 'true'
         run: |
