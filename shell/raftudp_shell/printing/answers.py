@@ -22,14 +22,20 @@ def read_answer(terminal: IO[str]) -> str | None:
     """Read an answer that was entered before its question, without the line editor. Returns an
     empty string if no input waits, and None after dropping input that is no answer.
 
-    Such input may be meant for the user's own shell, and can't be kept for it.
+    Such input may be meant for the user's own shell, and can't be kept for it. Raises `EOFError` if
+    the input ends without an answer. A terminal reports its end only once, so a further read would
+    wait for ever.
     """
     line = _waiting_line(terminal)
     is_entered = line.endswith(("\r", "\n"))  # a pasted `yes` confirms nothing without Enter
     if not line or (is_entered and is_answer(line)):
         return line
 
-    drop_input(terminal)
+    # The lines are read first, because a flush would also drop the end of the input.
+    while _has_input(terminal, PASTE_PAUSE_S):
+        _waiting_line(terminal)
+    with suppress(termios.error):  # the terminal is closed
+        termios.tcflush(terminal, termios.TCIFLUSH)
     return None
 
 
@@ -49,7 +55,7 @@ def _waiting_line(terminal: IO[str]) -> str:
     line = bytearray()
     while not line.endswith((b"\r", b"\n")) and _has_input(terminal, 0):
         if not (byte := os.read(terminal.fileno(), 1)):
-            break
+            raise EOFError
         line += byte
     return line.decode(errors="replace")
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import AbstractContextManager, contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager
 from functools import cached_property
 from itertools import chain
 from threading import Lock, Timer
@@ -306,12 +306,16 @@ class Output:
         self.end_progress()
         stream = self._out if self.is_terminal else self._errors
         answer = ""
-        with suppress(KeyboardInterrupt):
+        try:
             early_answer = read_answer(answers)
             if early_answer is None:
                 stream.write(f"{LINES_DROPPED}\n")
             stream.write(question)
             answer = early_answer or answers.readline()
+        except EOFError:
+            stream.write(question)
+        except KeyboardInterrupt:
+            pass
         if not answer.endswith("\n"):
             stream.write("\n")
 

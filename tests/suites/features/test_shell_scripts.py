@@ -294,3 +294,16 @@ def test_stop_on_error_keeps_the_keys_after_a_failed_export(
     assert status == 1
     assert "nothing was run from line 5 on" in errors
     assert other.get("app/a")
+
+
+@pytest.mark.parametrize("earlier", ["", "ls\rls\r"])
+def test_an_input_that_ended_before_the_question_declines(
+    other: Client, settings: dict[str, str], earlier: str
+) -> None:
+    other.put("app/old", "0")
+
+    with terminal_with(settings, "del", "--prefix", "app/") as terminal:
+        terminal.send(f"{earlier}\x04")
+        terminal.expect_exact("nothing was changed")
+
+    assert other.get("app/old")
