@@ -997,6 +997,11 @@ WOULD_LOSE_QUORUM = Case(
     "Reads and writes are refused until you run 'recover', and the latest writes may be"
     " lost{unless}.",
 )
+WOULD_LACK_VOTERS = WOULD_LOSE_QUORUM._replace(
+    problem="Then {servers} have data, but {joining} can't vote yet, and {needed} of {members}"
+    " members must vote."
+)
+WAIT_FOR_VOTERS = Case("", "To avoid this, wait until 'members' shows that {servers} can vote.")
 AVOID_LOSS = Case("", "To avoid this, first run '{start}'.")
 WOULD_STOP = Case(
     "", "Only {servers} has the data. The cluster does not work until {servers} runs again."

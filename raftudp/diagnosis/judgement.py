@@ -1470,8 +1470,19 @@ def _wipe(evidence: Evidence, names: Collection[str]) -> Finding | None:
 
     unknown = Names(sorted((members.keys() & evidence.may_have_data) - holding - set(names)))
     unless = f", unless {unknown} still {unknown:has|have} data" if unknown else ""
-    case = advice.WOULD_LOSE_QUORUM if others else advice.WOULD_LOSE_ALL
-    found = case.found(servers=others, unless=unless, needed=needed, members=len(members))
+    joining = Names(sorted((members.keys() & evidence.answers.keys()) - voting - set(names)))
+    if not others:
+        case = advice.WOULD_LOSE_ALL
+    elif joining and len(others) >= needed:
+        case = advice.WOULD_LACK_VOTERS
+    else:
+        case = advice.WOULD_LOSE_QUORUM
+    found = case.found(
+        servers=others, joining=joining, unless=unless, needed=needed, members=len(members)
+    )
+
+    if voters.have_majority() and len(voting.difference(names)) + len(joining) >= needed:
+        return found.then(advice.WAIT_FOR_VOTERS.found(servers=joining))
 
     startable = [name for name in stopped if name not in names]
     if startable and len(voting) >= needed:

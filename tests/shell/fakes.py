@@ -92,6 +92,8 @@ class FakeCluster:
     times_to_live: dict[bytes, float | None] = field(default_factory=dict)
     revision: int = 4
     stopped: list[str] = field(default_factory=list)
+    ending: dict[str, int] = field(default_factory=dict)
+    """How many more calls of `ask_status` each stopped server answers, by address."""
     elected: list[str] = field(default_factory=list)
     """Who leads after each further status."""
     epoch: int | None = None
@@ -296,6 +298,11 @@ class FakeCluster:
     ) -> dict[str, Reported | ClientError]:
         """The status of some servers."""
         assert timeout < 2, "silence is known soon"
+        for address in self.ending.keys() & servers:
+            self.ending[address] -= 1
+            if self.ending[address] < 0:
+                self.silent.add(NAMES[address])
+
         reports = [self._report(NAMES[address], address) for address in servers]
         return {
             report.server: Reported(report.answer) if report.answer else NoAnswer("no", "silent")
@@ -337,6 +344,7 @@ class FakeCluster:
         """Record which server must stop."""
         assert NAMES[server] not in self.silent, "it takes long to wait for an answer"
         self.stopped.append(server)
+        self.ending[server] = 1
         self.silent |= self.silent_after_stop
 
     def remove_member(self, name: str) -> None:

@@ -6,9 +6,11 @@ import json
 
 import pytest
 
+from raftudp.client.inspection import explanation
 from raftudp.core.consensus.vocabulary import Membership
 from raftudp.diagnosis.places import Places
 from raftudp_shell.printing.command_results import ExitStatus
+from raftudp_shell.running.commands import stop
 from tests.shell.fakes import (
     MEMBERSHIP,
     Captured,
@@ -26,6 +28,13 @@ NEW_INSTANCE = {"instance_id": b"new" + bytes(13)}
 @pytest.fixture(autouse=True)
 def no_kubernetes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
+
+
+@pytest.fixture
+def hidden_ports(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Only its answers show whether a server runs, as behind a firewall."""
+    monkeypatch.setattr(explanation, "listening", lambda _: {})
+    monkeypatch.setattr(stop, "POLL_INTERVAL_S", 0)
 
 
 def test_a_stop_that_leaves_a_majority_asks_nothing() -> None:
@@ -295,3 +304,57 @@ def test_start_without_a_name_starts_all_stopped_servers(capsys: Captured) -> No
     assert processes.started == ["ss-1", "ss-2"]
     assert run(FakeCluster(), "start", processes=FakeProcessManager()) is ExitStatus.FAILED
     assert "no server is stopped" in capsys.readouterr().err
+
+
+@pytest.mark.usefixtures("hidden_ports")
+def test_a_second_stop_does_not_count_the_data_of_the_first(capsys: Captured) -> None:
+    cluster = FakeCluster()
+
+    status = run(cluster, "stop ss-1", "stop ss-2")
+
+    assert status is ExitStatus.WRONG_USAGE
+    assert cluster.stopped == ["127.0.0.1:6001"]
+    assert capsys.readouterr().out.startswith("ss-1 is stopped.")
+
+
+@pytest.mark.usefixtures("hidden_ports")
+def test_a_restart_ends_the_wait_of_stop(capsys: Captured) -> None:
+    class Restarting(FakeCluster):
+        def stop(self, server: str) -> None:
+            self.empty.add("ss-1")
+
+    assert printed(capsys, Restarting(), "stop ss-1").startswith("ss-1 is stopped.")
+
+
+@pytest.mark.usefixtures("hidden_ports")
+def test_stop_warns_of_a_replica_that_still_runs(
+    capsys: Captured, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(stop, "END_TIMEOUT_S", 0)
+
+    assert run(FakeCluster(), "stop ss-1") is ExitStatus.DONE
+    assert "Warning: ss-1 still runs" in capsys.readouterr().err
+
+
+def test_a_stop_that_loses_no_data_does_not_wait(
+    capsys: Captured, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert "is stopping" in printed(capsys, FakeCluster(durability="disk"), "stop ss-1")
+
+    monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "10.96.0.1")
+    assert "is stopping" in printed(capsys, FakeCluster(), "stop ss-1")
+
+
+def test_the_question_names_the_replica_that_cannot_vote_yet(capsys: Captured) -> None:
+    wait = "To avoid this, wait until 'members' shows that ss-2 can vote."
+
+    run(FakeCluster(answers={"ss-2": NEW_INSTANCE}), "stop ss-1")
+    warning = capsys.readouterr().err
+    assert "ss-0 and ss-2 have data, but ss-2 can't vote yet" in warning
+    assert wait in warning
+
+    run(FakeCluster(empty={"ss-2"}), "stop ss-1")
+    assert wait in capsys.readouterr().err
+
+    run(FakeCluster(empty={"ss-2"}), "stop ss-0 ss-1")
+    assert "To avoid" not in capsys.readouterr().err

@@ -81,6 +81,11 @@ def investigate(ask: Callable[[], Evidence]) -> tuple[Evidence, Finding]:
         time.sleep(PAUSE_S)
 
 
+def is_port_closed(server: str) -> bool:
+    """Whether it is known that no process listens at `HOST:PORT`."""
+    return listening([server]).get(server) is False
+
+
 def gather(
     client: DiagnosedCluster,
     reports: Sequence[ServerReport],

@@ -2,22 +2,24 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Sequence
 
+from raftudp.client.inspection.explanation import is_port_closed
 from raftudp.common.sentences import listed
 from raftudp.diagnosis.advice import WOULD_STOP
 from raftudp.diagnosis.commands import start_command
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.judgement import judge
 from raftudp.diagnosis.plans import Wipe
-from raftudp.errors import OutcomeUnknown
+from raftudp.errors import NotDone, OutcomeUnknown
 from raftudp_shell.printing.command_results import CommandResult, failed_action, server_action
 from raftudp_shell.running.context import CommandContext
 from raftudp_shell.running.findings import evidence_of, urgent_advice
-from raftudp_shell.running.servers import NO_REQUEST_ID, is_kubernetes
+from raftudp_shell.running.servers import NO_REQUEST_ID, POLL_INTERVAL_S, is_kubernetes
 
 END_TIMEOUT_S = 10.0
-"""How long `stop` waits for the process of a server of `raftudp up` to end."""
+"""How long `stop` waits for the end of a server of `raftudp up`, or of one that loses its data."""
 _MEMORY = "memory"
 
 failed_fields = failed_action
@@ -26,18 +28,19 @@ failed_fields = failed_action
 def run(context: CommandContext, *letters: str, yes: str = "") -> CommandResult:
     """Run `stop NAME [NAME...] [--yes]`, which shuts servers down gracefully."""
     names = tuple(dict.fromkeys(context.servers.resolve(each) for each in letters))
-    in_memory = [
-        name
-        for name in names
-        if context.servers.require_answer(name).durability == _MEMORY
+    answers = {name: context.servers.require_answer(name) for name in names}
+    in_memory = {
+        name: answer.instance_id
+        for name, answer in answers.items()
+        if answer.durability == _MEMORY
         and not _is_restarted_by_kubernetes(context, name)  # a pod waits until others have its data
-    ]
-    confirm_stop(context, names, in_memory, is_given=bool(yes))
+    }
+    confirm_stop(context, names, list(in_memory), is_given=bool(yes))
 
     *others, last = names
     for name in others:
-        context.show(server_action("stop", name, _stop(context, name)))
-    text = _stop(context, last)
+        context.show(server_action("stop", name, _stop(context, name, in_memory.get(name))))
+    text = _stop(context, last, in_memory.get(last))
     after = "" if context.processes is None else after_stop(context, names)
     return server_action("stop", last, text + after)
 
@@ -64,8 +67,10 @@ def confirm_stop(
         context.confirm(str(WOULD_STOP.found(servers=[name])), command, is_given=is_given)
 
 
-def _stop(context: CommandContext, name: str) -> str:
-    """Stop a server, and return the message for the user."""
+def _stop(context: CommandContext, name: str, lost_instance: bytes | None) -> str:
+    """Stop a server, and return the message for the user. `lost_instance` is its instance ID if the
+    stop loses its data.
+    """
     context.client.stop(context.servers.address(name))
     if context.processes is None:
         after = (
@@ -73,6 +78,14 @@ def _stop(context: CommandContext, name: str) -> str:
             if _is_restarted_by_kubernetes(context, name)
             else "If a service manager runs it, it starts again, and 'status' shows it"
         )
+        # While the server answers, the next `stop` would count its copy of the data.
+        if lost_instance is not None:
+            if _wait_until_ended(context, name, lost_instance):
+                return f"{name} is stopped. {after}"
+            context.say(
+                f"Warning: {name} still runs after {END_TIMEOUT_S:.0f} s, and loses its data when"
+                " it ends. Stop no other server until 'status' shows that it has stopped."
+            )
         return f"{name} is stopping. {after}"
 
     if not context.processes.wait_until_ended(name, END_TIMEOUT_S):
@@ -82,6 +95,28 @@ def _stop(context: CommandContext, name: str) -> str:
             NO_REQUEST_ID,
         )
     return f"{name} is stopped"
+
+
+def _wait_until_ended(context: CommandContext, name: str, instance_id: bytes) -> bool:
+    """Wait until a server has closed its port, is silent, or has restarted with another instance
+    ID. Returns False if none of these happens within `END_TIMEOUT_S`.
+    """
+    deadline = time.monotonic() + END_TIMEOUT_S
+    while not _has_ended(context, name, instance_id):
+        if time.monotonic() >= deadline:
+            return False
+        time.sleep(POLL_INTERVAL_S)
+    return True
+
+
+def _has_ended(context: CommandContext, name: str, instance_id: bytes) -> bool:
+    # A closed port shows at once, but silence only after a timeout.
+    if is_port_closed(context.servers.address(name)):
+        return True
+    try:
+        return context.servers.require_answer(name).instance_id != instance_id
+    except NotDone:
+        return True
 
 
 def _only_member(context: CommandContext) -> str | None:
