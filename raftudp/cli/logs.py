@@ -72,7 +72,8 @@ def _time_meant(text: str, now: datetime) -> datetime | None:
     "--follow",
     "-f",
     is_flag=True,
-    help="Print new lines until Ctrl-C, also of rotated files, new pods and restarted containers.",
+    help="Print new lines until Ctrl-C, also of rotated files, new pods and restarted containers."
+    " It ends with an error if the folder of a file is removed.",
 )
 @click.option(
     "--since",
@@ -181,8 +182,9 @@ def _open(name: str) -> io.FileIO:
         return io.FileIO(os.dup(0) if name == "-" else name)
     except OSError as error:
         raise click.ClickException(
-            f"{name} can't be read ({error.strerror}); give the name of a log file. For the entries"
-            " of a server's Raft log, use `raftudp log NAME`"
+            f"{name} can't be read ({error.strerror}); give the name of a log file."
+            " `raftudp logs` alone shows all replicas of `raftudp up`. For the entries of a"
+            " server's Raft log, use `raftudp log NAME`"
         ) from None
 
 

@@ -7,6 +7,7 @@ import json
 import os
 import pty
 import shlex
+import shutil
 import signal
 import sys
 import termios
@@ -38,7 +39,12 @@ def test_files_are_merged(tmp_path: Path, log_format: str) -> None:
 
 @pytest.mark.parametrize(
     ("content", "error"),
-    [(None, "`raftudp log NAME`"), (b"", "needs -i"), (b"\x1f\x8b\x08", "be read to its end")],
+    [
+        (None, "`raftudp log NAME`"),
+        (None, "`raftudp logs` alone shows all replicas"),
+        (b"", "needs -i"),
+        (b"\x1f\x8b\x08", "be read to its end"),
+    ],
 )
 def test_errors(tmp_path: Path, content: bytes | None, error: str) -> None:
     if content is not None:
@@ -256,3 +262,25 @@ def test_a_terminal_gets_whole_words_and_whole_commands(tmp_path: Path) -> None:
     assert max(map(len, rows)) <= 60 and last.strip() == advised.strip()
     piped = run(command, stdout=PIPE, check=True, text=True).stdout
     assert sentence in piped and piped.split() == " ".join([*rows, last]).split()
+
+
+def test_following_ends_after_the_last_lines_of_a_removed_folder(tmp_path: Path) -> None:
+    folder = tmp_path / "up"
+    folder.mkdir()
+    future = "2999-01-01T00:00:00Z"  # lines of the past are printed later
+    (folder / "ss-0.log").write_text(line(1, timestamp=future) + "\n")
+    (folder / "ss-1.log").touch()
+    command = [sys.executable, "-m", "raftudp", "logs", "--follow", str(folder)]
+
+    with Popen(command, stdout=PIPE, stderr=PIPE, text=True) as process:
+        try:
+            assert process.stdout and process.stdout.readline()
+            (folder / "ss-1.log").write_text(line(2, server="ss-1", timestamp=future) + "\n")
+            shutil.rmtree(folder)
+            output, errors = process.communicate(timeout=30)
+        finally:
+            process.kill()
+
+    assert process.returncode == 1
+    assert "At 2." in output
+    assert errors.count(f"the folder {folder} was removed") == 1
