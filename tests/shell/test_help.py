@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import errno
 import inspect
 import re
+import tempfile
+from unittest import mock
 
 import pytest
 
@@ -69,3 +72,36 @@ def test_the_help_of_compare_recommends_no_write(capsys: Captured) -> None:
 def test_clear_has_help(line: str, capsys: Captured) -> None:
     assert run(FakeCluster(), line) == 0
     assert "clear the screen" in capsys.readouterr().out
+
+
+def test_help_begins_with_the_basic_commands(capsys: Captured) -> None:
+    text = printed(capsys, FakeCluster(), "help", processes=FakeProcessManager())
+
+    described, _, rare = text.partition("After a loss of data: ")
+    assert re.findall(r"(?m)^\w+", described)[:5] == ["put", "get", "del", "ls", "status"]
+    assert "recover" in rare and "recover" not in described
+
+
+def test_store_with_only_a_prefix_shows_the_form_that_works(capsys: Captured) -> None:
+    assert run(FakeCluster(), "store 'my app/'") == 1
+    advised = capsys.readouterr().err.splitlines()[-1]
+
+    cluster = FakeCluster(values={b"my app/colour": (b"red", 1)})
+    assert "my app/colour" in printed(capsys, cluster, advised)
+
+
+def test_logs_at_the_prompt_names_the_command_for_all_replicas(capsys: Captured) -> None:
+    run(FakeCluster(), "logs")
+
+    assert "'raftudp logs' alone shows all replicas" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("code", [errno.EROFS, errno.EACCES])
+def test_an_export_to_a_read_only_folder_names_another_one(capsys: Captured, code: int) -> None:
+    with mock.patch.object(tempfile, "mkstemp", side_effect=OSError(code, "refused")):
+        assert run(FakeCluster(), "export app/ --file keys.jsonl") == 1
+        assert f"such as {tempfile.gettempdir()}" in capsys.readouterr().err
+
+        with mock.patch.object(tempfile, "gettempdir", side_effect=FileNotFoundError):
+            assert run(FakeCluster(), "export app/ --file keys.jsonl") == 1
+        assert "leave out --file" in capsys.readouterr().err

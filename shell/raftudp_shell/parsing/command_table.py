@@ -92,6 +92,7 @@ _RECOVER = ShellCommand(
         _YES._replace(help="confirm with the cluster's ID", value="CLUSTER-ID"),
     ),
     changes_state=True,
+    is_in_overview=False,
 )
 _INIT = ShellCommand(
     ("init",),
@@ -129,7 +130,9 @@ FAULTS: Final = (
 """The commands of `raftudp up` that inject failures into servers or end them. `help` names them in
 a line of their own.
 """
-_LOCAL: Final = (*FAULTS, _RECOVER, _INIT)
+AFTER_LOSS: Final = (_RECOVER, _INIT)
+"""The commands of `raftudp up` for a cluster that has lost data. `help` only names them."""
+_LOCAL: Final = (*FAULTS, *AFTER_LOSS)
 """The commands that exist only in the shell of `raftudp up`."""
 _READ = ShellCommand(
     ("submit", "read"),
@@ -341,7 +344,7 @@ _REST = (
     ShellCommand(
         ("store",),
         (_NAME._replace(optional=True), _PREFIX),
-        "data on each server, which may be behind",
+        "each server's own data; PREFIX needs NAME",
     ),
     ShellCommand(
         ("log",),

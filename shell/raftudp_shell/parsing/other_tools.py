@@ -98,6 +98,10 @@ def about_other_tool(texts: Sequence[str], known: Container[str]) -> str | None:
                 problem = f"'{' '.join(found)}' is unknown"
                 if first in known:
                     problem = f"'{found[-1]}' is unknown after '{' '.join(found[:-1])}'"
+                if first == "logs":
+                    problem += (
+                        ". In another terminal, 'raftudp logs' alone shows all replicas of 'up'"
+                    )
                 return f"{problem}. Did you mean {listed(meant, 'or')}?"
 
     if typed and len(typed) < len(texts):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import tempfile
 from collections.abc import Callable, Iterable, Iterator
@@ -212,7 +213,17 @@ def _explaining_errors(file: str) -> Iterator[None]:
         raise
     except (OSError, RuntimeError, ValueError) as error:  # no home directory; a null character
         why = error.strerror if isinstance(error, OSError) else str(error)
-        raise NotDone(f"{file} can't be written ({why}); name another file") from None
+        raise NotDone(f"{file} can't be written ({why}); {_advice_for(error)}") from None
+
+
+def _advice_for(error: Exception) -> str:
+    """Return what the user can do about a file that can't be written."""
+    if not isinstance(error, OSError) or error.errno not in (errno.EROFS, errno.EACCES):
+        return "name another file"
+    try:
+        return f"name a file in a folder that can be written, such as {tempfile.gettempdir()}"
+    except FileNotFoundError:  # a replica's pod has no temporary folder that can be written
+        return "name another file, or leave out --file to print the keys"
 
 
 def _save(path: Path, texts: Iterable[str]) -> None:

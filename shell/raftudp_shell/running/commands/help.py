@@ -19,7 +19,7 @@ from raftudp_shell.parsing.arguments import (
     WrongUsage,
     locate,
 )
-from raftudp_shell.parsing.command_table import FAULTS
+from raftudp_shell.parsing.command_table import AFTER_LOSS, FAULTS
 from raftudp_shell.parsing.texts import visible
 from raftudp_shell.printing.command_results import CommandResult, TextPart
 from raftudp_shell.printing.rendering import labelled
@@ -31,6 +31,8 @@ description is printed below its command.
 """
 _OVERVIEW_WIDTH = 80
 _GAP = 2
+_FIRST = ("put", "get", "del", "ls")
+"""The commands with which the overview begins."""
 _ENTER = "<Enter>"
 _HINTS = ("At the prompt, words can be shortened, Tab completes, and '?' explains.",)
 
@@ -67,14 +69,26 @@ def _overview(root: Node, width: int) -> CommandResult:
     80 columns, and so omits some commands; the JSON describes all.
     """
     commands = [command for command in root.commands() if not command.alias_of]
-    rows = [_overview_row(command) for command in commands if command.is_in_overview]
+    described = [command for command in commands if command.is_in_overview]
+    described.sort(key=_overview_rank)
+    rows = [_overview_row(command) for command in described]
     objects = [{"usage": command.usage, "help": command.description} for command in commands]
+
     others = [one for one in commands if not one.is_in_overview and one.has_low_priority]
     more = dict.fromkeys(one.words[0] for one in others if one not in FAULTS)
     notes = [*wrap(f"More: {', '.join(more)}.", _OVERVIEW_WIDTH, break_on_hyphens=False), *_HINTS]
+    if remedies := [one.words[0] for one in commands if one in AFTER_LOSS]:
+        notes.insert(0, f"After a loss of data: {', '.join(remedies)}.")
     if faults := [one.words[0] for one in commands if one in FAULTS]:
         notes.insert(0, f"To try failures: {', '.join(faults)}.")
     return _result(width, rows, notes)._replace(objects=objects)
+
+
+def _overview_rank(command: ShellCommand) -> int:
+    for rank, name in enumerate(_FIRST):
+        if name in command.other_names:
+            return rank
+    return len(_FIRST)
 
 
 def _overview_row(command: ShellCommand) -> tuple[str, str]:

@@ -12,6 +12,7 @@ from raftudp.client.results import ServerReport
 from raftudp.errors import NotDone, RaftudpError
 from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp_shell.parsing.texts import bytes_of, visible
+from raftudp_shell.parsing.words import quoted
 from raftudp_shell.printing.command_results import (
     CommandResult,
     ExitStatus,
@@ -28,7 +29,7 @@ from raftudp_shell.printing.long_results import (
 )
 from raftudp_shell.printing.reserved_keys import check_printable
 from raftudp_shell.running.context import CommandContext
-from raftudp_shell.running.servers import named_error, require_answers
+from raftudp_shell.running.servers import UnknownServer, named_error, require_answers
 
 _DUMP: Final = "dump"
 _UNKNOWN: Final = dict.fromkeys(("applied_index", "revision", "items"))
@@ -43,7 +44,7 @@ def run(context: CommandContext, letters: str | None = None, prefix: str = "") -
         prefix = ""
     check_printable(bytes_of(prefix))
     if letters is not None:
-        name = context.servers.resolve(letters)
+        name = _server_name(context, letters, prefix)
         context.show(_store(context, name, bytes_of(prefix), context.servers.require_answer(name)))
         return CommandResult()
     reports = require_answers(context.servers.ask())
@@ -72,6 +73,20 @@ def run(context: CommandContext, letters: str | None = None, prefix: str = "") -
 
     context.show(LongResult(texts, (text for store in stores for text in store.json_texts)))
     return CommandResult(status=ExitStatus.failed_if(len(errors) == len(stores)), reports=reports)
+
+
+def _server_name(context: CommandContext, letters: str, prefix: str) -> str:
+    """Resolve the argument NAME. If it stands alone and matches no server, the error shows where a
+    prefix belongs.
+    """
+    try:
+        return context.servers.resolve(letters)
+    except UnknownServer as error:
+        names = list(context.servers.known())
+        if prefix or not names or context.servers.has_name(letters):
+            raise
+        command = context.to_copy(f"store {quoted(names[0])} {quoted(letters)}")
+        raise UnknownServer(f"{error}. A prefix comes after a server's name:\n{command}") from None
 
 
 def _store(context: CommandContext, name: str, prefix: bytes, status: StatusAnswer) -> LongResult:
