@@ -90,7 +90,12 @@ def test_programs_find_their_keys_at_the_same_address(release: Release) -> None:
     release.follow(block("guides/etcd/move.md", "raftudp restore - <"))
     assert release.shell("get moved")[0]["value"] == "yes"
 
-    told = release.follow(block("guides/etcd/move.md", "etcd-files"))
+    # The run for another member fails, and leaves a pod with that member's claim.
+    read_file = block("guides/etcd/move.md", "etcd-files")
+    no_volume = {"data-etcd-0": "data-etcd-1", "files --timeout=5m": "files --timeout=1s"}
+    assert "timed out" in release.follow(changed(read_file, no_volume), check=False)
+
+    told = release.follow(read_file)
     in_pod, copied = (line.split()[:2] for line in told.splitlines()[-3:-1])
     assert "1 key" in told and in_pod == copied
 

@@ -104,6 +104,10 @@ def test_the_guide_leads_from_the_repository_to_the_same_keys(site: Site, store:
     store.run(*guide("Create the repository"))
     private_ca = block("guides/operate/back-up.md", "restic-ca")
     site.follow(private_ca, RESTIC_CACERT=store.settings["RESTIC_CACERT"])
+
+    # A failed try has left its Secret and its Job.
+    site.kubectl("create", "secret", "generic", "restic", "--from-literal=RESTIC_PASSWORD=wrong")
+    site.kubectl("create", "job", "first-backup", f"--image={REGISTRY}/missing")
     site.follow(block("guides/operate/back-up.md", "first-backup"))
     (first,) = store.objects("snapshots")
 
@@ -139,6 +143,7 @@ def test_the_guide_leads_from_the_repository_to_the_same_keys(site: Site, store:
     assert f"backup.restic.replaces={lost}" in site.job_log("empty", 1)
     site.follow(restore)
     assert site.export() == keys
+    site.kubectl("create", "job", "after-restore", f"--image={REGISTRY}/missing")  # a failed try
     site.follow(block("guides/operate/recover.md", "helm upgrade"), lost_id=lost)
     *old, new = store.clusters()
     assert old == [lost, lost] and new != lost

@@ -56,6 +56,7 @@ def test_a_nightly_backup_is_restored_after_a_total_loss(release: Release) -> No
     lost = release.wait_for_voters(*release.replicas(5))[release.client]["cluster_id"]
     release.shell("put saved yes")
     release.wait_for_ready_count(5)
+    release.kubectl("create", "job", "backup-now", f"--image={REGISTRY}/missing")  # a failed try
     assert " raftudp-20" in release.follow(block("guides/operate/back-up.md", "backup-now"))
     scale(release, 3)
     wait_for_recorded(release, 3)

@@ -1,4 +1,4 @@
-"""A block of the manual that changes something stops at its first failing line.
+"""A block of the manual that changes something stops at its first failing line, and can be repeated.
 
 Users paste the blocks into their own shell, which has no `set -e`.
 """
@@ -31,7 +31,7 @@ HERE_DOCUMENT = re.compile(r"(?s)(<<'?EOF'?[^\n]*\n).*?\bEOF\n")
 QUOTATION_OR_COMMENT = re.compile(r"'[^']*'|(?m:(^| +)#.*)")
 FUNCTION_WITH_A_LOOP = re.compile(r"(?s)\{ while .*?done; \}")
 CANNOT_FAIL = re.compile(r"umask \d+|set -a|\(umask \d+; set -C|\w+\(\) \{.*\}|for .*; do")
-CLEAN_UP = ("kill $!", "set +a")
+NEEDED_AFTER_FAILURE = re.compile(r"kill \$!|set \+a|kubectl logs job/\S+")
 
 KUBECTL = """
 sleep() { :; }
@@ -46,6 +46,19 @@ kubectl() {
 }
 """
 SECRETS = ["old-key\nnew-key\n", "new-key\nold-key\n", "new-key\n"]
+FAILING_WORKLOAD = """
+helm() { :; }
+kubectl() {
+  if [ "$1" = apply ]; then manifest=$(cat); fi
+  case "$* $manifest" in
+    'create job '* | apply*'kind: Pod'*) mkdir workload && echo created >> events ;;
+    'delete --ignore-not-found '*) rm -rf workload ;;
+    'wait --for=condition='*) return 1 ;;
+    logs*) echo log >> events ;;
+  esac
+}
+"""
+"""A Job or pod that never succeeds, and that can't be created while it exists."""
 
 
 def unguarded_lines(one: CodeBlock) -> list[str]:
@@ -54,7 +67,7 @@ def unguarded_lines(one: CodeBlock) -> list[str]:
     text = QUOTATION_OR_COMMENT.sub("", text)
     text = FUNCTION_WITH_A_LOOP.sub("{}", text)
     lines = [line.strip() for line in text.splitlines() if line.strip()]
-    if lines[-1] in CLEAN_UP:
+    if NEEDED_AFTER_FAILURE.fullmatch(lines[-1]):
         lines.pop()
 
     return [
@@ -132,4 +145,33 @@ def test_no_empty_secret_is_created(tmp_path: Path, page: str, text: str) -> Non
         kubectl() { [ "$1" = create ] && touch changed; }
     """
     paste(programs + block(page, text).text, tmp_path)
+    assert not (tmp_path / "changed").exists()
+
+
+@pytest.mark.parametrize(
+    ("page", "name", "events"),
+    [
+        ("guides/etcd/move.md", "etcd-files", ["created"]),
+        ("guides/operate/back-up.md", "backup-now", ["created", "log"]),
+        ("guides/operate/back-up.md", "first-backup", ["created", "log"]),
+        ("guides/operate/recover.md", "after-restore", ["created", "log"]),
+    ],
+)
+def test_a_failed_job_or_pod_does_not_block_the_next_try(
+    tmp_path: Path, page: str, name: str, events: list[str]
+) -> None:
+    paste(FAILING_WORKLOAD + block(page, name).text * 2, tmp_path)
+
+    assert (tmp_path / "events").read_text().split() == events * 2
+
+
+def test_no_upgrade_begins_while_a_pod_is_not_ready(tmp_path: Path) -> None:
+    programs = """
+        tag=new
+        helm() { touch changed; }
+        kubectl() { [ "$1 $2" != "rollout status" ]; }
+    """
+
+    paste(programs + block("guides/operate/upgrade.md", "helm upgrade").text, tmp_path)
+
     assert not (tmp_path / "changed").exists()

@@ -62,6 +62,10 @@ def maintain(hosts: Hosts) -> None:
     hosts.wait_until_ready()
 
     hosts.replace("ss-2", "10.0.0.4")
+    check_and_save = block("guides/operate/upgrade.md", "before-upgrade").text.strip()
+    assert "ss-2" in hosts.shells["ss-0"].run(f"{check_and_save} || true")
+    assert not (hosts.first / "before-upgrade").exists()
+
     on_the_new_one, on_the_others = blocks("guides/operate/members.md", section="Replace a machine")
     hosts.follow(on_the_new_one, "ss-2")
     hosts.wait_until_ready()
@@ -152,6 +156,8 @@ def move_back(hosts: Hosts) -> None:
     for name in NAMES[1:]:
         for file in ("keys.json", "etcd.db"):
             shutil.copy(hosts.first / file, hosts.directory / name)
+    # A failed restore has left a part of its data directory.
+    hosts.follow("mkdir -p /var/lib/etcd/from-raftudp/member/snap")
     hosts.follow(block(MOVE, "etcdutl"), *NAMES)
     wait_for_etcd(hosts)
     hosts.follow(block(MOVE, "send put"))

@@ -88,7 +88,12 @@ def roll(site: Site, release: str, commands: CodeBlock) -> Iterator[Step]:
 
 def upgrade(site: Site, _: Programs) -> Iterator[Step]:
     (site.files / "before-upgrade").unlink(missing_ok=True)
-    site.operate(block(UPGRADE, "before-upgrade").text)
+    check, save = unchained(block(UPGRADE, "before-upgrade").text).splitlines()
+    # The check also fails while the test's machine is busy.
+    if "check failed" in site.operate(f"{check} || echo check failed"):
+        assert json.loads(why(site))["cause"] in {"none", *BUSY_CAUSES}
+    site.operate(save)
+
     yield from roll(site, NEW, *blocks(UPGRADE, section="With systemd"))
     assert "raftudp level raise" in why(site)
 
