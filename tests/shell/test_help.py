@@ -78,7 +78,7 @@ def test_help_begins_with_the_basic_commands(capsys: Captured) -> None:
     text = printed(capsys, FakeCluster(), "help", processes=FakeProcessManager())
 
     described, _, rare = text.partition("After a loss of data: ")
-    assert re.findall(r"(?m)^\w+", described)[:5] == ["put", "get", "del", "ls", "status"]
+    assert re.findall(r"(?m)^\w+", described)[:5] == ["status", "store", "stop", "get", "put"]
     assert "recover" in rare and "recover" not in described
 
 

@@ -31,8 +31,8 @@ description is printed below its command.
 """
 _OVERVIEW_WIDTH = 80
 _GAP = 2
-_FIRST = ("put", "get", "del", "ls")
-"""The commands with which the overview begins."""
+_FIRST = ("status", "store", "stop", "submit")
+"""The basic commands, with which the overview begins."""
 _ENTER = "<Enter>"
 _HINTS = ("At the prompt, words can be shortened, Tab completes, and '?' explains.",)
 
@@ -85,9 +85,8 @@ def _overview(root: Node, width: int) -> CommandResult:
 
 
 def _overview_rank(command: ShellCommand) -> int:
-    for rank, name in enumerate(_FIRST):
-        if name in command.other_names:
-            return rank
+    if command.words[0] in _FIRST:
+        return _FIRST.index(command.words[0])
     return len(_FIRST)
 
 
