@@ -1,4 +1,4 @@
-"""A block of the manual that changes something stops at its first failing line, and can be repeated.
+"""A block of the manual that changes something stops at its first failure, and can be repeated.
 
 Users paste the blocks into their own shell, which has no `set -e`.
 """

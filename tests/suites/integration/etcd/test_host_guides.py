@@ -157,7 +157,7 @@ def move_back(hosts: Hosts) -> None:
         for file in ("keys.json", "etcd.db"):
             shutil.copy(hosts.first / file, hosts.directory / name)
     # A failed restore has left a part of its data directory.
-    hosts.follow("mkdir -p /var/lib/etcd/from-raftudp/member/snap")
+    (hosts.first / "var/lib/etcd/from-raftudp/member/snap").mkdir(parents=True)
     hosts.follow(block(MOVE, "etcdutl"), *NAMES)
     wait_for_etcd(hosts)
     hosts.follow(block(MOVE, "send put"))
