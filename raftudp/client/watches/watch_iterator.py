@@ -24,8 +24,8 @@ class WatchState(NotCopied, ABC):
         self._timeout_s = timeout_s
         self._key = progress.key
         self._fork_count = fork_count()
-        self._start_error: ClientError | None = None
-        """The error of `_begin`, until a read has raised it."""
+        self._first_result: Value | ClientError | None = None
+        """The result of `_begin`, until the first read takes it."""
 
     def _require_process(self) -> None:
         """Raise ClientError in a forked process. Otherwise parent and child would both handle the
@@ -39,22 +39,27 @@ class WatchState(NotCopied, ABC):
         """Submit a request and wait for its result. `close` ends the wait with an error."""
 
     async def _begin(self) -> None:
-        """Read the initial contents, so that the watch delivers each change from now on."""
-        if self._progress.has_begun:
+        """Ask for the initial contents, so that the watch delivers each change from now on.
+
+        The result waits for the first read. Programs handle errors there, and some read only while
+        `is_starting` is true.
+        """
+        if self._progress.has_begun or self._first_result is not None:
             return
 
         try:
-            await self._read()
+            self._require_process()
+            self._first_result = await self._ask(self._progress.next_request(self._timeout_s))
         except ClientError as error:
-            self._start_error = error  # programs handle errors around their reads
+            self._first_result = error
 
     async def _read(self) -> None:
         self._require_process()
-        if (error := self._start_error) and not self._key.is_closed:
-            self._start_error = None
-            raise error
+        value = self._first_result
+        self._first_result = None
+        if value is None:
+            value = await self._ask(self._progress.next_request(self._timeout_s))
 
-        value = await self._ask(self._progress.next_request(self._timeout_s))
         self._require_process()  # a task or a greenlet can survive a fork
         if not isinstance(value, ClientError):
             self._progress.receive(value)

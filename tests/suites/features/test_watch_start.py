@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from raftudp import Client, FutureRevision, NoAnswer
+from raftudp import Client, NoAnswer
 from tests.suites.features.both_clients import following
 from tests.suites.integration.replicas import RealCluster, until_timeout
 
@@ -52,13 +52,31 @@ def test_all_pages_of_the_contents_are_from_the_start(
     assert done(following(watch))[:2] == (keys[-1], None)
 
 
-def test_a_watch_with_a_start_revision_reads_nothing_on_entering(client: Any, done: Any) -> None:
-    valid = done(entered(client.watch(after=done(client.put("a", "")).revision)))
-    future = done(entered(client.watch(after=10**15)))
+def test_a_program_that_polls_gets_the_contents_from_its_first_read(
+    client: Any, other: Client, done: Any
+) -> None:
+    other.put("jobs/1", "")
+    watch = done(entered(client.watch("jobs/")))
+    other.put("jobs/2", "")
+    assert watch.is_starting and not watch.is_current
 
-    assert valid.is_starting
-    with pytest.raises(FutureRevision):
-        done(following(future))
+    done(watch.read())
+
+    assert [change.key for change in watch.take_all()] == [b"jobs/1"]
+    assert done(following(watch)).key == b"jobs/2"
+
+
+def test_a_watch_with_a_start_revision_reads_nothing_on_entering(
+    client: Any, other: Client, done: Any
+) -> None:
+    """A read would fail, because that revision does not exist yet."""
+    future = other.put("a", "").revision + 1
+    watch = done(entered(client.watch("b", after=future)))
+
+    other.put("a", "")
+    other.put("b", "")
+
+    assert done(following(watch)).key == b"b"
 
 
 def test_the_first_read_raises_the_error_of_the_start(
