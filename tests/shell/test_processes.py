@@ -314,7 +314,16 @@ def test_a_second_stop_does_not_count_the_data_of_the_first(capsys: Captured) ->
 
     assert status is ExitStatus.WRONG_USAGE
     assert cluster.stopped == ["127.0.0.1:6001"]
-    assert capsys.readouterr().out.startswith("ss-1 is stopped.")
+    assert "still runs" not in capsys.readouterr().err
+
+
+@pytest.mark.usefixtures("hidden_ports")
+def test_stop_waits_for_each_of_several_replicas() -> None:
+    cluster = FakeCluster()
+
+    assert run(cluster, "stop ss-1 ss-2 --yes") is ExitStatus.DONE
+
+    assert cluster.silent == {"ss-1", "ss-2"}
 
 
 @pytest.mark.usefixtures("hidden_ports")
@@ -323,7 +332,9 @@ def test_a_restart_ends_the_wait_of_stop(capsys: Captured) -> None:
         def stop(self, server: str) -> None:
             self.empty.add("ss-1")
 
-    assert printed(capsys, Restarting(), "stop ss-1").startswith("ss-1 is stopped.")
+    assert run(Restarting(), "stop ss-1") is ExitStatus.DONE
+
+    assert "still runs" not in capsys.readouterr().err
 
 
 @pytest.mark.usefixtures("hidden_ports")
@@ -336,13 +347,16 @@ def test_stop_warns_of_a_replica_that_still_runs(
     assert "Warning: ss-1 still runs" in capsys.readouterr().err
 
 
-def test_a_stop_that_loses_no_data_does_not_wait(
-    capsys: Captured, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    assert "is stopping" in printed(capsys, FakeCluster(durability="disk"), "stop ss-1")
+@pytest.mark.usefixtures("hidden_ports")
+def test_a_stop_that_loses_no_data_does_not_wait(monkeypatch: pytest.MonkeyPatch) -> None:
+    with_disks = FakeCluster(durability="disk")
+    assert run(with_disks, "stop ss-1") is ExitStatus.DONE
+    assert not with_disks.silent
 
     monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "10.96.0.1")
-    assert "is stopping" in printed(capsys, FakeCluster(), "stop ss-1")
+    pods = FakeCluster()
+    assert run(pods, "stop ss-1") is ExitStatus.DONE
+    assert not pods.silent
 
 
 def test_the_question_names_the_replica_that_cannot_vote_yet(capsys: Captured) -> None:

@@ -32,7 +32,7 @@ from raftudp_shell.program.session import connect, run_connected
 
 _EXAMPLES = examples(
     "raftudp shell --servers 127.0.0.1:6000,127.0.0.1:6001,127.0.0.1:6002 --key-file key",
-    "raftudp shell --servers 127.0.0.1:6000 --key-file key -c 'put a 1' -c 'get a'",
+    "raftudp shell --stop-on-error -c 'put a 1' -c 'get a'",
     "echo status | raftudp shell --servers 127.0.0.1:6000 --key-file key --json",
 )
 

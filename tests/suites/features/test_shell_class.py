@@ -219,3 +219,9 @@ def test_parseline_names_each_spelling_of_a_write(other: Client) -> None:
 def test_the_old_paths_give_the_same_modules() -> None:
     for old, new in MOVED.items():
         assert import_module(old) is import_module(new)
+
+
+def test_typed_lines_continue_in_spite_of_stop_on_error(other: Client) -> None:
+    Shell(other).run_all(["statsu", "put a 1"], is_typed=True, stop_on_error=True)
+
+    assert other.get("a")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from raftudp.client.inspection.explanation import is_port_closed
 from raftudp.common.sentences import listed
@@ -39,10 +39,15 @@ def run(context: CommandContext, *letters: str, yes: str = "") -> CommandResult:
 
     *others, last = names
     for name in others:
-        context.show(server_action("stop", name, _stop(context, name, in_memory.get(name))))
-    text = _stop(context, last, in_memory.get(last))
-    after = "" if context.processes is None else after_stop(context, names)
-    return server_action("stop", last, text + after)
+        context.show(server_action("stop", name, _stop(context, name)))
+    text = _stop(context, last)
+
+    if context.processes is None:
+        # While these servers answer, the next `stop` would count their copies of the data.
+        _wait_until_ended(context, in_memory)
+    else:
+        text += after_stop(context, names)
+    return server_action("stop", last, text)
 
 
 def _is_restarted_by_kubernetes(context: CommandContext, name: str) -> bool:
@@ -67,10 +72,8 @@ def confirm_stop(
         context.confirm(str(WOULD_STOP.found(servers=[name])), command, is_given=is_given)
 
 
-def _stop(context: CommandContext, name: str, lost_instance: bytes | None) -> str:
-    """Stop a server, and return the message for the user. `lost_instance` is its instance ID if the
-    stop loses its data.
-    """
+def _stop(context: CommandContext, name: str) -> str:
+    """Stop a server, and return the message for the user."""
     context.client.stop(context.servers.address(name))
     if context.processes is None:
         after = (
@@ -78,14 +81,6 @@ def _stop(context: CommandContext, name: str, lost_instance: bytes | None) -> st
             if _is_restarted_by_kubernetes(context, name)
             else "If a service manager runs it, it starts again, and 'status' shows it"
         )
-        # While the server answers, the next `stop` would count its copy of the data.
-        if lost_instance is not None:
-            if _wait_until_ended(context, name, lost_instance):
-                return f"{name} is stopped. {after}"
-            context.say(
-                f"Warning: {name} still runs after {END_TIMEOUT_S:.0f} s, and loses its data when"
-                " it ends. Stop no other server until 'status' shows that it has stopped."
-            )
         return f"{name} is stopping. {after}"
 
     if not context.processes.wait_until_ended(name, END_TIMEOUT_S):
@@ -97,19 +92,22 @@ def _stop(context: CommandContext, name: str, lost_instance: bytes | None) -> st
     return f"{name} is stopped"
 
 
-def _wait_until_ended(context: CommandContext, name: str, instance_id: bytes) -> bool:
-    """Wait until a server has closed its port, is silent, or has restarted with another instance
-    ID. Returns False if none of these happens within `END_TIMEOUT_S`.
-    """
+def _wait_until_ended(context: CommandContext, instance_ids: Mapping[str, bytes]) -> None:
+    """Wait for the end of these servers, and warn of each that still runs after `END_TIMEOUT_S`."""
     deadline = time.monotonic() + END_TIMEOUT_S
-    while not _has_ended(context, name, instance_id):
-        if time.monotonic() >= deadline:
-            return False
-        time.sleep(POLL_INTERVAL_S)
-    return True
+    for name, instance_id in instance_ids.items():
+        while not _has_ended(context, name, instance_id):
+            if time.monotonic() >= deadline:
+                context.say(
+                    f"Warning: {name} still runs after {END_TIMEOUT_S:.0f} s, and loses its data"
+                    " when it ends. Stop no other server until 'status' shows that it has stopped."
+                )
+                break
+            time.sleep(POLL_INTERVAL_S)
 
 
 def _has_ended(context: CommandContext, name: str, instance_id: bytes) -> bool:
+    """Whether a server has closed its port, is silent, or has restarted as another instance."""
     # A closed port shows at once, but silence only after a timeout.
     if is_port_closed(context.servers.address(name)):
         return True
