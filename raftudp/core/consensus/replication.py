@@ -1,13 +1,27 @@
 """Log replication: how a follower processes AppendEntries, and what a leader sends and commits
 (paper, sections 5.3 and 5.4.2).
 
-Datagrams are not acknowledged separately. A lost AppendEntries is noticed as a mismatch at the next
-one, which may be an `early_heartbeat`. `entry_transfer` decides what is sent again, and the
-follower's `Path` when. An entry that does not fit into a datagram travels in pieces, which
-`incoming_entries` joins into an AppendEntries again.
-
 A *round* numbers the messages that a leader sends in one step. An answer repeats the number, so the
 leader knows which of its messages was answered.
+
+UDP loses datagrams, and no layer below Raft repeats them. This happens after a lost AppendEntries:
+
+1. The leader sends a later AppendEntries, because it advances `next_index` without waiting for
+   answers. If it has no further entries, that is a heartbeat. The heartbeat comes early if the
+   follower's answer is late (`_find_losses`).
+2. The follower rejects that message, because its log lacks the previous entry. It keeps the
+   message's entries in a buffer (`handle_append_entries`).
+3. The rejection tells the leader that the later message has overtaken the earlier one
+   (`handle_response`). Unlike in the paper, `next_index` does not move back for such a gap.
+4. The earlier message counts as lost once reordering can't explain that (`_find_losses`).
+5. The leader sends only that message again, before any new entries (`_entries_for`).
+6. The follower appends it and the buffered messages, and accepts all of them in one answer.
+
+If the repetition is lost too, the same steps follow. A lost answer needs no repetition, because the
+next acceptance covers all earlier entries.
+
+An entry that does not fit into a datagram travels in pieces, which `incoming_entries` joins into an
+AppendEntries again.
 """
 
 from __future__ import annotations
@@ -61,6 +75,8 @@ def append_from_leader(state: State, message: AppendEntries) -> AppendEntriesRes
     log = state.log
     previous = message.previous_log_index
     if not log.matches(previous, message.previous_log_term):
+        # The hint is the last index at which the logs can agree. With it, the leader skips all
+        # conflicting entries at once (end of section 5.3).
         hint = log.greatest_index_not_above(previous, message.previous_log_term)
         hint_term = log.term_at(hint) if log.holds(hint) else 0
         level = state.configuration.level
@@ -75,7 +91,8 @@ def append_from_leader(state: State, message: AppendEntries) -> AppendEntriesRes
     entries = message.entries
     last = previous + len(entries)
     # Entries that the log has are kept: a late message must not cut off what a later one brought.
-    known = max(0, min(len(entries), log.base.index - previous))
+    compacted = max(0, log.base.index - previous)  # these are committed, so they match
+    known = min(len(entries), compacted)
     overlap = min(len(entries), log.last_index - previous)
     while known < overlap and log.matches(previous + known + 1, entries[known].term):
         known += 1
@@ -148,12 +165,8 @@ def replaces(answer: AppendEntriesResponse | EntryPiecesReceived, earlier: Messa
     if type(earlier) is AppendEntriesResponse:
         says_more = earlier.success and _accepts_beyond(answer, earlier.match_index)
     elif type(earlier) is EntryPiecesReceived:
-        says_more = _accepts_beyond(answer, earlier.previous_log_index) or (
-            type(answer) is EntryPiecesReceived
-            and answer.previous_log_index == earlier.previous_log_index
-            and answer.runs != earlier.runs
-            and len(answer.runs) < 2 * ENTRY_RUNS_MAXIMUM
-        )
+        is_entry_complete = _accepts_beyond(answer, earlier.previous_log_index)
+        says_more = is_entry_complete or _reports_more_pieces(answer, earlier)
     else:
         return False
     return says_more and answer.term == earlier.term and answer.round == earlier.round
@@ -161,6 +174,18 @@ def replaces(answer: AppendEntriesResponse | EntryPiecesReceived, earlier: Messa
 
 def _accepts_beyond(answer: AppendEntriesResponse | EntryPiecesReceived, index: Index) -> bool:
     return type(answer) is AppendEntriesResponse and answer.success and answer.match_index > index
+
+
+def _reports_more_pieces(
+    answer: AppendEntriesResponse | EntryPiecesReceived, earlier: EntryPiecesReceived
+) -> bool:
+    if type(answer) is not EntryPiecesReceived:
+        return False
+
+    # Each run has two bounds. A report of the maximum length may have left out some runs.
+    is_complete = len(answer.runs) < 2 * ENTRY_RUNS_MAXIMUM
+    is_same_entry = answer.previous_log_index == earlier.previous_log_index
+    return is_same_entry and is_complete and answer.runs != earlier.runs
 
 
 def reject(state: State, message: AppendEntries | EntryPiece) -> AppendEntriesResponse:
@@ -249,8 +274,9 @@ def handle_response(
     if progress.has_lost_data:
         return True
 
-    if not message.success and message.round and not message.rejected_index:
-        # A sign of life. It has overtaken answers that wait for the disk, so it shows no loss.
+    is_sign_of_life = not message.success and message.round > 0 and message.rejected_index == 0
+    if is_sign_of_life:
+        # A follower sends it ahead of answers that wait for its disk, so it shows no loss.
         progress.level = message.level
         note_heard(state, leadership, progress, message.round, now_us, is_answer=False)
         return False
@@ -260,19 +286,39 @@ def handle_response(
     if message.success:
         progress.level = message.level
         progress.machine = message.machine
-        if (index := message.match_index) <= log.last_index:
-            leadership.may_commit |= progress.matched(index, state.replication.round, now_us)
+        if message.match_index <= log.last_index:
+            has_advanced = progress.matched(message.match_index, state.replication.round, now_us)
+            if has_advanced:
+                leadership.may_commit = True
     else:
-        if message.round:  # otherwise it refuses an earlier term, and has no level
-            progress.level = message.level
-        hint = min(message.hint_index, log.last_index)
-        resume_after = log.greatest_index_not_above(hint, message.hint_term)
-        agreed = resume_after == message.hint_index and _agrees(state, hint, message.hint_term)
-        if progress.rejected(message.rejected_index, resume_after, agreed, message.round, now_us):
-            progress.rewound_at_round = state.replication.round + 1
+        _handle_rejection(state, progress, message, now_us)
 
     note_heard(state, leadership, progress, message.round, now_us)
     return False
+
+
+def _handle_rejection(
+    state: State, progress: Progress, message: AppendEntriesResponse, now_us: int
+) -> None:
+    """Process the answer of a follower whose log did not match (section 5.3).
+
+    If the logs agree up to the hint and the following entries are on their way, the follower only
+    has a gap. The rejected message then counts as arrived, and `_find_losses` finds the missing
+    one. In all other cases `next_index` moves back, as in the paper.
+    """
+    if message.round:  # otherwise it refuses an earlier term, and has no level
+        progress.level = message.level
+
+    hint = min(message.hint_index, state.log.last_index)
+    resume_after = state.log.greatest_index_not_above(hint, message.hint_term)
+    agreed = resume_after == message.hint_index and _agrees(state, hint, message.hint_term)
+
+    has_moved_back = progress.rejected(
+        message.rejected_index, resume_after, agreed, message.round, now_us
+    )
+    if has_moved_back:
+        # Rejections of the messages that are still on their way must not move it back again.
+        progress.rewound_at_round = state.replication.round + 1
 
 
 def handle_persisted(state: State, index: Index, term: Term) -> None:
@@ -316,7 +362,9 @@ def note_heard(
     is_answer: bool = True,
 ) -> None:
     """Record that a follower answered a message of `round_`, or only gave a sign of life."""
-    place = round_ - (state.replication.round - len(leadership.rounds_sent_us) + 1)
+    # The leader remembers only the latest rounds. An answer to an older one is ignored.
+    oldest_round = state.replication.round - len(leadership.rounds_sent_us) + 1
+    place = round_ - oldest_round
     if place >= 0:
         sent_us = leadership.rounds_sent_us[place]
         progress.heard(round_, sent_us, now_us)
@@ -347,9 +395,9 @@ def advance_commit_index(state: State, leadership: Leadership) -> bool:
     """
     leadership.may_commit = False
     match_indexes = {
-        identity: p.match_index
-        for identity, p in leadership.progress.items()
-        if not p.has_lost_data
+        identity: progress.match_index
+        for identity, progress in leadership.progress.items()
+        if not progress.has_lost_data
     }
     # The leader sends entries while it writes them, so its own log may be ahead of its disk.
     match_indexes[state.identity] = leadership.persisted_index
@@ -374,77 +422,134 @@ def flush(
     asked: Collection[ServerId] | None,
     now_us: int,
 ) -> list[tuple[ServerId, ToFollower]]:
-    """Return the leader's messages to send at the end of a step, as far as congestion control
-    allows for each follower.
+    """Return the leader's messages to send at the end of a step, including retransmissions.
 
-    If `heartbeat` is true, every follower gets a message, and unanswered probes of a follower's log
-    are repeated. If `asked` is given, a new round begins, and the followers in `asked` get a
-    message to answer. Followers that need the same entries share one message object.
-
-    A follower gets entries only after it has reported that it supports the log's feature level.
+    If `heartbeat` is true, every follower gets a message. If `asked` is given, a new round begins,
+    and the followers in `asked` get a message to answer. That confirms the leadership for reads.
     """
-    round_ = state.replication.round + 1
-    level = state.log.level
-    last_index = state.log.last_index
-    commit_index = _commit_index_to_send(state)
-    built: _Built = {}
-    sent: list[tuple[ServerId, ToFollower]] = []
+    # Each step below lowers this deadline if it leaves work for a later call.
     leadership.send_deadline_us = NEVER
 
-    for follower, progress in leadership.progress.items():
-        transfer = progress.entries
-        early = progress.early
-        is_late = early.round > 0 and early.take(
-            progress.acknowledged_round, progress.has_unacknowledged, now_us
-        )
-        if beats := heartbeat or is_late:
-            progress.probe_sent = False
+    late = _find_losses(leadership, now_us)
 
+    heartbeat_to = leadership.progress if heartbeat else late
+    sent, awaited = _choose_messages(state, leadership, heartbeat_to, asked or (), now_us)
+
+    # An early heartbeat causes no further one, so a follower that is down gets only regular ones.
+    _plan_next_check(state, leadership, awaited - late, now_us)
+
+    if sent or asked is not None:
+        state.replication.round += 1
+        leadership.rounds_sent_us.append(now_us)
+        leadership.rounds_committed.append(state.commit_index)
+
+    if heartbeat:
+        leadership.heartbeat_deadline_us = now_us + state.configuration.heartbeat_us
+    return sent
+
+
+def _find_losses(leadership: Leadership, now_us: int) -> set[ServerId]:
+    """Step 1 of `flush`: decide what counts as lost, and add it to each follower's `entries.lost`.
+
+    A datagram is lost if later ones have arrived: either several of them, or one so long ago that
+    reordering can't explain it. Silence alone shows no loss, because the follower may be slow.
+    Returns the followers whose answer is late. They need a heartbeat, whose answer shows any loss.
+    """
+    late = set()
+    for follower, progress in leadership.progress.items():
+        timer = progress.early
+        is_answer_expected = timer.round > 0
+        if is_answer_expected:
+            is_late = timer.take(progress.acknowledged_round, progress.has_unacknowledged, now_us)
+            if is_late:
+                late.add(follower)
+
+        transfer = progress.entries
         if transfer.flight.may_have_losses:
             transfer.find_losses(now_us)
+            # A datagram that was overtaken only just now has until this time to arrive.
             due_us = transfer.flight.overtaken_deadline_us()
             leadership.send_deadline_us = min(leadership.send_deadline_us, due_us)
+    return late
+
+
+def _choose_messages(
+    state: State,
+    leadership: Leadership,
+    heartbeat_to: Collection[ServerId],
+    asked: Collection[ServerId],
+    now_us: int,
+) -> tuple[list[tuple[ServerId, ToFollower]], set[ServerId]]:
+    """Step 2 of `flush`: decide what each follower gets. That is the entries that it lacks, or else
+    a message without entries, or nothing.
+
+    Returns the messages, and the followers whose answer must come soon.
+    """
+    log = state.log
+    commit_index = _commit_index_to_send(state)
+    built: _Built = {}
+    sent = []
+    awaited = set()
+
+    for follower, progress in leadership.progress.items():
+        is_heartbeat = follower in heartbeat_to
+        if is_heartbeat:
+            # Step 1 does not track probes, so an unanswered one is repeated with each heartbeat.
+            progress.probe_sent = False
 
         needed_index = progress.next_index
-        if transfer.lost.count and (lost := transfer.unfinished(needed_index)) is not None:
-            needed_index = lost.previous + 1
-        if needed_index <= state.log.base.index:
-            progress.compacted(state.log.base.index)
+        if progress.entries.lost.count:
+            needed_index = _first_lost_index(progress)
+        if needed_index <= log.base.index:
+            # The log no longer has that entry, so the follower may need a snapshot (section 7).
+            progress.compacted(log.base.index)
 
+        # A follower of an older version would not answer entries that it can't decode.
         messages: list[ToFollower] = []
-        if needed_index <= last_index and progress.can_read(level):
+        if needed_index <= log.last_index and progress.can_read(log.level):
             messages = _entries_for(state, leadership, progress, built, now_us)
-        # Nobody waits for the answer to a mere heartbeat, so an idle cluster repeats nothing.
-        is_awaited = (
-            messages
-            or (asked and follower in asked)
-            or (
-                progress.sent_commit_index < commit_index
-                and (beats or _is_notice_due(state, leadership, progress, now_us))
-            )
-        )
-        if not messages and (beats or is_awaited):
-            messages = _without_entries(state, follower, progress, beats, now_us)
-        elif progress.path.loss and _wants_copy(state, progress, messages):
-            messages *= 2
-            transfer.watch(round_, 2, now_us)
+
+        # Writes wait for entries, reads for `asked`, and the follower's watches for the commit
+        # index. Nobody waits for a mere heartbeat, so an idle cluster repeats nothing.
+        if messages or follower in asked:
+            awaited.add(follower)
+        elif progress.sent_commit_index < commit_index:
+            if is_heartbeat or _is_notice_due(state, leadership, progress, now_us):
+                awaited.add(follower)
+
+        if messages:
+            if progress.path.loss:
+                messages = _with_copy_if_cheap(state, progress, messages, now_us)
+        elif is_heartbeat or follower in awaited:
+            messages = _without_entries(state, follower, progress, is_heartbeat, now_us)
 
         for message in messages:
             sent.append((follower, message))
             progress.sent_commit_index = commit_index
             progress.notice_us = None
 
-        if is_awaited and not is_late and state.configuration.has_early_heartbeats:
-            early.expect(round_, progress.has_unacknowledged, now_us)
-        leadership.send_deadline_us = min(leadership.send_deadline_us, early.due_us)
+    return sent, awaited
 
-    if sent or asked is not None:
-        state.replication.round = round_
-        leadership.rounds_sent_us.append(now_us)
-        leadership.rounds_committed.append(state.commit_index)
-    if heartbeat:
-        leadership.heartbeat_deadline_us = now_us + state.configuration.heartbeat_us
-    return sent
+
+def _plan_next_check(
+    state: State, leadership: Leadership, awaited: Collection[ServerId], now_us: int
+) -> None:
+    """Step 3 of `flush`: decide when to look again. The followers in `awaited` get a timer for
+    their answer to the new round, and `flush` runs again when the first timer ends.
+    """
+    round_ = state.replication.round + 1
+    for follower, progress in leadership.progress.items():
+        timer = progress.early
+        if follower in awaited and state.configuration.has_early_heartbeats:
+            timer.expect(round_, progress.has_unacknowledged, now_us)
+        leadership.send_deadline_us = min(leadership.send_deadline_us, timer.due_us)
+
+
+def _first_lost_index(progress: Progress) -> Index:
+    """The index of the first entry that must be sent to a follower again. There must be one."""
+    message = progress.entries.unfinished(progress.next_index)
+    assert message is not None
+    return message.previous + 1
 
 
 def _without_entries(
@@ -462,8 +567,10 @@ def _without_entries(
         if progress.level is None:
             return []
         return [LeftBehind(state.current_term, round_, state.log.level_at(state.commit_index))]
+
     if is_heartbeat:
-        progress.entries.watch(round_, 1, now_us)
+        # Its answer shows that it has overtaken all earlier messages that are still missing.
+        progress.entries.watch(round_, answers=1, now_us=now_us)
     return [_build(state, previous, previous)]
 
 
@@ -482,31 +589,43 @@ def _is_notice_due(state: State, leadership: Leadership, progress: Progress, now
     delay_us = state.configuration.commit_notice_us
     if not is_idle or not delay_us:
         return False
+
     if progress.notice_us is None:
         progress.notice_us = now_us + delay_us
     if now_us >= progress.notice_us:
         return True
+
     leadership.send_deadline_us = min(leadership.send_deadline_us, progress.notice_us)
     return False
 
 
 def _commit_index_to_send(state: State) -> Index:
     # A command for a user's state machine may be skipped until the leader has applied it.
-    return state.skipping.applied_index if state.configuration.machine else state.commit_index
+    if state.configuration.machine:
+        return state.skipping.applied_index
+    return state.commit_index
 
 
-def _wants_copy(state: State, progress: Progress, messages: list[ToFollower]) -> bool:
-    """Whether to send a follower's `messages` twice. Only a single datagram on a lossy path is
-    duplicated.
+def _with_copy_if_cheap(
+    state: State, progress: Progress, messages: list[ToFollower], now_us: int
+) -> list[ToFollower]:
+    """Return a follower's `messages`, twice if they are a single datagram on a lossy path.
 
     A lost message delays all later entries by a round trip. A copy prevents that, and costs little
     while nothing else waits and the window is mostly unused.
     """
-    if len(messages) != 1 or datagram_count(messages[0])[1] > 1:
-        return False
+    _, datagrams = datagram_count(messages[0])
+    if len(messages) > 1 or datagrams > 1:
+        return messages
+
     path = progress.path
     is_idle = progress.next_index > state.log.last_index and progress.mode is Mode.REPLICATE
-    return is_idle and path.is_lossy and 2 * path.in_flight_bytes < path.window_bytes
+    has_room = 2 * path.in_flight_bytes < path.window_bytes
+    if not (is_idle and path.is_lossy and has_room):
+        return messages
+
+    progress.entries.watch(state.replication.round + 1, answers=2, now_us=now_us)
+    return messages * 2
 
 
 def _entries_for(
@@ -524,26 +643,30 @@ def _entries_for(
     messages: list[ToFollower] = []
     while transfer.lost.count or progress.next_index <= state.log.last_index:
         if not path.may_send(now_us):
+            # Congestion control holds back retransmissions too, because overload causes losses.
             leadership.send_deadline_us = min(leadership.send_deadline_us, path.next_send_us())
             break
 
-        message = transfer.unfinished(progress.next_index) or _next_new(state, progress)
+        # A message is unfinished if it was lost, or if only some of its pieces were sent.
+        message = transfer.unfinished(progress.next_index)
+        if message is None:
+            message = _next_new(state, progress)
         if message is None:
             break
 
         numbers = transfer.send(message, round_, now_us)
         key = (message.previous, message.last, message.piece_bytes, numbers)
         if key not in built:
-            # A repetition must end where the first copy ended: the follower finds the next message
-            # in its buffer by this index.
-            built[key] = (
-                _build_pieces(state, message, numbers)
-                if message.piece_bytes
-                else _build(state, message.previous, message.last)
-            )
+            if message.piece_bytes:
+                built[key] = _build_pieces(state, message, numbers)
+            else:
+                # A repetition must end where the first copy ended: the follower finds the next
+                # message in its buffer by this index.
+                built[key] = _build(state, message.previous, message.last)
         messages.append(built[key])
 
-        if numbers.stop == message.count:
+        is_sent_completely = numbers.stop == message.count
+        if is_sent_completely:
             progress.next_index = max(progress.next_index, message.last + 1)
     return messages
 
@@ -552,12 +675,17 @@ def _probe_for(state: State, progress: Progress) -> list[ToFollower]:
     """Return a probe: one AppendEntries that tests whether the follower's log matches before
     `next_index`. The list is empty if no probe is due.
     """
-    is_waiting = progress.mode is Mode.SNAPSHOT or progress.probe_sent
-    if is_waiting or (message := _next_new(state, progress)) is None:
+    if progress.mode is Mode.SNAPSHOT or progress.probe_sent:
         return []
+    message = _next_new(state, progress)
+    if message is None:
+        return []
+
     progress.probe_sent = True
-    last = message.previous if message.piece_bytes else message.last  # pieces wait for the answer
-    return [_build(state, message.previous, last)]
+    if message.piece_bytes:
+        # The pieces of a large entry would be wasted if the logs don't agree, so they wait.
+        return [_build(state, message.previous, message.previous)]
+    return [_build(state, message.previous, message.last)]
 
 
 def _next_new(state: State, progress: Progress) -> SentMessage | None:
@@ -585,7 +713,9 @@ def _next_new(state: State, progress: Progress) -> SentMessage | None:
 def lag_bytes(state: State, progress: Progress) -> int:
     """The size of the committed entries in the log that a follower lacks."""
     first = max(progress.estimated_last_index, state.log.base.index) + 1
-    return state.log.bytes_between(first, state.commit_index) if first <= state.commit_index else 0
+    if first > state.commit_index:
+        return 0
+    return state.log.bytes_between(first, state.commit_index)
 
 
 def heard_from_quorum_us(state: State, now_us: int) -> int:
@@ -597,18 +727,25 @@ def heard_from_quorum_us(state: State, now_us: int) -> int:
     """
     level = state.log.level
     leadership = state.as_leader
-    heard = {
-        identity: leadership.elected_us if p.last_heard_us is None else p.last_heard_us
-        for identity, p in leadership.progress.items()
-        if not p.has_lost_data and (p.level is None or p.can_read(level))
-    }
+    heard = {}
+    for identity, progress in leadership.progress.items():
+        is_outdated = progress.level is not None and not progress.can_read(level)
+        if progress.has_lost_data or is_outdated:
+            continue
+        if progress.last_heard_us is None:
+            heard[identity] = leadership.elected_us  # its silence counts only from the election
+        else:
+            heard[identity] = progress.last_heard_us
+
     heard[state.identity] = now_us
     return quorum_value(state.membership, heard, absent=-NEVER)
 
 
 def _build(state: State, previous: Index, last: Index) -> AppendEntries:
     """The message of the next round with the entries after `previous` up to `last`."""
-    entries = tuple(state.log.between(previous + 1, last)) if last > previous else ()
+    entries: tuple[Entry, ...] = ()
+    if last > previous:
+        entries = tuple(state.log.between(previous + 1, last))
     return AppendEntries(*_first_fields(state, previous), entries)
 
 

@@ -11,7 +11,7 @@ To understand the code, read `step`, then `_receive_message` and the handler of 
 
 from __future__ import annotations
 
-from collections.abc import Collection, Hashable, Sequence
+from collections.abc import Collection, Hashable, Iterable, Sequence
 from random import Random
 from typing import assert_never
 
@@ -96,6 +96,7 @@ from raftudp.core.consensus.outputs import (
     Refusal,
     ServerStatus,
 )
+from raftudp.core.consensus.progress import Progress
 from raftudp.core.consensus.recovered import RecoveredState
 from raftudp.core.consensus.replication_messages import (
     AppendEntries,
@@ -175,10 +176,14 @@ class Server:
         assert not state.instance_ended, "an instance that is over takes no step"
 
         before = invariants.before_step(state)
-        outputs = self._outputs = Outputs()
+        outputs = Outputs()
+        self._outputs = outputs
 
-        may_have_burst = len(inputs) > 1 and state.role is not Role.LEADER
-        events = bursts.joined(state, inputs) if may_have_burst else inputs
+        events: Iterable[Input] = inputs
+        if len(inputs) > 1 and state.role is not Role.LEADER:
+            # Consecutive AppendEntries cost a follower less if it processes them as one.
+            events = bursts.joined(state, inputs)
+
         for event in events:
             if isinstance(event, AddressedMessage):
                 self._receive_message(event, now_us)
@@ -237,67 +242,57 @@ class Server:
             # One step delivers a limited number of committed entries. The rest is due now.
             return 0
 
+        deadlines_us = [
+            state.election.deadline_us,
+            state.shutdown.leave_deadline_us,
+            state.shutdown.stop_deadline_us,
+        ]
+        if state.candidacy is not None:
+            deadlines_us.append(state.candidacy.resend_deadline_us)
+
         is_discovering = (
             state.leader is None
             or state.rollback.check is not None
             or state.discovery.has_wrong_address
         )
-        deadline_us = min(
-            state.election.deadline_us,
-            NEVER if state.candidacy is None else state.candidacy.resend_deadline_us,
-            state.discovery.deadline_us if is_discovering else NEVER,
-            state.shutdown.leave_deadline_us,
-            state.shutdown.stop_deadline_us,
-        )
+        if is_discovering:
+            deadlines_us.append(state.discovery.deadline_us)
 
         leadership = state.leadership
-        if leadership is None:
-            return deadline_us
-        return min(
-            deadline_us,
-            leadership.heartbeat_deadline_us,
-            leadership.send_deadline_us,
-            leadership.read_deadline_us if leadership.waiting_reads else NEVER,
-            NEVER if leadership.transfer is None else leadership.transfer.deadline_us,
-        )
+        if leadership is not None:
+            deadlines_us.append(leadership.heartbeat_deadline_us)
+            deadlines_us.append(leadership.send_deadline_us)
+            if leadership.waiting_reads:
+                deadlines_us.append(leadership.read_deadline_us)
+            if leadership.transfer is not None:
+                deadlines_us.append(leadership.transfer.deadline_us)
+
+        return min(deadlines_us)
 
     def status(self, now_us: int) -> ServerStatus:
         """Return a read-only copy of the server's state."""
         state = self._state
         leadership = state.leadership
-        last_index = state.log.last_index
 
-        followers: tuple[FollowerStatus, ...] = ()
+        followers = []
         if leadership is not None:
-            followers = tuple(
-                FollowerStatus(
-                    name=identity.name,
-                    match_index=progress.match_index,
-                    lag_entries=last_index - progress.estimated_last_index,
-                    rtt_us=progress.rtt_us and max(progress.rtt_us, progress.delay_us),
-                    last_heard_us=None
-                    if progress.last_heard_us is None
-                    else now_us - progress.last_heard_us,
-                    smoothed_rtt_us=progress.path.rtt_us,
-                    loss=progress.path.loss,
-                    lag_bytes=replication.lag_bytes(state, progress),
-                    is_left_behind=state.is_left_behind(identity),
-                    is_stopping=state.wants_to_stop(identity),
-                    arrived_count=progress.path.arrived_count,
-                    lost_count=progress.path.lost_count,
-                )
-                for identity, progress in leadership.progress.items()
-            )
+            for identity, progress in leadership.progress.items():
+                followers.append(self._follower_status(identity, progress, now_us))
 
+        leader_address = ""
+        if state.leader is not None:
+            leader_address = state.address_of(state.leader)
+
+        is_left_behind = state.cluster is not None and state.levels.left_behind_in == state.cluster
         return ServerStatus(
             identity=state.identity,
             cluster=state.cluster,
             role=state.role,
             term=state.current_term,
             leader=state.leader,
-            leader_address="" if state.leader is None else state.address_of(state.leader),
+            leader_address=leader_address,
             commit_index=state.commit_index,
-            last_log_index=last_index,
+            last_log_index=state.log.last_index,
             last_log_term=state.log.last_term,
             membership=state.membership,
             membership_committed=state.log.membership_index <= state.commit_index,
@@ -308,15 +303,43 @@ class Server:
             is_everyone_empty=discovery.is_everyone_empty(state, now_us),
             is_dismissed=state.discovery.is_dismissed and not state.is_member,
             may_stop=state.shutdown.may_stop,
-            followers=followers,
+            followers=tuple(followers),
             cluster_seen=state.discovery.cluster_seen,
             leader_seen=state.discovery.leader_seen,
             long_round_trip=timeouts.long_round_trip(state),
             level=state.log.level,
             too_old_members=levels.too_old_members(state),
             opened_at=state.opened_at,
-            is_left_behind=state.cluster is not None
-            and state.levels.left_behind_in == state.cluster,
+            is_left_behind=is_left_behind,
+        )
+
+    def _follower_status(
+        self, identity: ServerId, progress: Progress, now_us: int
+    ) -> FollowerStatus:
+        state = self._state
+
+        # The first response to a round need not wait for the disk, so it can hide a slow one.
+        rtt_us = progress.rtt_us
+        if rtt_us:
+            rtt_us = max(rtt_us, progress.delay_us)
+
+        heard_ago_us = None
+        if progress.last_heard_us is not None:
+            heard_ago_us = now_us - progress.last_heard_us
+
+        return FollowerStatus(
+            name=identity.name,
+            match_index=progress.match_index,
+            lag_entries=state.log.last_index - progress.estimated_last_index,
+            rtt_us=rtt_us,
+            last_heard_us=heard_ago_us,
+            smoothed_rtt_us=progress.path.rtt_us,
+            loss=progress.path.loss,
+            lag_bytes=replication.lag_bytes(state, progress),
+            is_left_behind=state.is_left_behind(identity),
+            is_stopping=state.wants_to_stop(identity),
+            arrived_count=progress.path.arrived_count,
+            lost_count=progress.path.lost_count,
         )
 
     @property
@@ -365,7 +388,9 @@ class Server:
         """The size of the entries after `index`. Entries that were compacted do not count."""
         log = self._state.log
         first = max(index, log.base.index) + 1
-        return log.bytes_between(first, log.last_index) if first <= log.last_index else 0
+        if first > log.last_index:
+            return 0
+        return log.bytes_between(first, log.last_index)
 
     @property
     def first_log_index(self) -> Index:
@@ -409,6 +434,7 @@ class Server:
         sender = addressed.sender
         message: Message = message_of(addressed.message)  # unwraps a `Run` of pieces
 
+        # A member that names this cluster has the first membership, so it need not be forwarded.
         if (
             sender not in state.joined_members
             and state.cluster is not None
@@ -423,23 +449,27 @@ class Server:
 
         if isinstance(message, (AppendEntries, EntryPiece)):
             self._on_append_entries(addressed, message, now_us)
-        elif isinstance(message, AppendEntriesResponse):
-            if self._check_term(sender, message.term, now_us) and (leadership := state.leadership):
+        elif isinstance(message, InstallSnapshot):
+            self._on_install_snapshot(addressed, message, now_us)
+        elif isinstance(message, (AppendEntriesResponse, EntryPiecesReceived, PiecesReceived)):
+            # Only the leader of the answer's term has a use for it.
+            is_current = self._check_term(sender, message.term, now_us)
+            leadership = state.leadership
+            if not is_current or leadership is None:
+                return
+
+            if isinstance(message, AppendEntriesResponse):
                 lost_data = replication.handle_response(state, leadership, sender, message, now_us)
                 if lost_data:
                     self._send(sender, Evicted(state.current_term))
                 if leadership.transfer is not None:
                     self._send_timeout_now(only_to=sender)
-        elif isinstance(message, InstallSnapshot):
-            self._on_install_snapshot(addressed, message, now_us)
-        elif isinstance(message, PiecesReceived):
-            if self._check_term(sender, message.term, now_us) and (leadership := state.leadership):
+            elif isinstance(message, EntryPiecesReceived):
+                replication.handle_pieces_received(state, leadership, sender, message, now_us)
+            else:
                 progress = snapshotting.handle_response(state, sender, message, now_us)
                 if progress is not None:
                     replication.note_heard(state, leadership, progress, message.round, now_us)
-        elif isinstance(message, EntryPiecesReceived):
-            if self._check_term(sender, message.term, now_us) and (leadership := state.leadership):
-                replication.handle_pieces_received(state, leadership, sender, message, now_us)
         else:
             self._on_rare_message(addressed, message, now_us)
 
@@ -451,10 +481,10 @@ class Server:
         state = self._state
         message = addressed.message
         if isinstance(message, DiscoveryMessage):
-            is_addressed = addressed.receiver == ServerId(state.identity.name, ANY_INSTANCE)
-            return is_addressed and (
-                addressed.cluster is None or self._check_epoch(addressed, addressed.cluster)
-            )
+            # Its sender may know neither this instance nor any cluster.
+            if addressed.receiver != ServerId(state.identity.name, ANY_INSTANCE):
+                return False
+            return addressed.cluster is None or self._check_epoch(addressed, addressed.cluster)
 
         if addressed.receiver != state.identity or addressed.cluster is None:
             return False
@@ -593,14 +623,17 @@ class Server:
         )
 
         if isinstance(message, EntryPiece):
-            joined = replication.join_pieces(state, message, piece_of(addressed.message)[2])
+            _, _, numbers = piece_of(addressed.message)
+            joined = replication.join_pieces(state, message, numbers)
             if isinstance(joined, EntryPiecesReceived):
                 self._answer_leader(leader, joined)
                 return
             message = joined
 
         known = (state.log.membership_index, state.log.membership_term)
-        self._answer_leader(leader, replication.handle_append_entries(state, message))
+        answer = replication.handle_append_entries(state, message)
+        self._answer_leader(leader, answer)
+
         # A membership is in force as soon as it is in the log, and ends if it is truncated. So this
         # server may have gained or lost its vote.
         if known != (state.log.membership_index, state.log.membership_term):
@@ -615,30 +648,31 @@ class Server:
             state.note(Action.OUTDATED, state.identity)
 
         if not self._check_term(leader, message.term, now_us):
-            self._send(
-                leader,
-                rejection(state.current_term, round_=0, rejected_index=0, hint=(0, 0), level=0),
+            refusal = rejection(
+                state.current_term, round_=0, rejected_index=0, hint=(0, 0), level=0
             )
+            self._send(leader, refusal)
         elif state.role is not Role.LEADER:
             transitions.recognise_leader(state, leader, now_us)
-            self._send(
-                leader,
-                rejection(
-                    state.current_term,
-                    round_=message.round,
-                    rejected_index=0,
-                    hint=(0, 0),
-                    level=supported,
-                ),
+            # The level in this answer tells the leader when this server has been upgraded.
+            sign_of_life = rejection(
+                state.current_term,
+                round_=message.round,
+                rejected_index=0,
+                hint=(0, 0),
+                level=supported,
             )
+            self._send(leader, sign_of_life)
 
     def _answer_leader(
         self, leader: ServerId, answer: AppendEntriesResponse | EntryPiecesReceived
     ) -> None:
+        """Send an answer, in place of the latest ones of this step that it makes redundant."""
         sent = self._outputs.messages
-        while (
-            sent and sent[-1].receiver == leader and replication.replaces(answer, sent[-1].message)
-        ):
+        while sent:
+            latest = sent[-1]
+            if latest.receiver != leader or not replication.replaces(answer, latest.message):
+                break
             sent.pop()
         self._send(leader, answer)
 
@@ -698,7 +732,7 @@ class Server:
                 self._send(sender, found)
             return
 
-        if message.nonce:
+        if message.nonce:  # only a server that has restarted from its disk sends one
             stop_permission.handle_restart(state, sender)
 
         answer = discovery.handle_discovery_message(
@@ -1014,7 +1048,9 @@ class Server:
         assert state.cluster is not None
         index = state.log.opening(state.cluster)
         if index is None:
-            level = levels.first_level(state, wanted_level if state.is_new_cluster else 0, now_us)
+            if not state.is_new_cluster:
+                wanted_level = 0  # members of a recovered cluster may return with an older version
+            level = levels.first_level(state, wanted_level, now_us)
             if level is None:
                 self._answer(token, Refusal.NOT_READY)
                 return
@@ -1037,17 +1073,22 @@ class Server:
         sends the request that early.
         """
         state = self._state
-        refusal = self._commands_refusal([b""])
+        refusal = self._commands_refusal([b""])  # whatever refuses all commands refuses this too
         member = ""
-        find_obstacle = levels.obstacle_for_quorum if is_forced else levels.obstacle
 
-        if refusal is Refusal.NOT_OPEN and state.cluster and state.cluster.epoch > FIRST_EPOCH:
-            refusal = None if state.as_leader.transfer is None else Refusal.TRANSFERRING
+        is_recovered = state.cluster is not None and state.cluster.epoch > FIRST_EPOCH
+        if refusal is Refusal.NOT_OPEN and is_recovered:
+            refusal = None
+            if state.as_leader.transfer is not None:
+                refusal = Refusal.TRANSFERRING
 
         if refusal is None and not levels.is_committed(state, level):
             refusal = Refusal.NOT_READY
             if state.log.level < level:
-                obstacle = find_obstacle(state, level, now_us)
+                if is_forced:
+                    obstacle = levels.obstacle_for_quorum(state, level, now_us)
+                else:
+                    obstacle = levels.obstacle(state, level, now_us)
                 if obstacle is None:
                     replication.append(state, [Entry(state.current_term, EntryKind.LEVEL, level)])
                 else:
@@ -1188,11 +1229,11 @@ class Server:
         state = self._state
         leadership = state.leadership
         if leadership is None:
-            if (
-                state.snapshots.has_new_pieces
-                and (answer := snapshotting.respond(state)) is not None
-            ):
-                self._send(*answer)
+            # A follower gives one answer to all pieces of a snapshot that came in this step.
+            if state.snapshots.has_new_pieces:
+                answer = snapshotting.respond(state)
+                if answer is not None:
+                    self._send(*answer)
             return
 
         if leadership.may_commit:
@@ -1202,13 +1243,18 @@ class Server:
 
         heartbeat = now_us >= leadership.heartbeat_deadline_us
         if heartbeat:
-            if (noop := leadership_transfer.watch_own_disk(state, now_us)) is not None:
-                replication.append(state, [noop])
+            self._check_own_disk(now_us)
             self._update_membership(now_us)
 
+        has_new_reads = False
+        if leadership.unindexed_reads:
+            has_new_reads = reading.index(state, leadership)
+        has_late_reads = bool(leadership.waiting_reads) and now_us >= leadership.read_deadline_us
+
+        # Reads and some answers to administrators wait until a quorum has answered a new round,
+        # which proves that this server still leads (dissertation, section 6.4).
         asked: Collection[ServerId] | None = None
-        has_new_reads = leadership.unindexed_reads and reading.index(state, leadership)
-        if has_new_reads or (leadership.waiting_reads and now_us >= leadership.read_deadline_us):
+        if has_new_reads or has_late_reads:
             asked = reading.choose_followers(state, leadership, now_us)
         if leadership.unconfirmed_answers and membership_change.needs_round(state):
             asked = leadership.progress
@@ -1216,10 +1262,7 @@ class Server:
         for follower, message in replication.flush(state, leadership, heartbeat, asked, now_us):
             self._send(follower, message)
         if heartbeat:
-            self._forward_first_membership()
-            self._send_timeout_now()
-            for receiver, discovery_message in discovery.messages_of_leader(state, now_us):
-                self._send(receiver, discovery_message)
+            self._repeat_other_messages(now_us)
 
         outputs = self._outputs
         outputs.serves_snapshot = snapshotting.is_served(state, leadership)
@@ -1235,6 +1278,19 @@ class Server:
             answered_round = reading.answered_round(state, leadership)
             for confirmed in membership_change.take_confirmed(state, answered_round):
                 self._answer(*confirmed)
+
+    def _check_own_disk(self, now_us: int) -> None:
+        """Prepare a handover if this leader's disk is far behind. A NOOP tests the other disks."""
+        noop = leadership_transfer.watch_own_disk(self._state, now_us)
+        if noop is not None:
+            replication.append(self._state, [noop])
+
+    def _repeat_other_messages(self, now_us: int) -> None:
+        """Send the leader's messages that are repeated with heartbeats until they take effect."""
+        self._forward_first_membership()
+        self._send_timeout_now()
+        for receiver, message in discovery.messages_of_leader(self._state, now_us):
+            self._send(receiver, message)
 
     def _update_membership(self, now_us: int) -> None:
         """Advance the pending joins and removals, and append at most one membership change."""
@@ -1297,16 +1353,26 @@ class Server:
     def _forward_first_membership(self) -> None:
         state = self._state
         not_joined = first_membership.not_joined(state)
-        found = first_membership.message_to_forward(state) if not_joined else None
-        if found is not None:
-            for other in not_joined:
-                if found.membership.is_filled_by(other):
-                    self._send(other, found)
+        if not not_joined:
+            return
+
+        message = first_membership.message_to_forward(state)
+        if message is None:
+            return
+
+        for other in not_joined:
+            if message.membership.is_filled_by(other):
+                self._send(other, message)
 
     def _send_timeout_now(self, only_to: ServerId | None = None) -> None:
+        """Tell the target of a leadership transfer to campaign, if it has the whole log."""
         ready = leadership_transfer.message(self._state)
-        if ready is not None and only_to in (None, ready[0]):
-            self._send(*ready)
+        if ready is None:
+            return
+
+        target, message = ready
+        if only_to is None or only_to == target:
+            self._send(target, message)
 
     def _change_membership(self, change: NextMembership) -> None:
         """Append a membership. It is in force immediately."""
@@ -1325,18 +1391,21 @@ class Server:
         # The members must come first in `progress`, and in their order, so it is built anew.
         known = leadership.progress
         leadership.progress = {}
-        wanted = [*state.others(), *(n.identity for n in leadership.newcomers.values())]
-        for identity in dict.fromkeys(wanted):
-            if identity in known or state.membership.is_filled_by(identity):
-                fresh = known.get(identity) or state.new_progress(identity, state.log.last_index)
-                leadership.progress[identity] = fresh
+        for identity in state.others():
+            progress = known.get(identity)
+            if progress is None:
+                progress = state.new_progress(identity, state.log.last_index)
+            leadership.progress[identity] = progress
+        for newcomer in leadership.newcomers.values():
+            if newcomer.identity in known:
+                leadership.progress[newcomer.identity] = known[newcomer.identity]
 
-        leadership.stopping = {
-            i: at for i, at in leadership.stopping.items() if i in leadership.progress
-        }
-        leadership.released = {
-            i: at for i, at in leadership.released.items() if i in leadership.progress
-        }
+        for times in (leadership.stopping, leadership.released):
+            for identity in list(times):
+                if identity not in leadership.progress:
+                    del times[identity]
+
+        # The new quorum may already have entries that the old one lacked.
         leadership.may_commit = True
 
     def _end_if_replaced(self, committed: Membership, index: Index) -> None:

@@ -148,9 +148,14 @@ class State:
     def address(self) -> str:
         """The address of this server: `host:port`."""
         name = self.identity.name
-        expected = next((address for peer, address in self.configuration.peers if peer == name), "")
+        for peer, address in self.configuration.peers:
+            if peer == name and address:
+                return address
+
         member = self.membership.member(name)
-        return expected or (member.address if member is not None else "")
+        if member is None:
+            return ""
+        return member.address
 
     def address_of(self, server: ServerId) -> str:
         """The address of a member: `host:port`, or empty if unknown.
@@ -162,8 +167,11 @@ class State:
         member = self.membership.member(server.name)
         if member is None:
             return ""
-        before, told = self.discovery.reported_addresses.get(server, ("", ""))
-        return told if before == member.address else member.address
+
+        replaced, reported = self.discovery.reported_addresses.get(server, ("", ""))
+        if replaced == member.address:
+            return reported
+        return member.address
 
     @property
     def is_new_cluster(self) -> bool:
@@ -261,10 +269,13 @@ class State:
         released_us = self.as_leader.released.get(identity)
         if released_us is None:
             return False
+
         progress = self.as_leader.progress.get(identity)
-        heard_us = None if progress is None else progress.last_heard_us
+        if progress is None or progress.last_heard_us is None:
+            return True
+
         timeout_us = RELEASE_ELECTION_TIMEOUTS * self.configuration.election_timeout_us_maximum
-        return heard_us is None or heard_us <= released_us + timeout_us
+        return progress.last_heard_us <= released_us + timeout_us
 
     def wants_to_stop(self, identity: ServerId) -> bool:
         """Whether this member waits for permission to stop, or `is_released`."""
