@@ -95,13 +95,15 @@ async def put(
     # A plain put needs no transaction.
     if lease is None and not keep_lease and not must_exist:
         return await run(client, calls.put(key, value, ttl), Written, timeout)
+
     calls.check_one_lifetime(ttl, lease, keep_lease)
-    if ttl is not None:
+    if ttl is not None:  # a time to live excludes a lease, so `must_exist` is set
         return await _replace_for(client, key, value, ttl, timeout)
-    call = keyspace_of(client).put_with_lease(
+
+    swapped = await keyspace_of(client).put_with_lease(
         key, value, lease, keep_lease=keep_lease, must_exist=must_exist, timeout=timeout
     )
-    return Written(*(await call)[1:])
+    return Written(swapped.revision, swapped.request_id)
 
 
 async def _replace_for(

@@ -232,10 +232,12 @@ class Link:
         """Start an operation, as `Session.submit` does, and return its handle. The operation is
         sent by the next `send`, or at once if many operations are unsent.
         """
-        deadline_us += -deadline_us % DEADLINE_STEP_US
-        handle = self.session.submit(operation, time_us, deadline_us)
+        until_next_step_us = -deadline_us % DEADLINE_STEP_US
+        handle = self.session.submit(operation, time_us, deadline_us + until_next_step_us)
+
         self._unsent += 1
-        if self._unsent >= (READS_AT_A_TIME if type(operation) is Get else WRITES_AT_A_TIME):
+        unsent_maximum = READS_AT_A_TIME if type(operation) is Get else WRITES_AT_A_TIME
+        if self._unsent >= unsent_maximum:
             self.send(time_us)
         return handle
 
@@ -266,7 +268,7 @@ class Link:
         arrived = self.socket.receive_segments(maximum)
         time_us = monotonic_us()
         for opened, address in decrypt_batch(self._decryptor, arrived):
-            if not isinstance(opened, str):
+            if not isinstance(opened, str):  # a string says why the datagram was refused
                 self._take(opened, address, time_us)
         self.session.handle_timer(time_us)
         return time_us
@@ -303,6 +305,7 @@ class Link:
 
         session = self.session
         if session.is_quiet and not self._addresses.has_news:
+            # Only the fast path can have something to send.
             request = session.take_request(time_us)
             if request is not None:
                 self._send_request(*request, time_us)
@@ -312,12 +315,14 @@ class Link:
             self._addresses.take_report(*reported)
         held: list[Outgoing] = []
         if self._addresses.refresh():
+            # Requests that waited for the address of their server get another try.
             held = self._held
             self._held = []
         while self._addresses.moved:
             session.note_moved(self._addresses.moved.pop(), time_us)
 
-        unresolved = self._send(held + session.take_outgoing(time_us), time_us)
+        outgoing = held + session.take_outgoing(time_us)
+        unresolved = self._send(outgoing, time_us)
         if unresolved or session.roster.maybe_moved or self._addresses.spares_to_try:
             self._look_for_addresses(unresolved, time_us)
 

@@ -261,6 +261,7 @@ class SessionThread:
             return self._take_while_running(outcome, timeout_s)
         except Empty:
             self.interrupt(outcome)
+
         self.require_process()
         if changes_nothing(operation):
             return NoAnswer(f"no answer: {STANDS_STILL}", "slow")
@@ -291,7 +292,10 @@ class SessionThread:
                 answer = answers.get(timeout=wait_s)
             except Empty:
                 if monotonic_us() >= end_us:
-                    checks = checks + 1 if turns == self._turns else 0
+                    if turns == self._turns:
+                        checks += 1
+                    else:
+                        checks = 0  # the thread has run since the previous check
                     wait_s = STANDSTILL_CHECK_S
                     turns = self._turns
                     self.wake()

@@ -137,18 +137,15 @@ class FastPathSession(Session):
         if path is None and not self._requests.by_handle:
             path = self._find_path()
 
-        if (
-            path is not None
-            and self._request is None
-            and self._may_take(path, operation)
-            and not (
-                self.terms.is_followed and now_us >= self.terms.due_us.get(path.leader.address, 0)
-            )
-        ):
-            assert isinstance(operation, _OPERATIONS)
-            handle = next(self._handles)
-            self._request = _Request(handle, operation, now_us, deadline_us)
-            return handle
+        if path is not None and self._request is None and self._may_take(path, operation):
+            # A check of the leader's term is a second request, which only the ordinary code sends.
+            terms = self.terms
+            is_check_due = terms.is_followed and now_us >= terms.due_us.get(path.leader.address, 0)
+            if not is_check_due:
+                assert isinstance(operation, _OPERATIONS)
+                handle = next(self._handles)
+                self._request = _Request(handle, operation, now_us, deadline_us)
+                return handle
 
         if path is not None or self.is_quiet:
             self._leave()
@@ -216,7 +213,8 @@ class FastPathSession(Session):
             writes = path.writes
             request.number = sequence = writes.next_idle_sequence()
             request.attempt = self._writes.next_attempt()
-            head = (writes.client_id, writes.opened_at, sequence, sequence)
+            first_incomplete = sequence  # no other write is pending on the fast path
+            head = (writes.client_id, writes.opened_at, sequence, first_incomplete)
             if isinstance(operation, Increment):
                 command = encode_command(Command(*head, operation))
             else:
@@ -229,6 +227,8 @@ class FastPathSession(Session):
 
         request.asked_us = now_us
         request.message = message
+
+        # The fast path repeats nothing. When the first timer is due, the ordinary code takes over.
         timers = self._response_timers
         early_us = now_us + timers.early.calls.wait_us(type(message), now_us)
         request.due_us = min(early_us, now_us + timers.soonest_us, request.deadline_us)
@@ -267,15 +267,17 @@ class FastPathSession(Session):
                 if sequence == request.number and outcome is Outcome.DONE:
                     value = Written(revision, f"{writes.request_prefix}{sequence}")
         elif not is_write and type(answer) is ReadAnswer and len(answer.results) == 1:
-            if answer.results[0].request == request.number:
+            result = answer.results[0]
+            if result.request == request.number:
                 revision = answer.applied_index
-                value = found(operation.key, answer.results[0], revision)
+                value = found(operation.key, result, revision)
         if value is None:
             return False
 
         seen = self._requests.seen_keys
-        leader = path.leader
         seen.highest = max(seen.highest, revision)
+
+        leader = path.leader
         leader.answered_us = now_us
         leader.unanswered_count = 0
         self._response_timers.answered(leader, request.asked_us)
@@ -331,7 +333,8 @@ class FastPathSession(Session):
             self._start(handle, operation, submitted_us)
             return
 
-        delivery = Delivery(request.message, path.sender[2], request.asked_us)
+        _, _, cluster = path.sender
+        delivery = Delivery(request.message, cluster, request.asked_us)
         if not isinstance(operation, Get):
             asked = SentRequest(path.leader, request.number, delivery)
             self._writes.take_over(handle, operation, submitted_us, asked, request.attempt)

@@ -186,15 +186,18 @@ class ReplicatedState:
         # A freeze holds the sessions until its end, also if a restore has replaced the store.
         if self._sessions.is_frozen or self.restore is not None:
             return 0, 0
+        # The native module would drop neither an unfinished command's parts nor results of calls.
         if APPLIER is None or self._parts.term or self._sessions.call_results:
-            return 0, 0  # the native module would not drop results of calls
+            return 0, 0
 
         revisions = self.store.revisions
         only_puts = self.level < SERVING_LEVEL or not revisions.since
+        # The native module takes -1 to mean that the store does not count versions.
+        revision_offset = revisions.offset if self.store.counts_versions else -1
         count, work = APPLIER.apply(
             self._sessions,
             self.keyspace,
-            revisions.offset if self.store.counts_versions else -1,
+            revision_offset,
             only_puts,
             SESSION_OUTSTANDING_MAXIMUM,
             SESSION_RESULTS_MAXIMUM,

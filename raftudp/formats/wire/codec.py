@@ -2,7 +2,8 @@
 
 Encoding is one call of cbor2, because NamedTuples are tuples. Decoding checks the number, types and
 ranges of the fields: any bytes give a valid message or a `DecodeError`. If the native module is
-active, it encodes and decodes the most frequent messages.
+active, its `CODEC` encodes and decodes the most frequent messages. It returns None for all others,
+which the Python code then handles.
 """
 
 from __future__ import annotations
@@ -26,8 +27,11 @@ T = TypeVar("T")
 
 def encode_message(message: Message) -> bytes:
     """Encode a message between servers."""
-    encoded = None if CODEC is None else CODEC.encode(message)
-    return encoded or cbor.encode((code_of(type(message)), *message))
+    if CODEC is not None and (encoded := CODEC.encode(message)):
+        return encoded
+
+    code = code_of(type(message))
+    return cbor.encode((code, *message))
 
 
 def decode_message(data: bytes) -> Message:
@@ -37,8 +41,11 @@ def decode_message(data: bytes) -> Message:
 
 def encode_request(request: Request) -> bytes:
     """Encode a client's request."""
-    encoded = None if CODEC is None else CODEC.encode(request)
-    return encoded or cbor.encode((code_of(type(request)), *fields_of(request)))
+    if CODEC is not None and (encoded := CODEC.encode(request)):
+        return encoded
+
+    code = code_of(type(request))
+    return cbor.encode((code, *fields_of(request)))
 
 
 def decode_request(data: bytes) -> Request:
@@ -48,16 +55,19 @@ def decode_request(data: bytes) -> Request:
 
 def encode_answer(answer: Answer) -> bytes:
     """Encode a replica's answer."""
-    encoded = None if CODEC is None else CODEC.encode(answer)
-    if encoded is not None:
+    if CODEC is not None and (encoded := CODEC.encode(answer)):
         return encoded
-    # Clients up to version 0.6.0 accept no further field. For them it is empty, and is left out.
+
+    # Some answers have gained optional fields at their end, which clients up to version 0.6.0 don't
+    # accept. For those clients the fields are empty, so empty ones are left out.
     fields: tuple[object, ...] = answer
     if type(answer) in GROWN:
         required = len(answer) - len(answer._field_defaults)
         while len(fields) > required and not fields[-1]:
             fields = fields[:-1]
-    return cbor.encode((code_of(type(answer)), *fields))
+
+    code = code_of(type(answer))
+    return cbor.encode((code, *fields))
 
 
 def decode_answer(data: bytes) -> Answer:
@@ -81,15 +91,23 @@ def code_of(message_class: type) -> int:
 
 
 def _decode(kind: Kind, data: bytes, table: Mapping[int, DecoderRow[T]]) -> T:
-    decoded: T | None = None if CODEC is None else CODEC.decode(kind, data)
-    if decoded is not None:
-        return decoded
+    if CODEC is not None:
+        decoded: T | None = CODEC.decode(kind, data)
+        if decoded is not None:
+            return decoded
+
     value = cbor.decode(data)
     if type(value) is not tuple or not value or type(value[0]) is not int:
         raise DecodeError("not an array with a message type")
-    if value[0] not in table:
-        if kind is Kind.REQUEST and len(value) > 1 and value[0] not in CODES.values():
-            return cast("T", UnknownRequest(integer(value[1])))
-        raise DecodeError("unknown message type")
-    _, decode = table[value[0]]
-    return decode(value[1:])
+    code = value[0]
+    fields = value[1:]
+
+    if code in table:
+        _, decode = table[code]
+        return decode(fields)
+
+    # A client of a later version may send a new type of request. Its first field is the request's
+    # number, with which the replica can refuse it.
+    if kind is Kind.REQUEST and fields and code not in CODES.values():
+        return cast("T", UnknownRequest(request=integer(fields[0])))
+    raise DecodeError("unknown message type")

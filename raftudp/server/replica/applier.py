@@ -66,19 +66,22 @@ class Applier:
         end = first + len(entries)
         while (index := state_machine.last_applied + 1) < end and self.work < allowance:
             if self._command is None:
-                if digests.next_index == index - 1:
+                if digests.next_index == state_machine.last_applied:
                     self._snapshots.begin_digest()
-                count = min(1 + (allowance - self.work) // PUT_WORK, ENTRIES_PER_STEP)
-                stop = min(end, index + count)
+
+                affordable = 1 + (allowance - self.work) // PUT_WORK
+                stop = min(end, index + affordable, index + ENTRIES_PER_STEP)
                 if digests.next_index is not None:
+                    # Replicas compare their digests, so each must begin at exactly this index.
                     stop = min(stop, digests.next_index + 1)
-                self._apply_batch(
-                    index, list(entries[index - first : stop - first]), allowance, now_us
-                )
+                batch = list(entries[index - first : stop - first])
+                self._apply_batch(index, batch, allowance, now_us)
                 continue
 
+            # A long command is partly applied. Reads or a snapshot may be waiting for its end.
             is_awaited = state_machine.is_half_applied or self._snapshots.awaits_pause
-            if self._continue(allowance, now_us) and is_awaited and allowance != AT_ONCE:
+            has_finished = self._continue(allowance, now_us)
+            if has_finished and is_awaited and allowance != AT_ONCE:
                 self.has_paused = True
                 return
 

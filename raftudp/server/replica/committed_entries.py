@@ -77,6 +77,8 @@ class CommittedEntries:
         again at once, to learn that a command of the user's state machine has failed."""
         if self._pacing is not None:
             return self._apply_paced(self._pacing, now_us)
+
+        # The budget of an earlier iteration may have ended before all entries were applied.
         if outputs.committed or self._committed > self._state_machine.last_applied:
             self._apply(outputs.first_committed, outputs.committed, now_us)
         return False

@@ -44,6 +44,7 @@ from raftudp.server.replica.storage import Storage
 from raftudp.server.replica.write_barrier import WriteBarrier
 
 _WITH_ENTRIES: Final = frozenset({AppendEntries, EntryPiece, Run})
+"""The types of messages in which a leader sends log entries."""
 
 
 class Instance(NamedTuple):
@@ -103,16 +104,16 @@ class Replica:
         for `data_bytes_maximum`, and `WorkBudget` for `share_work`.
         """
         self._settings = _InstanceSettings(
-            start_instance,
-            make_state_machine,
-            identity,
-            storage.durability,
-            random_bytes,
-            time_of_day_us,
-            client_body_bytes or (lambda _: body_bytes),
-            compaction,
-            snapshot_files,
-            data_bytes_maximum,
+            start_instance=start_instance,
+            make_state_machine=make_state_machine,
+            identity=identity,
+            durability=storage.durability,
+            random_bytes=random_bytes,
+            time_of_day_us=time_of_day_us,
+            client_body_bytes=client_body_bytes or (lambda _: body_bytes),
+            compaction=compaction,
+            snapshot_files=snapshot_files,
+            data_bytes_maximum=data_bytes_maximum,
         )
 
         self._transport = transport
@@ -141,7 +142,9 @@ class Replica:
         """Start an instance. Nothing of the previous one is kept."""
         settings = self._settings
         inputs = self._inputs
-        server, state = self._server, self._state_machine = settings.start_instance(self._now_us)
+        server, state = settings.start_instance(self._now_us)
+        self._server = server
+        self._state_machine = state
         self.instances_started += 1
         inputs.clear()
         self._facts.repeat()
@@ -341,23 +344,29 @@ class Replica:
         while is_urgent:
             inputs = self._inputs.copy()
             self._inputs.clear()
-            is_urgent = self._process_outputs(self._server.step(inputs, self._now_us))
+            outputs = self._server.step(inputs, self._now_us)
+            is_urgent = self._process_outputs(outputs)
+
         is_empty = self.latest_status.role is Role.EMPTY
         is_total_loss = is_empty and self.state(self._now_us) == "total-loss"
         self.service.note_step(self._server, self._now_us, is_total_loss=is_total_loss)
 
     def _run_housekeeping(self) -> None:
         """Run due background work, such as expiry and snapshots, as far as the budget allows."""
-        budget = self.budget
-        schedule = self._schedule
-        now_us = self._now_us
-        run = self._housekeeping.run
-        known = len(self._inputs)
-        if schedule.expiry.is_due(now_us):
-            budget.expiry = run(schedule.expiry, budget.share // 2 or 1, now_us)
-        if schedule.housekeeping.is_due(now_us):
-            budget.housekeeping -= run(schedule.housekeeping, budget.housekeeping, now_us)
-        if len(self._inputs) > known:
+        inputs_before = len(self._inputs)
+
+        if self._schedule.expiry.is_due(self._now_us):
+            allowance = max(self.budget.share // 2, 1)
+            work = self._housekeeping.run(self._schedule.expiry, allowance, self._now_us)
+            self.budget.expiry = work  # it is charged to the next iteration's requests
+
+        if self._schedule.housekeeping.is_due(self._now_us):
+            allowance = self.budget.housekeeping
+            work = self._housekeeping.run(self._schedule.housekeeping, allowance, self._now_us)
+            self.budget.housekeeping -= work
+
+        # This work can queue inputs for the core, such as a command that deletes expired keys.
+        if len(self._inputs) > inputs_before:
             self._step()
 
     def _make_answers(self) -> None:
@@ -366,11 +375,9 @@ class Replica:
         Most writes have their answer already: `WriteRequests` makes it when they are applied.
         """
         budget = self.budget
-        schedule = self._schedule
-        now_us = self._now_us
-        budget.answers -= schedule.answers.run(budget.share, now_us)
-        budget.reads -= schedule.reads.run(budget.reads, now_us)
-        budget.answers -= schedule.sending.run(budget.answers, now_us)
+        budget.answers -= self._schedule.answers.run(budget.share, self._now_us)
+        budget.reads -= self._schedule.reads.run(budget.reads, self._now_us)
+        budget.answers -= self._schedule.sending.run(budget.answers, self._now_us)
 
     def _send_answers(self) -> None:
         self.budget.answers -= self.service.send_answers(self.budget.answers, self._now_us)
@@ -378,11 +385,7 @@ class Replica:
     # ---- outputs, in order
 
     def _process_outputs(self, outputs: Outputs) -> bool:
-        """Process the outputs of a Raft step. Returns whether another step must run at once.
-
-        A leader that has just sent entries needs no extra step to learn that its own write is
-        durable. It can't commit before the followers answer, unless it is the only member.
-        """
+        """Process the outputs of a Raft step. Returns whether another step must run at once."""
         for event in outputs.trace:  # before another server can log what it causes
             self._note(event)
         if outputs.instance_ended:
@@ -397,7 +400,9 @@ class Replica:
         if has_snapshot or snapshots.is_transferring:
             is_urgent = self._transfer_snapshots(outputs)
 
-        is_urgent |= self._committed.apply(outputs, self._now_us)  # also makes answers to writes
+        # Applying the committed entries also makes the answers to their writes.
+        has_command_failed = self._committed.apply(outputs, self._now_us)
+        is_urgent = is_urgent or has_command_failed
         if outputs.proposals or outputs.reads:
             self.service.handle_core_answers(outputs.proposals, outputs.reads, self._now_us)
         self.misaddressed += outputs.misaddressed
@@ -407,19 +412,26 @@ class Replica:
         if snapshots.begin_due(self._now_us):
             self._housekeeping.note_changes(self._now_us)
         if outputs.entries or snapshots.is_log_long:
-            self.budget.housekeeping -= snapshots.compact(self.budget.share // 4 or 1, self._now_us)
+            allowance = max(self.budget.share // 4, 1)
+            self.budget.housekeeping -= snapshots.compact(allowance, self._now_us)
 
+        # Only a leader must learn that its entries are durable: it then counts in their majority.
         if persisted is None or self.latest_status.role is not Role.LEADER:
             return is_urgent
         self._inputs.append(persisted)
+
+        # A leader that has just sent entries needs no extra step for that input. It can't commit
+        # before the followers answer, unless it is the only member.
+        sent_types = {type(sent.message) for sent in outputs.messages}
+        has_sent_entries = bool(sent_types & _WITH_ENTRIES)
         is_alone = len(self.latest_status.membership.members) == 1
-        sends = not _WITH_ENTRIES.isdisjoint([type(sent.message) for sent in outputs.messages])
-        return is_urgent or is_alone or not sends
+        return is_urgent or is_alone or not has_sent_entries
 
     def _transfer_snapshots(self, outputs: Outputs) -> bool:
         """Install, load and send snapshots. Returns whether new inputs were queued for the core."""
-        known = len(self._inputs)
+        inputs_before = len(self._inputs)
         if outputs.installed is not None:
+            # The snapshot replaces the store, so unfinished work on the old one can't continue.
             self._committed.abandon()
             self.service.drop_reading()
 
@@ -431,22 +443,24 @@ class Replica:
         if outputs.pieces:
             identity = self.latest_status.identity
             cluster = self.latest_status.cluster
-            self._transport.send_messages(self._snapshots.fill(outputs.pieces, identity, cluster))
+            messages = self._snapshots.fill(outputs.pieces, identity, cluster)
+            self._transport.send_messages(messages)
 
         if outputs.installed is not None:
             self.service.note_changes(self._now_us)
         self._housekeeping.note_changes(self._now_us)
-        return len(self._inputs) > known
+        return len(self._inputs) > inputs_before
 
     def _restart_empty(self) -> None:
         """The instance has ended: start a new, empty one."""
         self.budget.answers -= self.service.refuse_pending(self._now_us)
         self._snapshots.abandon()
         self._barrier.end_instance()
+
         # A request to stop is for the process, so it must outlast the instance.
-        stops = self.stop_requested
+        stop_requested = self.stop_requested
         self._begin_instance()
-        self.service.administration.stop_requested = stops
+        self.service.administration.stop_requested = stop_requested
 
     def _note(self, event: TraceEvent) -> None:
         self._events.add(event, self._now_us)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
-from itertools import compress
 from typing import Final, TypeVar
 
 from raftudp.core.consensus.state import NEVER
@@ -46,13 +45,12 @@ includes the name and address of the leader.
 NUMBER_BYTES: Final = 9
 """The size of the longest CBOR integer."""
 WRITE_RESULT_BYTES: Final = 1 + NUMBER_BYTES + 1 + NUMBER_BYTES
+"""The most bytes of an encoded `WriteResult`: array header, sequence, outcome and revision."""
 CALLED_OVERHEAD_BYTES: Final = WRITE_RESULT_BYTES + 1 + IDENTIFIER_BYTES + 3
 GET_RESULT_OVERHEAD_BYTES: Final = 1 + NUMBER_BYTES + 5 + NUMBER_BYTES
-GET_OVERHEAD_BYTES: Final = {
-    3: GET_RESULT_OVERHEAD_BYTES,
-    4: GET_RESULT_OVERHEAD_BYTES + 2 + NUMBERS.size,
-}
-"""The most bytes of an encoded read result besides its value, by the number of its fields."""
+"""The most bytes of an encoded `GetResult` besides its value."""
+LONG_GET_RESULT_OVERHEAD_BYTES: Final = GET_RESULT_OVERHEAD_BYTES + 2 + NUMBERS.size
+"""The most bytes of an encoded `LongGetResult` besides its value."""
 _SURELY_SMALL_BYTES: Final = BODY_BYTES_MINIMUM // 2
 
 T = TypeVar("T")
@@ -163,24 +161,24 @@ class ResponseBatcher:
         self._answers = []
 
         for (origin, client_id), written in self._write_results.items():
-            if len(written) == 1:
-                one = WriteAnswer(client_id, (written[0],))
-                taken.append(AnswerTo(origin, one))
+            if len(written) == 1:  # a single result can't be split, so its size does not matter
+                taken.append(AnswerTo(origin, WriteAnswer(client_id, tuple(written))))
                 continue
             room = self._body_bytes(origin) - ANSWER_OVERHEAD_BYTES
-            for some in _cut(written, [WRITE_RESULT_BYTES] * len(written), room):
-                taken.append(AnswerTo(origin, WriteAnswer(client_id, some)))
+            sizes = [WRITE_RESULT_BYTES] * len(written)
+            for group in _cut(written, sizes, room):
+                taken.append(AnswerTo(origin, WriteAnswer(client_id, group)))
 
         for (origin, _), calls in self._calls.items():
             taken += [AnswerTo(origin, answer) for answer in self._group_calls(origin, calls)]
 
-        for (origin, applied_index), gotten in self._read_results.items():
-            if len(gotten) == 1:
-                found_one = ReadAnswer(applied_index, (gotten[0],))
-                taken.append(AnswerTo(origin, found_one))
+        for (origin, applied_index), results in self._read_results.items():
+            if len(results) == 1:
+                taken.append(AnswerTo(origin, ReadAnswer(applied_index, tuple(results))))
                 continue
-            for found in _group_values(gotten, self._body_bytes(origin) - ANSWER_OVERHEAD_BYTES):
-                taken.append(AnswerTo(origin, ReadAnswer(applied_index, found)))
+            room = self._body_bytes(origin) - ANSWER_OVERHEAD_BYTES
+            for values in _group_values(results, room):
+                taken.append(AnswerTo(origin, ReadAnswer(applied_index, values)))
 
         self._write_results.clear()
         self._calls.clear()
@@ -194,16 +192,16 @@ class ResponseBatcher:
         taken = []
         for (origin, client_id, attempt, reason), numbers in self._write_refused.items():
             room = self._body_bytes(origin) - REFUSAL_OVERHEAD_BYTES
-            # One less than the maximum, because a translation may add a number.
-            for group in _cut(
-                numbers, [NUMBER_BYTES] * len(numbers), room, COMMANDS_PER_REQUEST_MAXIMUM - 1
-            ):
+            sizes = [NUMBER_BYTES] * len(numbers)
+            # One place stays free, because `compat.answers` may add a number for an old client.
+            for group in _cut(numbers, sizes, room, COMMANDS_PER_REQUEST_MAXIMUM - 1):
                 refusal = WriteRefused(client_id, attempt, reason, leader, group)
                 taken.append(AnswerTo(origin, refusal))
 
         for (origin, reason), numbers in self._refused.items():
             room = self._body_bytes(origin) - REFUSAL_OVERHEAD_BYTES
-            groups = _cut(numbers, [NUMBER_BYTES] * len(numbers), room)
+            sizes = [NUMBER_BYTES] * len(numbers)
+            groups = _cut(numbers, sizes, room)
             taken += [AnswerTo(origin, RequestRefused(group, reason, leader)) for group in groups]
 
         self._write_refused.clear()
@@ -235,7 +233,10 @@ def encoding_work(answer: Answer) -> int:
         ):
             return work_of(0, len(data))
         case EventsAnswer(events=events):
-            return work_of(len(events) // 2, sum([sum(map(len, event[1:])) for event in events]))
+            size_bytes = 0
+            for _, key, record, previous in events:
+                size_bytes += len(key) + len(record) + len(previous)
+            return work_of(len(events) // 2, size_bytes)
         case LeaseAnswer(keys=keys):
             return work_of(len(keys) // 2, sum(map(len, keys)))
         case _:
@@ -247,13 +248,27 @@ def _group_values(
 ) -> Iterator[tuple[GetResult | LongGetResult, ...]]:
     """Split read results into groups, one for each answer. The groups of at most `room` bytes
     come first. Results that alone exceed `room` follow in separate groups."""
-    sizes = [GET_OVERHEAD_BYTES[len(one)] + len(one.value or b"") for one in results]
-    if max(sizes) <= room:
-        yield from _cut(results, sizes, room)
-        return
-    for is_large, group_bytes in ((False, room), (True, SHORT_BYTES - ANSWER_OVERHEAD_BYTES)):
-        chosen = [(size > room) == is_large for size in sizes]
-        yield from _cut(list(compress(results, chosen)), list(compress(sizes, chosen)), group_bytes)
+    small = []
+    small_sizes = []
+    large = []
+    large_sizes = []
+    for result in results:
+        if type(result) is LongGetResult:
+            size = LONG_GET_RESULT_OVERHEAD_BYTES + len(result.value)
+        else:
+            size = GET_RESULT_OVERHEAD_BYTES + len(result.value or b"")
+
+        if size <= room:
+            small.append(result)
+            small_sizes.append(size)
+        else:
+            large.append(result)
+            large_sizes.append(size)
+
+    yield from _cut(small, small_sizes, room)
+    if large:
+        # These answers are sent in parts. Up to `SHORT_BYTES`, they don't wait behind a backup.
+        yield from _cut(large, large_sizes, SHORT_BYTES - ANSWER_OVERHEAD_BYTES)
 
 
 def _cut(
@@ -265,15 +280,20 @@ def _cut(
     """Splits items into groups whose sizes add up to `room` at most. Each group has at least one
     item, and at most `items_maximum`.
     """
+    if not items:
+        return
     if len(items) <= items_maximum and sum(sizes) <= room:
-        sizes = ()  # all items fit into one group
-    start = used = 0
+        yield tuple(items)
+        return
+
+    start = 0
+    used = 0
     for position, size in enumerate(sizes):
-        too_many = position - start == items_maximum
-        if position > start and (used + size > room or too_many):
+        count = position - start
+        is_full = count == items_maximum or used + size > room
+        if count > 0 and is_full:
             yield tuple(items[start:position])
             start = position
             used = 0
         used += size
-    if items:
-        yield tuple(items[start:])
+    yield tuple(items[start:])

@@ -87,12 +87,9 @@ class WriteBarrier:
         has_term_or_vote = outputs.hard_state is not None or outputs.joined_cluster is not None
 
         messages = outputs.messages
-        if (
-            messages
-            and (has_to_write or self._awaiting_sync)
-            and not has_term_or_vote
-            and not self._votes_awaiting_sync
-        ):
+        waits_for_storage = has_to_write or bool(self._awaiting_sync)
+        is_term_durable = not has_term_or_vote and not self._votes_awaiting_sync
+        if messages and waits_for_storage and is_term_durable:
             early = [
                 addressed
                 for addressed in messages
@@ -106,8 +103,10 @@ class WriteBarrier:
                     if not isinstance(addressed.message, INDEPENDENT_OF_LOG)
                 ]
 
-        durable = self._storage.write(outputs) if has_to_write else not self._awaiting_sync
-        if durable:
+        is_durable = not self._awaiting_sync
+        if has_to_write:
+            is_durable = self._storage.write(outputs)  # a disk reports later, to `handle_durable`
+        if is_durable:
             assert not self._awaiting_sync, "writes become durable in order"
             if messages:
                 self._transport.send_messages(messages)

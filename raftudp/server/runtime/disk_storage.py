@@ -78,12 +78,14 @@ class DiskStorage:
         assert self._identity is not None
         installed = outputs.installed
         if installed is not None:
+            # The leader's snapshot was streamed to a file while it arrived.
             stream = self._arriving
             self._arriving = None
             assert stream is not None
             stream.finish()
             self._writer.adopt(stream, installed.index)
             self._note_snapshot(stream.given_bytes, self._log_cost_bytes)
+
         self._log_cost_bytes += _cost_bytes(outputs.entries)
         self.is_due = self._log_cost_bytes >= self._due_cost_bytes
         self._writer.write(writing_of(outputs, self._identity))

@@ -185,16 +185,22 @@ class Loop:
                 self._update_status(now_us)
 
     def _run_once(self) -> None:
+        """Run one iteration: sleep until a datagram arrives or a timer is due, let the replica
+        handle that, and then do the tasks of the process.
+        """
         replica = self._replica
         transport = self._transport
         publisher = self._publisher
+
         sleep_ms = self._sleep_ms()
-        is_woken = self._waker_descriptor in dict(self._poll.poll(sleep_ms))
+        ready_descriptors = dict(self._poll.poll(sleep_ms))
+        is_woken = self._waker_descriptor in ready_descriptors
         if is_woken:
             self._waker.clear()
 
         woken_us = self._clock()
-        publisher.delay_us = max(publisher.delay_us, woken_us - self._ended_us - 1_000 * sleep_ms)
+        overslept_us = woken_us - self._ended_us - 1_000 * sleep_ms
+        publisher.delay_us = max(publisher.delay_us, overslept_us)
 
         datagrams = self._socket.receive_segments(DATAGRAMS_PER_WAKEUP)
         now_us = self._clock()
@@ -202,6 +208,7 @@ class Loop:
         self._read_us = now_us
 
         if pause_us > USUAL_DELAY_US:
+            # The core must not take this process's own pause for silence of the other servers.
             replica.note_pause(pause_us - USUAL_DELAY_US)
             self._telemetry.handle_pause(pause_us, now_us)
             # A pause during this thread's own sync is neither in an iteration nor in the sleep.
@@ -209,6 +216,7 @@ class Loop:
 
         if self._disk is not None and (is_woken or replica.unfinished_writes):
             self._report_durable(self._disk, now_us)
+
         if datagrams or now_us >= replica.next_deadline():
             publisher.wakeups += 1
             publisher.datagrams_received += count_datagrams(datagrams)

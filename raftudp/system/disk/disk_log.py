@@ -161,10 +161,14 @@ class DiskLog:
 
         for writing in writings:
             self._update_state(writing)
+
         if installed is not None:
+            # The installed snapshot and the new segment replace all earlier ones.
             while self._snapshots[0] != installed:
-                self._files.remove(snapshot_name(self._snapshots.pop(0)))
-            self._drop_before(max(self._last_index_before))
+                oldest = self._snapshots.pop(0)
+                self._files.remove(snapshot_name(oldest))
+            newest_segment = max(self._last_index_before)
+            self._drop_before(newest_segment)
 
     def adopt_snapshot(self, aside: str, index: Index) -> None:
         """Give a complete, durable snapshot its final name. Then delete what is no longer needed.

@@ -147,7 +147,8 @@ class LogWorker(Worker):
         if isinstance(job, Writing) and self._may_write_directly([*self._direct, job]):
             self._direct.append(job)
             return
-        self._pass_on()
+
+        self._pass_on()  # the writes that were left for the event loop must come first
         super().put(job)
 
     def end(self) -> None:

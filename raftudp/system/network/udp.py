@@ -162,9 +162,10 @@ class UdpSocket:
 
         self.family = self._socket.family
         is_ipv6 = self.family == socket.AF_INET6
-        self._packet_info = (
-            (socket.IPPROTO_IPV6, IPV6_PKTINFO) if is_ipv6 else (socket.IPPROTO_IP, IP_PKTINFO)
-        )
+        if is_ipv6:
+            self._packet_info = (socket.IPPROTO_IPV6, IPV6_PKTINFO)
+        else:
+            self._packet_info = (socket.IPPROTO_IP, IP_PKTINFO)
         self._usual_addresses: frozenset[bytes] = frozenset()
         """The packed IP addresses that this machine had when the socket was created; empty unless
         this is a server on a wildcard address. If the machine has one reachable address per family,
@@ -172,16 +173,14 @@ class UdpSocket:
         kernel chooses the right one.
         """
 
-        self._native = (
-            None
-            if native.DatagramSocket is None
-            else native.DatagramSocket(
-                self._socket.fileno(), is_ipv6, self._pair, self._count_receive_error, Segments
-            )
-        )
+        self._native = None
         """The native module's socket, which receives and sends in place of the Python code except
         after an error. None if the native module is not active, or the socket is closed.
         """
+        if native.DatagramSocket is not None:
+            self._native = native.DatagramSocket(
+                self._socket.fileno(), is_ipv6, self._pair, self._count_receive_error, Segments
+            )
 
         self._pairs: dict[tuple[PlainAddress, bytes], SocketAddress] = {}
         """A cache of the addresses to which answers are sent (see `_pair`). The key is the peer's
@@ -256,6 +255,7 @@ class UdpSocket:
         addresses = own_addresses()
         self.tells_addresses = has_several_addresses(addresses)
         if self.family == socket.AF_INET6:
+            # An IPv6 socket reports IPv4 addresses in their mapped form.
             mapped = [
                 IPv6Address(f"::ffff:{one}") if one.version == 4 else one for one in addresses
             ]
@@ -334,7 +334,8 @@ class UdpSocket:
         if self._native is None or not self.has_gro:
             return self.receive_batch(maximum)
         joined = GSO_DATAGRAMS_MAXIMUM if self._is_server else 1
-        return self._native.receive(max(1, maximum - joined + 1), joined)
+        enough = max(1, maximum - joined + 1)  # the last read may add `joined` datagrams at once
+        return self._native.receive(enough, joined)
 
     def receive_batch(self, maximum: int) -> list[Datagram]:
         """Read up to `maximum` datagrams that have arrived, without waiting.
@@ -355,7 +356,7 @@ class UdpSocket:
             except OSError as error:
                 self._count("receive", error)
             if not self.tells_addresses:
-                receive = self._receive
+                receive = self._receive  # it is faster, and the first read has the count of drops
         return batch
 
     def _receive(self) -> Datagram:
@@ -418,15 +419,20 @@ class UdpSocket:
         if self.send_errors:
             for _, address in batch:
                 self.send_errors.pop(address, None)
+
         if self._native is None:
             self._send_rest(batch, self.has_gso)
         elif self._gso_refused:
+            # The native module takes one choice of GSO for a whole call, so the batch is divided.
             for is_refused, group in groupby(batch, self._is_gso_refused):
-                some = list(group)
+                datagrams = list(group)
                 use_gso = self.has_gso and not is_refused
-                self._send_rest(some[self._send_natively(some, 0, use_gso) :], use_gso)
-        elif (position := self._native.send(batch, 0, self.has_gso)) < len(batch):
-            self._send_rest(batch[position:], self.has_gso)
+                position = self._send_natively(datagrams, 0, use_gso)
+                self._send_rest(datagrams[position:], use_gso)
+        else:
+            position = self._native.send(batch, 0, self.has_gso)
+            if position < len(batch):
+                self._send_rest(batch[position:], self.has_gso)
 
     def _is_gso_refused(self, datagrams: Datagrams) -> bool:
         """Whether the kernel has refused GSO for this peer and size."""
@@ -440,8 +446,11 @@ class UdpSocket:
         position = 0
         while True:
             use_gso = use_gso and not self._gso_refused  # the kernel may just have refused it
-            if (position := self._send_natively(datagrams, position, use_gso)) == len(datagrams):
+            position = self._send_natively(datagrams, position, use_gso)
+            if position == len(datagrams):
                 return
+
+            # The native module stops at an error. Python repeats that send, and handles the error.
             length = self._segments_length(datagrams, position) if self.has_gso else 1
             if length == 1:
                 self._send(*datagrams[position])
@@ -465,7 +474,9 @@ class UdpSocket:
         there. On those systems, only loopback gets more than `DATAGRAM_BYTES_MINIMUM`.
         """
         peer = address.peer if type(address) is AddressPair else address
-        host = ip_address(peer[0].partition("%")[0].removeprefix("::ffff:"))
+        without_zone, _, _ = peer[0].partition("%")
+        host = ip_address(without_zone.removeprefix("::ffff:"))
+
         is_ipv6 = self.family == socket.AF_INET6
         option = (socket.IPPROTO_IPV6, IPV6_MTU) if is_ipv6 else (socket.IPPROTO_IP, IP_MTU)
         if IS_LINUX:
@@ -541,8 +552,9 @@ class UdpSocket:
         """Send datagrams of one size to one peer in one call; the last may be shorter. If that is
         refused, send them one by one.
         """
-        address = segments[0][1]
-        ancillary = [(SOL_UDP, UDP_SEGMENT, _SEGMENT_SIZE.pack(len(segments[0][0])))]
+        first, address = segments[0]
+        segment_bytes = len(first)
+        ancillary = [(SOL_UDP, UDP_SEGMENT, _SEGMENT_SIZE.pack(segment_bytes))]
         peer = address
         if type(address) is AddressPair:
             ancillary.append((*self._packet_info, address.packet_info))
@@ -555,7 +567,7 @@ class UdpSocket:
             if error.errno not in GSO_REFUSED_ERRORS:
                 self._note_send_error(address, error)
                 return
-            self._note_refusal(address, len(segments[0][0]), error)
+            self._note_refusal(address, segment_bytes, error)
             for data, _ in segments:
                 self._send(data, address)
 
@@ -573,7 +585,8 @@ class UdpSocket:
 
     def _count(self, what: str, error: OSError) -> None:
         """Count an error under a name such as `send ENETUNREACH`."""
-        self.errors[f"{what} {errno.errorcode.get(error.errno or 0, 'unknown')}"] += 1
+        name = errno.errorcode.get(error.errno or 0, "unknown")
+        self.errors[f"{what} {name}"] += 1
 
 
 def count_datagrams(batch: Sequence[Datagrams]) -> int:
@@ -581,6 +594,7 @@ def count_datagrams(batch: Sequence[Datagrams]) -> int:
     count = len(batch)
     for content, _ in batch:
         if type(content) is Segments:
+            # The first datagram of each item is counted already.
             count += (len(content.data) - 1) // content.segment_bytes
     return count
 
@@ -598,5 +612,5 @@ def segments_length(datagrams: Sequence[Datagram], start: int) -> int:
             break
         position += 1
         if len(data) < size:
-            break
+            break  # with GSO, only the last datagram may be shorter
     return position - start

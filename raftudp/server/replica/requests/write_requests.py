@@ -243,16 +243,20 @@ class WriteRequests:
 
         others = []
         work = 0
-        behind: set[Origin] = set()  # a client's requests keep their order
+        # A client's requests keep their order: after one goes to `others`, its later ones follow.
+        behind: set[Origin] = set()
 
         for received in requests:
-            origin, write, named = received
+            origin, write, named_cluster = received
+            must_wait = bool(behind) and origin in behind
             if (
                 type(write) is Write
                 and work < allowance
-                and (named, write.process) == (cluster, self._process)
+                and named_cluster == cluster
+                and write.process == self._process
                 and not isinstance(origin, UnversionedOrigin)
-                and not (origin.is_application or (behind and origin in behind))
+                and not origin.is_application
+                and not must_wait
             ):
                 if needed := self._accept_if_small(origin, write, allowance - work, now_us):
                     work += needed

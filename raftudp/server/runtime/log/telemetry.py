@@ -149,7 +149,8 @@ class LogOutput:
     def _write(self, data: bytes) -> None:
         try:
             while data:
-                data = data[os.write(self._descriptor, data) :]
+                written = os.write(self._descriptor, data)
+                data = data[written:]
         except OSError:
             # The pipe is closed or the disk is full, so there is no place to report it.
             return
@@ -172,9 +173,9 @@ def new_logger(
     `output` replaces the `LogOutput` for that file.
     """
     settings = _logging_settings(log_format, log_level, descriptor)
-    usual = settings.pop("logger_factory")
-    output = usual() if output is None else structlog.WriteLogger(output)
-    logger: structlog.typing.FilteringBoundLogger = structlog.wrap_logger(output, **settings).bind()
+    make_writer = settings.pop("logger_factory")
+    writer = make_writer() if output is None else structlog.WriteLogger(output)
+    logger: structlog.typing.FilteringBoundLogger = structlog.wrap_logger(writer, **settings).bind()
     return logger
 
 
@@ -189,7 +190,10 @@ def is_console(log_format: str, descriptor: int) -> bool:
 
 
 def _as_text(_logger: object, _method: str, fields: Mapping[str, Any], *, is_quiet: bool) -> str:
-    shown = without_routine(fields) if is_quiet and "server" in fields else fields
+    if not is_quiet or "server" not in fields:
+        return text_line(fields)
+
+    shown = without_routine(fields)
     if shown is None:
         raise structlog.DropEvent
     return text_line(shown)
@@ -243,9 +247,17 @@ def _message_first(
     event = fields.pop("event")
     message = fields.pop("message", "")
     what_to_do = fields.pop("what_to_do", "")
-    advice = f"What to do: {what_to_do}" if what_to_do else ""
-    text = " ".join(filter(None, (message, advice)))
-    return {"event": text, "name": event, **fields} if text else {"event": event, **fields}
+
+    sentences = []
+    if message:
+        sentences.append(message)
+    if what_to_do:
+        sentences.append(f"What to do: {what_to_do}")
+    if not sentences:
+        return {"event": event, **fields}
+
+    # structlog prints `event` before the other fields, so the text takes its place.
+    return {"event": " ".join(sentences), "name": event, **fields}
 
 
 class RateLimit:
@@ -261,8 +273,11 @@ class RateLimit:
         """Whether to log this event now."""
         second = now_us // 1_000_000
         window, count = self._windows.get(event, (second, 0))
-        count = count + 1 if window == second else 1
+        if window != second:
+            count = 0
+        count += 1
         self._windows[event] = (second, count)
+
         if count <= LINES_PER_SECOND:
             return True
         self._suppressed[event] = self._suppressed.get(event, 0) + 1
@@ -356,14 +371,17 @@ class Telemetry:
             self.leader_changes += 1
             self._followed = (event.term, event.other.name if event.other else "")
         term, leader = self._followed
+        if term != event.term:
+            leader = ""  # the leader of the event's term is not known
 
         if event.action in (Action.TRANSFER, Action.TRANSFER_ENDED, Action.BECOME_LEADER):
             self._is_handing_over = event.action is Action.TRANSFER
         elif event.action is Action.OVER:
-            self._was_removed_while_running = event.detail == REMOVED and term > 0
+            has_known_leader = term > 0
+            self._was_removed_while_running = event.detail == REMOVED and has_known_leader
 
         facts: dict[str, object] = {
-            "message": message_of(event, self.subject, leader if term == event.term else ""),
+            "message": message_of(event, self.subject, leader),
             "term": event.term,
             "index": event.index,
         }
@@ -375,16 +393,18 @@ class Telemetry:
         self._log_limited(self._level_of(event), snake_case(event.action), facts, now_us)
 
     def _level_of(self, event: TraceEvent) -> int:
-        latest = self._latest_action
+        is_repeated = event.action is self._latest_action
         self._latest_action = event.action
+
         if event.action is Action.OVER and (self.is_leaving or self._was_removed_while_running):
             return logging.INFO
-        if event.action is latest is Action.PRE_CAMPAIGN:
+        if event.action is Action.PRE_CAMPAIGN and is_repeated:
             return logging.DEBUG  # it repeats twice a second while there is no quorum
         if event.detail == DISK_BEHIND:
             return logging.WARNING
-        is_past = event.action is Action.MEMBERSHIP and event.detail
-        return logging.DEBUG if is_past else LEVELS[event.action]
+        if event.action is Action.MEMBERSHIP and event.detail:
+            return logging.DEBUG  # only a past membership has a detail
+        return LEVELS[event.action]
 
     def handle_pause(self, pause_us: int, now_us: int) -> None:
         """Log and record a pause of the event loop, if it was long enough to cause an election."""
@@ -439,18 +459,25 @@ class Telemetry:
         """
         if (state, what_to_do, is_removed) == self._logged_state:
             return
-        lasts = state == self._logged_state[0] == NO_QUORUM
+        previous_state, _, _ = self._logged_state
         self._logged_state = (state, what_to_do, is_removed)
 
-        facts = {"removed": True} if is_removed else {}
-        is_unexpected = is_removed and not self._was_removed_while_running
-        level = logging.WARNING if is_unexpected or lasts else logging.INFO
+        still_lacks_quorum = state == NO_QUORUM and previous_state == NO_QUORUM
+        is_unexpected_removal = is_removed and not self._was_removed_while_running
+        if state in ERROR_STATES:
+            level = logging.ERROR
+        elif still_lacks_quorum or is_unexpected_removal:
+            level = logging.WARNING
+        else:
+            level = logging.INFO
+
         message = state_message(state, self.subject)
         if is_removed and state not in ERROR_STATES:
             message = f"{self.subject} was removed from the cluster."
 
+        facts = {"removed": True} if is_removed else {}
         self.log_event(
-            logging.ERROR if state in ERROR_STATES else level,
+            level,
             "state",
             message=message,
             state=state,
@@ -592,10 +619,11 @@ class Telemetry:
         cluster key can cause them.
         """
         key = report.audited_key.decode(errors="backslashreplace")
+        _, _, name = key.rpartition("/")
         self.log_event(
             logging.INFO,
             "audit",
-            message=f"{report.kind} {key.rpartition('/')[2]!r}: {report.outcome}.",
+            message=f"{report.kind} {name!r}: {report.outcome}.",
             address=report.origin.address[0].removeprefix("::ffff:"),
             operation=report.kind,
             keys=[key],

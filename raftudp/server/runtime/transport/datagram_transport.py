@@ -176,7 +176,7 @@ class DatagramTransport:
 
         requests = []
         for opened, address in decrypted:
-            if isinstance(opened, str):
+            if isinstance(opened, str):  # a string says why the datagram was refused
                 self.refused[opened] += 1
                 if opened == "unknown-key":
                     self._unknown_key_us = now_us
@@ -186,11 +186,15 @@ class DatagramTransport:
             elif opened.kind is Kind.REQUEST:
                 requests.append((opened, address))
             elif opened.receiver.instance_id == self._process:
+                # The remaining kind is an answer, to a request that this process has sent.
                 messages += self._take_answer(opened, now_us)
             else:
-                self.refused["misaddressed"] += datagram_count(opened.message)[1]
+                _, count = datagram_count(opened.message)
+                self.refused["misaddressed"] += count
 
-        return Arrivals(messages, self._take_requests(requests, now_us) if requests else [])
+        if not requests:
+            return Arrivals(messages, [])
+        return Arrivals(messages, self._take_requests(requests, now_us))
 
     def _take_message(
         self, opened: DecryptedDatagram, address: SocketAddress, now_us: int
