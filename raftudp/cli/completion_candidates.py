@@ -30,22 +30,22 @@ cluster.
 """
 
 
-def candidates_of(main: click.Command | None, before: list[str], letters: str) -> list[str]:
-    """Return the completions of `letters`, the unfinished last word of a line.
+def candidates_of(main: click.Command | None, before: list[str], typed: str) -> list[str]:
+    """Return the completions of `typed`, the unfinished last word of a line.
 
     `main` is the command `raftudp`, or None for `raftudp-shell`. `before` has the earlier
     arguments.
     """
-    name, equals, value = letters.partition("=")
+    name, equals, value = typed.partition("=")
     if equals and name.startswith("--"):
         return [f"{name}={each}" for each in candidates_of(main, [*before, name], value)]
 
     given = separate(before)
     if before[-1:] == ["--servers"]:
         with suppress(ConfigurationError):
-            return [each for each in [find_connection().servers] if each.startswith(letters)]
+            return [each for each in [find_connection().servers] if each.startswith(typed)]
     if before[-1:] in (["--key-file"], ["--marker"]):
-        return paths_beginning(letters)
+        return paths_beginning(typed)
     if given.lacks_value:
         return []
 
@@ -53,25 +53,25 @@ def candidates_of(main: click.Command | None, before: list[str], letters: str) -
         main = None
         given = given._replace(words=separate(given.words[1:]).words)
     if main is not None and given.words and not is_for_shell(given.words[0]):
-        return _by_click(main, before, letters)
+        return _by_click(main, before, typed)
 
-    found = _of_shell(given, letters)
+    found = _of_shell(given, typed)
     if not given.words:
-        found += _by_click(main or shell_program.main, [], letters)
-    if letters.startswith("-"):
+        found += _by_click(main or shell_program.main, [], typed)
+    if typed.startswith("-"):
         options = (*CONNECTION_OPTIONS, JSON.name, HELP.name)
-        found += [option for option in options if option.startswith(letters)]
+        found += [option for option in options if option.startswith(typed)]
     return list(dict.fromkeys(found))
 
 
-def _by_click(command: click.Command, before: list[str], letters: str) -> list[str]:
-    items = ShellComplete(command, {}, "raftudp", "").get_completions(before, letters)
+def _by_click(command: click.Command, before: list[str], typed: str) -> list[str]:
+    items = ShellComplete(command, {}, "raftudp", "").get_completions(before, typed)
     if any(item.type in ("file", "dir") for item in items):
-        return paths_beginning(letters)
+        return paths_beginning(typed)
     return [item.value for item in items]
 
 
-def _of_shell(given: ProgramArguments, letters: str) -> list[str]:
+def _of_shell(given: ProgramArguments, typed: str) -> list[str]:
     """Return the shell's completions: commands, options, and the cluster's keys, servers and
     leases.
     """
@@ -87,7 +87,7 @@ def _of_shell(given: ProgramArguments, letters: str) -> list[str]:
     return next_words(
         command_tree(with_start=False),
         given.words,
-        letters,
+        typed,
         lambda: look_up(Lookups.names),
         lambda start: look_up(lambda lookups: lookups.keys(start)),
         leases=lambda: look_up(Lookups.leases),

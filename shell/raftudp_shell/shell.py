@@ -10,8 +10,8 @@ import cmd
 import inspect
 import sys
 import threading
-from collections.abc import Iterable, Iterator
-from contextlib import nullcontext
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from typing import IO, TYPE_CHECKING, Any, NoReturn, Self
 
@@ -22,7 +22,7 @@ from raftudp_shell.parsing.arguments import Node, WrongUsage, first_word
 from raftudp_shell.parsing.command_lines import (
     END_OF_INPUT,
     InputLine,
-    is_remark,
+    is_comment,
     joined_lines,
     script_line,
 )
@@ -539,9 +539,10 @@ class Shell(cmd.Cmd):
         if arg in self._added or hasattr(self, f"help_{arg}"):
             super().do_help(arg)
             return
+
         self._runner.run("help", arg, run)
         if not arg:
-            self.print_topics(self.misc_header, self._topics(), 15, 80)
+            self.print_topics(self.misc_header, self._topics(), 15, 80)  # the widths of `cmd`
         elif self._is_overridden(arg) and getattr(self, f"do_{arg}").__doc__:
             super().do_help(arg)
 
@@ -586,6 +587,8 @@ class Shell(cmd.Cmd):
     def do_EOF(self, _arguments: str) -> bool:  # noqa: N802  # `cmd` has chosen the name
         """End the shell at the end of its input, or after Ctrl-D."""
         return True
+
+    # ---- setting up
 
     def __init__(
         self,
@@ -650,12 +653,14 @@ class Shell(cmd.Cmd):
         Abbreviations are expanded, so `sta ss-0` calls `do_status`.
         """
         source = self._runner.line
-        if not line.strip(" \t\r\n") or is_remark(line):
+        if not line.strip(" \t\r\n") or is_comment(line):
             return None, None, ""
-        # `precmd` may have changed the case. In a script, `EOF` is a mistake.
-        is_end = line.upper() == "EOF" if source is END_OF_INPUT else line == "EOF"
-        if is_end and not source.is_from_script:
+
+        # `precmd` may have changed the case of the `EOF` that stands for the end of the input.
+        word = line.upper() if source is END_OF_INPUT else line
+        if word == "EOF" and not source.is_from_script:  # in a script, `EOF` is a mistake
             return "EOF", "", "EOF"
+
         name, arguments = first_word(self._tree, line)
         return name, arguments, line
 
@@ -663,11 +668,15 @@ class Shell(cmd.Cmd):
         """Run a line. Errors of raftudp and Ctrl-C are reported, and not raised."""
         name, arguments, _ = self.parseline(line)
         is_users = name is not None and (name in self._added or self._is_overridden(name))
-        # A user's method may call `input`, or start a program.
-        terminal = self._runner.context.release_terminal() if is_users else nullcontext()
+
+        terminal: AbstractContextManager[object] = nullcontext()
+        if is_users:  # a subclass's method may call `input`, or start a program
+            terminal = self._runner.context.release_terminal()
+
         stop = False
         with self._runner.running(line, name, arguments, is_users=is_users), terminal:
-            stop = not is_remark(line) and super().onecmd(line)
+            if not is_comment(line):
+                stop = super().onecmd(line)
         return stop or self._runner.is_ended
 
     def emptyline(self) -> bool:
@@ -685,10 +694,11 @@ class Shell(cmd.Cmd):
         from raftudp_shell.reading.line_completion import last_word, next_words
 
         text, line, _start, end = arguments
-        words = next_words(
-            self._tree, last_word(line[:end])[0], text, tuple, lambda _: (), leases=tuple
-        )
-        return [*words, *(topic for topic in self._topics() if topic.startswith(text))]
+        before, _word = last_word(line[:end])
+        # Help is about commands, so the cluster is not asked for servers, keys or leases.
+        words = next_words(self._tree, before, text, names=tuple, keys=lambda _: (), leases=tuple)
+        topics = [topic for topic in self._topics() if topic.startswith(text)]
+        return words + topics
 
     def _topics(self) -> list[str]:
         """The help topics: names that have a `help_*` method, and are not commands."""
@@ -703,10 +713,17 @@ class Shell(cmd.Cmd):
 
         if not self.completekey:
             return []
+
         before, word = last_word(line)
-        name = self.parseline(line[: word.start])[0]
-        fallback = self.completedefault if name in self._added else None
-        complete = getattr(self, f"complete_{name}", fallback) if before else self.completenames
+        name, _, _ = self.parseline(line[: word.start])
+        complete: Callable[..., list[str] | None] | None
+        if not before:
+            complete = self.completenames
+        elif name in self._added:
+            complete = getattr(self, f"complete_{name}", self.completedefault)
+        else:
+            complete = getattr(self, f"complete_{name}", None)
+
         if complete is None:
             return None
         return complete(word.text, line, word.start, len(line)) or []
@@ -764,8 +781,11 @@ class Shell(cmd.Cmd):
             if self._run_queued():
                 return
             for number, given in enumerate(rest, start=1):
-                line = script_line(given, f"{place} {number}" if place else "")
-                if self._run_line(line) or self._runner.was_interrupted or self._run_queued():
+                line = script_line(given, _numbered(place, number))
+                stop = self._run_line(line)
+                if stop or self._runner.was_interrupted:
+                    break
+                if self._run_queued():
                     break
                 if stop_on_error and not is_typed and self.exit_status is not ExitStatus.DONE:
                     self._report_early_end(rest, place, number)
@@ -782,7 +802,7 @@ class Shell(cmd.Cmd):
             is_unfinished = not is_typed and (not may_wait or self._has_work(rest))
 
         if is_unfinished:
-            self._runner.end_unfinished(f"{place} {number + 1}" if place else "")
+            self._runner.end_unfinished(_numbered(place, number + 1))
 
     def _report_early_end(
         self, rest: Iterator[str | Words | Undecodable], place: str, failed_number: int
@@ -816,6 +836,7 @@ class Shell(cmd.Cmd):
         before = runner.context.ask
         if is_typed:
             runner.context = runner.context._replace(ask=partial(runner.output.ask, self.stdin))
+
         try:
             self._show_intro()
             self._has_typed_input = is_typed
@@ -834,19 +855,24 @@ class Shell(cmd.Cmd):
                 stop = False
                 while not stop:
                     try:
-                        stop = self._run_queued() or self._run_line(session.read(self.prompt))
+                        stop = self._run_queued()
+                        if not stop:
+                            stop = self._run_line(session.read(self.prompt))
                     except KeyboardInterrupt:
                         stop = session.interrupt()
         finally:
             self._session = None
 
     def _run_line(self, line: InputLine) -> bool:
+        """Run a line between the hooks of `cmd`. Returns True if the shell ends."""
         with self._runner.reading(line):
             if line.problem:  # a method would get damaged text
                 self._runner.refuse(line.text)
                 return False
             text = self.precmd(line.text)
-            stop = self.postcmd(self.onecmd(text), text)
+            stop = self.onecmd(text)
+            stop = self.postcmd(stop, text)
+
         if self._runner.was_interrupted and self.cmdqueue:
             self.cmdqueue.clear()
             self._runner.end_unfinished("the next queued line")
@@ -854,6 +880,7 @@ class Shell(cmd.Cmd):
         return stop
 
     def _run_queued(self) -> bool:
+        """Run the lines in `cmdqueue`. Returns True if the shell ends."""
         while self.cmdqueue:
             if self._run_line(InputLine(self.cmdqueue.pop(0))):
                 return True
@@ -880,13 +907,27 @@ class Shell(cmd.Cmd):
             yield line.removeprefix("\N{BYTE ORDER MARK}").rstrip("\r\n")
 
 
+def _numbered(place: str, number: int) -> str:
+    """Return a line's name for errors, such as `line 3`. Without a `place`, lines have no names."""
+    return f"{place} {number}" if place else ""
+
+
 def with_docstrings(root: Node) -> Node:
     """Copy the docstrings of the `do_*` methods into the command tree, and return its root. A
     subcommand with an alias uses the alias's method, as `submit read` uses `do_get`.
     """
     for name, first in (root.unlisted | root.children).items():
-        for node in (first, *first.children.values()):
-            short_names = node.command.other_names if node.command and node is not first else ()
-            method = getattr(Shell, f"do_{short_names[0] if short_names else name}", None)
-            node.docstring = (method and method.__doc__) or ""
+        first.docstring = _docstring_of(name)
+        for subcommand in first.children.values():
+            if subcommand.command and subcommand.command.other_names:
+                subcommand.docstring = _docstring_of(subcommand.command.other_names[0])
+            else:
+                subcommand.docstring = first.docstring
     return root
+
+
+def _docstring_of(command_name: str) -> str:
+    method = getattr(Shell, f"do_{command_name}", None)
+    if method is None:
+        return ""
+    return method.__doc__ or ""

@@ -141,20 +141,20 @@ def test_usual_names_of_other_tools_work(
 
 
 @pytest.mark.parametrize(
-    ("letters", "word"),
+    ("typed", "word"),
     [
         *(("se", "servers"), ("l", "leader"), ("sta", "status"), ("sto", None), ("e", "exit")),
         *(("h", "help"), ("sub", "submit"), ("stop", "stop"), ("members", "members")),
     ],
 )
-def test_new_names_change_no_prefix(letters: str, word: str | None) -> None:
+def test_new_names_change_no_prefix(typed: str, word: str | None) -> None:
     """A new name never makes an old abbreviation ambiguous."""
     for root in (SHELL, LOCAL_SHELL):
         if word is None:
             with pytest.raises(WrongUsage, match="is ambiguous: store or stop"):
-                locate(root, [letters])
+                locate(root, [typed])
         else:
-            assert locate(root, [letters]).node.path == (word,)
+            assert locate(root, [typed]).node.path == (word,)
 
 
 @pytest.mark.parametrize(
@@ -226,7 +226,7 @@ def test_an_empty_line_does_nothing(line: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("line", "path", "values", "letters"),
+    ("line", "path", "values", "typed"),
     [
         ("?", (), (), ""),
         ("submit ?", ("submit",), (), ""),
@@ -240,13 +240,13 @@ def test_an_empty_line_does_nothing(line: str) -> None:
     ],
 )
 def test_a_question_mark_shows_help_for_its_position(
-    line: str, path: tuple[str, ...], values: tuple[str, ...], letters: str
+    line: str, path: tuple[str, ...], values: tuple[str, ...], typed: str
 ) -> None:
     """At the end or in the middle of a line."""
     wanted = parse(SHELL, line)
     assert isinstance(wanted, HelpWanted)
     assert (wanted.position.node.path, wanted.position.values) == (path, values)
-    assert wanted.letters == letters
+    assert wanted.typed == typed
 
 
 @pytest.mark.parametrize("value", ["'?'", '"?"', "what?"])

@@ -44,7 +44,7 @@ def test_an_unclosed_quote_is_not_read_for_ever(
     assert (status, values) == (ExitStatus.WRONG_USAGE, {b"precious": b"1"})
 
 
-def test_quotes_in_remarks_and_words_open_nothing() -> None:
+def test_quotes_in_comments_and_words_open_nothing() -> None:
     """Only a word that begins with a quote can go on."""
     data = b"  # don't\nput a it's\nput b 5\"\nput c \\\n"
     status, values = run_piped(data)

@@ -88,7 +88,7 @@ def test_a_session_still_shows_the_revision(
     assert "keys at revision" in capsys.readouterr().err
 
 
-@pytest.mark.parametrize("data", [b"", b"# a remark\n"])
+@pytest.mark.parametrize("data", [b"", b"# a comment\n"])
 def test_missing_input_is_reported(capsys: Captured, data: bytes) -> None:
     assert run_piped(data) == (0, {})
     assert ("add -i" in capsys.readouterr().err) == (not data)

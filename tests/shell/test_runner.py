@@ -30,7 +30,7 @@ from tests.shell.fakes import (
 
 def test_a_session_from_a_pipe(capsys: Captured) -> None:
     """Results go to standard output, and standard error stays empty."""
-    status = run(FakeCluster(), "submit write a 1", "submit read a", "", "# a remark", "sub r b")
+    status = run(FakeCluster(), "submit write a 1", "submit read a", "", "# a comment", "sub r b")
     out, err = capsys.readouterr()
     assert out == "done: a = 1  (revision 5)\na = 1  (revision 5)\nb is absent\n"
     assert err == ""
@@ -232,7 +232,7 @@ def test_an_empty_server_has_no_data(capsys: Captured) -> None:
 def test_a_failure_has_the_full_name_of_the_server() -> None:
     """Programs need it, not the prefix that was typed."""
     servers = Servers(FakeCluster(), {"here": "127.0.0.1:6000", "there": "127.0.0.1:6001"})
-    assert [servers.full_name(letters) for letters in ("t", "he", "", "x")] == [
+    assert [servers.full_name(typed) for typed in ("t", "he", "", "x")] == [
         "there",
         "here",
         "",

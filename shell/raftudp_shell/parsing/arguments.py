@@ -269,12 +269,12 @@ class CommandCall(NamedTuple):
 
 
 class HelpWanted(NamedTuple):
-    """A request for help by `?`: its position in the command, and the letters typed directly before
+    """A request for help by `?`: its position in the command, and the text typed directly before
     it, if any.
     """
 
     position: LinePosition
-    letters: str
+    typed: str
     as_json: bool = False
 
 
@@ -290,12 +290,12 @@ def tree_of(commands: Iterable[ShellCommand]) -> Node:
     return root
 
 
-def candidates(names: Iterable[str], letters: str) -> list[str]:
-    """Return the names that `letters` may mean: an exact match, or else all names that begin with
-    `letters`.
+def candidates(names: Iterable[str], typed: str) -> list[str]:
+    """Return the names that `typed` may mean: an exact match, or else all names that begin with
+    `typed`.
     """
     names = list(names)
-    return [letters] if letters in names else [name for name in names if name.startswith(letters)]
+    return [typed] if typed in names else [name for name in names if name.startswith(typed)]
 
 
 def locate(root: Node, texts: Sequence[str], *, has_more_words: bool = False) -> LinePosition:
@@ -378,16 +378,16 @@ def _option(command: ShellCommand, text: str) -> CommandOption | None:
     return found[0] if found else None
 
 
-def _child(root: Node, node: Node, letters: str, *, has_more_words: bool) -> Node:
-    """Return the child of `node` that `letters` name or abbreviate. Raises `WrongUsage` if the word
+def _child(root: Node, node: Node, typed: str, *, has_more_words: bool) -> Node:
+    """Return the child of `node` that `typed` names or abbreviates. Raises `WrongUsage` if the word
     is unknown or ambiguous.
     """
-    if letters in node.children:
-        return node.children[letters]
+    if typed in node.children:
+        return node.children[typed]
 
-    found = candidates(node.children, node.synonyms.get(letters.lower(), letters.lower()))
-    if letters.lower() in node.unlisted and letters.lower() not in found:
-        return node.unlisted[letters.lower()]
+    found = candidates(node.children, node.synonyms.get(typed.lower(), typed.lower()))
+    if typed.lower() in node.unlisted and typed.lower() not in found:
+        return node.unlisted[typed.lower()]
 
     children = [node.children[word] for word in found]
     # An added command takes no abbreviation away from the others.
@@ -398,7 +398,7 @@ def _child(root: Node, node: Node, letters: str, *, has_more_words: bool) -> Nod
     chosen = preferred if len(preferred) == 1 else _fitting(children, has_more_words=has_more_words)
 
     if len(chosen) != 1:
-        raise WrongUsage(_no_such_word(root, node, letters, found), node.path)
+        raise WrongUsage(_no_such_word(root, node, typed, found), node.path)
     return chosen[0]
 
 

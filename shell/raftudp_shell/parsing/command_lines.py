@@ -14,7 +14,7 @@ CHARACTERS_MAXIMUM: Final = 16 * MIB
 that a closing quote is missing. The largest allowed value is much shorter, even with each byte
 written as an escape sequence.
 """
-_REMARK: Final = "#"
+_COMMENT: Final = "#"
 
 
 class InputLine(NamedTuple):
@@ -42,7 +42,7 @@ def script_line(given: str | Words | Undecodable, place: str) -> InputLine:
         text = " ".join(word.raw for word in given.words)
         return InputLine(text, place, is_from_script=True, words=given)
     if isinstance(given, Undecodable):
-        problem = "" if is_remark(given.text) else given.cause
+        problem = "" if is_comment(given.text) else given.cause
         return InputLine(given.text, place, is_from_script=True, problem=problem)
     return InputLine(given, place, is_from_script=True)
 
@@ -78,7 +78,7 @@ class CommandLines:
         if isinstance(line, Undecodable) and not self._cause:
             where = f"in line {len(self._texts) + 1} of this command, " if self._texts else ""
             self._cause = f"{where}{line.cause}"
-        if self._texts or not is_remark(text):
+        if self._texts or not is_comment(text):
             self._quote = open_quote(text, self._quote)
         self._texts.append(text)
         self._length += len(text) + 1
@@ -89,9 +89,9 @@ class CommandLines:
         return Undecodable(self._cause, text) if self._cause else text
 
 
-def is_remark(text: str) -> bool:
+def is_comment(text: str) -> bool:
     """Whether a line is a comment, which begins with `#`."""
-    return text.lstrip().startswith(_REMARK)
+    return text.lstrip().startswith(_COMMENT)
 
 
 def joined_lines(lines: Iterable[str | Undecodable]) -> Iterator[str | Undecodable]:

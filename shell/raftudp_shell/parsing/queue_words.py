@@ -73,13 +73,13 @@ def check_request(request: QueueRequest, *, has_all: bool) -> None:
         raise WrongUsage(f"give either IDs or 'all'. {_USAGE}")
 
 
-def complete(words: Sequence[str], letters: str, keys: Callable[[str], Iterable[str]]) -> list[str]:
-    """Return the completions of `letters` after `queue` and `words`: key prefixes, `retry`, `all`,
+def complete(words: Sequence[str], typed: str, keys: Callable[[str], Iterable[str]]) -> list[str]:
+    """Return the completions of `typed` after `queue` and `words`: key prefixes, `retry`, `all`,
     or the IDs of failed jobs.
     """
     request = request_in(words)
     if request.prefix is None:
-        folders = (key for key in keys(letters) if key.endswith(("/", "…")))
+        folders = (key for key in keys(typed) if key.endswith(("/", "…")))
         choices = list(dict.fromkeys(map(_queue_or_folder, folders)))
     elif not request.retries:
         choices = [] if request.jobs else [RETRY]
@@ -88,8 +88,8 @@ def complete(words: Sequence[str], letters: str, keys: Callable[[str], Iterable[
     else:
         failed = f"{text_of(request.prefix)}failed/"
         choices = [] if request.jobs else [ALL]
-        choices += [key.removeprefix(failed) for key in keys(failed + letters)]
-    return [choice for choice in choices if choice.startswith(letters)]
+        choices += [key.removeprefix(failed) for key in keys(failed + typed)]
+    return [choice for choice in choices if choice.startswith(typed)]
 
 
 def _queue_or_folder(folder: str) -> str:

@@ -15,7 +15,7 @@ from raftudp_shell.running.value_files import paths_beginning
 NameLookup = Callable[[], Iterable[str]]
 """A function that returns the names of the servers, or the IDs of the leases."""
 KeyLookup = Callable[[str], Iterable[str]]
-"""A function that quickly returns some of the keys that begin with the given letters."""
+"""A function that quickly returns some of the keys that begin with the given text."""
 
 
 def complete(
@@ -43,13 +43,13 @@ def last_word(line: str) -> tuple[list[str], Word]:
 def next_words(
     root: Node,
     before: list[str],
-    letters: str,
+    typed: str,
     names: NameLookup,
     keys: KeyLookup,
     *,
     leases: NameLookup,
 ) -> list[str]:
-    """The candidates that begin with `letters` and fit after the previous words."""
+    """The candidates that begin with `typed` and fit after the previous words."""
     try:
         position = locate(root, before, has_more_words=True)
         if position.argument is not None and position.argument.kind is ArgumentKind.TOPIC:
@@ -58,39 +58,39 @@ def next_words(
         return []
 
     if position.node.children:
-        return [name for name in position.node.children if name.startswith(letters.lower())]
+        return [name for name in position.node.children if name.startswith(typed.lower())]
     if position.pending is not None:
         if position.pending.value in ("FORMAT", "ID"):
             choices = FORMATS if position.pending.value == "FORMAT" else leases()
-            return [name for name in choices if name.startswith(letters)]
-        return paths_beginning(letters) if position.pending.value == "FILE" else []
+            return [name for name in choices if name.startswith(typed)]
+        return paths_beginning(typed) if position.pending.value == "FILE" else []
 
     found: list[str] = []
     match position.argument and position.argument.kind:
         case ArgumentKind.SERVER:
-            found = [name for name in names() if name.startswith(letters)]
+            found = [name for name in names() if name.startswith(typed)]
             # Before the first letter, `leader` would keep Tab from completing what the names share.
-            if letters and not found and LEADER.startswith(letters):
+            if typed and not found and LEADER.startswith(typed):
                 found = [LEADER]
         case ArgumentKind.PART:
-            return submit_transaction.complete(letters, keys)
+            return submit_transaction.complete(typed, keys)
         case ArgumentKind.KEY:
-            found = [key for key in keys(letters) if key.startswith(letters)]
+            found = [key for key in keys(typed) if key.startswith(typed)]
         case ArgumentKind.LOCK:
             prefix = LOCK_PREFIX.decode()
-            found = [key.removeprefix(prefix) for key in keys(prefix + letters)]
+            found = [key.removeprefix(prefix) for key in keys(prefix + typed)]
         case ArgumentKind.QUEUE:
-            found = queue_words.complete(position.values, letters, keys)
+            found = queue_words.complete(position.values, typed, keys)
         case ArgumentKind.LEASE:
-            found = [lease for lease in leases() if lease.startswith(letters)]
+            found = [lease for lease in leases() if lease.startswith(typed)]
         case ArgumentKind.FILE:
-            found = paths_beginning(letters)
+            found = paths_beginning(typed)
         case _:
             pass
 
-    if letters.startswith("-") or position.argument is None:
+    if typed.startswith("-") or position.argument is None:
         options = (option.name for option in position.further_options)
-        found += [name for name in options if name.startswith(letters)]
+        found += [name for name in options if name.startswith(typed)]
     return found
 
 

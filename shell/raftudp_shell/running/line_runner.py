@@ -127,13 +127,18 @@ class Runner:
     def run(self, name: str, arguments: str, code: CommandCode) -> bool:
         """Run a command and print its result. Returns True if the shell ends."""
         self.follow_client()
+
         # Advice quotes the line as it was typed, unless a subclass has changed it.
-        parsed = self._parsed(self._typed.get((name, arguments), f"{name} {arguments}"))
-        return parsed is not None and self._finish(parsed, code)
+        line = self._typed.get((name, arguments), f"{name} {arguments}")
+        parsed = self._parsed(line)
+        if parsed is None:
+            return False
+        return self._finish(parsed, code)
 
     def follow_client(self) -> None:
         """Switch to the current `Shell.client` if a program has replaced that attribute."""
-        if (client := self.wanted_client()) is not None and client is not self.context.client:
+        client = self.wanted_client()
+        if client is not None and client is not self.context.client:
             self.context = self.context.with_client(client)
             self._epoch = None
 
@@ -154,8 +159,10 @@ class Runner:
         self.status = max(self.status, ExitStatus.FAILED)
 
     def _finish(self, parsed: CommandCall | HelpWanted | FailedCommand, code: CommandCode) -> bool:
+        """Run what was parsed, and print its result or error. Returns True if the shell ends."""
         place = self.line.place
         self._has_begun = True
+
         with self.output.as_json(parsed.as_json):
             if isinstance(parsed, CommandCall):
                 if (ended := self._follow_restart(parsed)) is not None:
@@ -164,11 +171,14 @@ class Runner:
                     return False
                 with self.output.as_data(prints_data(parsed)):
                     outcome = self._called(parsed, code)
+            elif isinstance(parsed, HelpWanted):
+                outcome = self._helped(parsed)
             else:
-                outcome = self._helped(parsed) if isinstance(parsed, HelpWanted) else parsed
+                outcome = parsed
 
             result = self._error(outcome, code) if isinstance(outcome, FailedCommand) else outcome
             self.status = max(self.status, result.status)
+
             if isinstance(parsed, CommandCall) and parsed.command.words == ("recover",):
                 self._note_own_recovery(result)
             self._tell_recovery()  # first, because the result may end with the next command
@@ -231,34 +241,50 @@ class Runner:
                 f"the cluster was recovered: epoch {epoch}. Writes from before the recovery may be"
                 " lost. Check your important keys."
             )
-        self._epoch = epoch if epoch is not None else self._epoch
+        if epoch is not None:
+            self._epoch = epoch
 
     def _parsed(self, typed: str) -> CommandCall | HelpWanted | FailedCommand | None:
         """Parse a line into a command, a request for help, or a usage error. Returns None for an
         empty line.
         """
-        root = self.context.command_tree
-        place = self.line.place
-        line = self.line.words if self.line.words and typed == self.line.text else typed
         if self.line.problem:
             message = f"the line was not run: {self.line.problem}; {ENCODING_ADVICE}"
             return FailedCommand(message, ExitStatus.WRONG_USAGE)
+
+        # Words that the user's own shell has split are not split again, unless the line changed.
+        line: str | Words = typed
+        if self.line.words and typed == self.line.text:
+            line = self.line.words
+
         try:
-            parsed = parse(root, line)
+            parsed = parse(self.context.command_tree, line)
             if isinstance(parsed, CommandCall) and (warning := self._check_quotes(parsed, line)):
+                place = self.line.place
                 self.output.note(f"{place}: {warning}" if place else warning)
         except WrongUsage as error:
-            text = line if isinstance(line, str) else " ".join(word.text for word in line.words)
-            advice = advice_for_spaces(root, error, line if isinstance(line, str) else None)
-            message = f"{error}{unusual_characters(text) or advice}"
-            if isinstance(line, str):  # the user's own shell has split all other lines
-                from raftudp_shell.parsing.operators import about_operator
-
-                program = self.context.in_terminal()
-                message = about_operator(root, line, program) or message
-            failed = FailedCommand(message, ExitStatus.WRONG_USAGE, error.words, error.values)
-            return failed._replace(as_json=error.as_json)
+            message = self._usage_message(error, line)
+            return FailedCommand(
+                message, ExitStatus.WRONG_USAGE, error.words, error.values, as_json=error.as_json
+            )
         return parsed
+
+    def _usage_message(self, error: WrongUsage, line: str | Words) -> str:
+        """Return the text of a usage error, with its likely cause if the line shows one."""
+        root = self.context.command_tree
+        if isinstance(line, str):
+            from raftudp_shell.parsing.operators import about_operator
+
+            if message := about_operator(root, line, self.context.in_terminal()):
+                return message
+            text = line
+            advice = advice_for_spaces(root, error, line)
+        else:  # the user's own shell has split the line, and has handled operators such as `|`
+            text = " ".join(word.text for word in line.words)
+            advice = advice_for_spaces(root, error, None)
+
+        cause = unusual_characters(text) or advice
+        return f"{error}{cause}"
 
     def _check_quotes(self, call: CommandCall, line: str | Words) -> str | None:
         if isinstance(line, str):
@@ -278,6 +304,7 @@ class Runner:
             return FailedCommand("interrupted", ExitStatus.FAILED)
 
     def _called(self, call: CommandCall, code: CommandCode) -> CommandResult | FailedCommand:
+        """Call the command's function. An error or an interruption is returned, and not raised."""
         words = " ".join(call.command.words)
         function = _function_of(call.command, code)
         context = self.context._replace(
@@ -291,13 +318,14 @@ class Runner:
         try:
             with self.output.progress(
                 f"waiting for an answer to '{words}' (Ctrl-C interrupts it)",
-                lambda: None if call.command.starts_or_stops else self._reason_to_wait(),
+                lambda: self._reason_to_wait(call),
             ):
                 return function(context, *call.values, **call.options)
         except (KeyboardInterrupt, Ended) as interruption:
             self._note_interruption(interruption)
-            is_endless = call.command.is_endless and "count" not in call.options
-            return CommandResult() if is_endless else self._interrupted(call, function)
+            if call.command.is_endless and "count" not in call.options:
+                return CommandResult()  # Ctrl-C is its normal end
+            return self._interrupted(call, function)
         except OutcomeUnknown as error:
             text = self._text_of(error)
             return self._failed(call, text, ExitStatus.UNKNOWN, error.request_id or None)
@@ -317,7 +345,10 @@ class Runner:
             status = ExitStatus.UNKNOWN if call.command.changes_state else ExitStatus.FAILED
             return self._failed(call, text, status)
 
-    def _reason_to_wait(self) -> str | None:
+    def _reason_to_wait(self, call: CommandCall) -> str | None:
+        if call.command.starts_or_stops:
+            return None
+
         from raftudp_shell.running.commands.why import reason_to_wait
 
         return reason_to_wait(self.context)
@@ -375,4 +406,7 @@ def _command_to_check(call: CommandCall, function: CommandFunction) -> str | Non
 
 
 def _function_of(command: ShellCommand, code: CommandCode) -> CommandFunction:
-    return code[" ".join(command.words[1:])] if isinstance(code, Mapping) else code
+    if isinstance(code, Mapping):
+        subcommand = " ".join(command.words[1:])
+        return code[subcommand]
+    return code

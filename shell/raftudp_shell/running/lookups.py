@@ -38,22 +38,22 @@ class Lookups:
         """The names of the servers."""
         return self._in_time(self._servers.known)
 
-    def keys(self, letters: str) -> list[str]:
-        """Return the key completions for `letters`: the keys that begin with them and can be typed,
+    def keys(self, typed: str) -> list[str]:
+        """Return the key completions for `typed`: the keys that begin with it and can be typed,
         each cut after its next `/`.
 
-        If the list is incomplete, it also contains `letters` followed by an ellipsis. That entry
+        If the list is incomplete, it also contains `typed` followed by an ellipsis. That entry
         keeps the shell from inserting a common prefix that the unlisted keys may not share.
         """
-        return self._in_time(lambda: self._segments(letters))
+        return self._in_time(lambda: self._segments(typed))
 
-    def _segments(self, letters: str) -> list[str]:
-        """List the keys that begin with `letters`, each up to its next `/`. Each request skips the
+    def _segments(self, typed: str) -> list[str]:
+        """List the keys that begin with `typed`, each up to its next `/`. Each request skips the
         rest of a folder, so the size of a folder costs nothing.
         """
         from raftudp_shell.printing.reserved_keys import is_hidden
 
-        prefix = bytes_of(letters)
+        prefix = bytes_of(typed)
         after = None
         found: dict[str, None] = {}
         end_s = time.monotonic() + self._timeout_s / 2  # some choices in time are better than none
@@ -70,7 +70,7 @@ class Lookups:
             if len(keys) < KEYS_MAXIMUM and len(found) <= KEYS_MAXIMUM:
                 return list(found)
             if len(found) > KEYS_MAXIMUM or time.monotonic() > end_s:
-                return [*list(found)[:KEYS_MAXIMUM], f"{letters}…"]
+                return [*list(found)[:KEYS_MAXIMUM], f"{typed}…"]
 
     def leases(self) -> list[str]:
         """The IDs of the leases."""

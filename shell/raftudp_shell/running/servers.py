@@ -245,44 +245,44 @@ class Servers:
         names = sorted(self._addresses, key=numbers_in_order)
         return {name: self._addresses[name] for name in names}
 
-    def resolve(self, letters: str) -> str:
-        """Return the full name of the server whose name is or begins with `letters`. The word
+    def resolve(self, typed: str) -> str:
+        """Return the full name of the server whose name is or begins with `typed`. The word
         `leader` means the current leader, unless a name begins with it. Raises `UnknownServer` if
         no server or several servers match.
 
-        The servers are asked unless `letters` are a complete known name, because others may have
+        The servers are asked unless `typed` is a complete known name, because others may have
         joined.
         """
-        if letters in self.known():
-            return letters
+        if typed in self.known():
+            return typed
 
         reports = self.ask()
         known = self.known()
-        found = candidates([*known, *sorted(self._unnamed)], letters)
+        found = candidates([*known, *sorted(self._unnamed)], typed)
         if len(found) == 1:
             return found[0]
 
         if found:
-            raise UnknownServer(f"'{letters}' is ambiguous: {', '.join(found)}")
-        if letters == LEADER:
+            raise UnknownServer(f"'{typed}' is ambiguous: {', '.join(found)}")
+        if typed == LEADER:
             return _name_of_leader(reports)
         if known:
             raise UnknownServer(
-                f"there is no server '{letters}'{unusual_characters(letters)}; known are"
+                f"there is no server '{typed}'{unusual_characters(typed)}; known are"
                 f" {', '.join(known)}"
             )
-        raise UnknownServer(f"no server answered, so the name '{letters}' can't be looked up")
+        raise UnknownServer(f"no server answered, so the name '{typed}' can't be looked up")
 
-    def has_name(self, letters: str) -> bool:
-        """Whether the name of a server is or begins with `letters`."""
-        return bool(candidates(self.known(), letters))
+    def has_name(self, typed: str) -> bool:
+        """Whether the name of a server is or begins with `typed`."""
+        return bool(candidates(self.known(), typed))
 
-    def full_name(self, letters: str) -> str:
-        """Expand an abbreviated server name without asking the servers. Returns `letters` unchanged
+    def full_name(self, typed: str) -> str:
+        """Expand an abbreviated server name without asking the servers. Returns `typed` unchanged
         unless exactly one known name matches.
         """
-        found = candidates(self._addresses, letters)
-        return found[0] if len(found) == 1 else letters
+        found = candidates(self._addresses, typed)
+        return found[0] if len(found) == 1 else typed
 
     def require_answer(self, name: str) -> StatusAnswer:
         """Ask the server `name`, as returned by `resolve`, for its status. Raises NotDone if it is

@@ -114,11 +114,11 @@ def as_utf8(data: bytes) -> bytes:
     return text.encode("utf-8", "surrogateescape") if is_text else data
 
 
-def paths_beginning(letters: str) -> list[str]:
-    """Return up to `FILES_SHOWN_MAXIMUM` paths that begin with `letters`, for completion."""
+def paths_beginning(typed: str) -> list[str]:
+    """Return up to `FILES_SHOWN_MAXIMUM` paths that begin with `typed`, for completion."""
     from pathlib import Path
 
-    directory, slash, start = letters.rpartition("/")
+    directory, slash, start = typed.rpartition("/")
     try:
         names = sorted(Path(f"{directory}{slash}" or ".").expanduser().iterdir())
     except (OSError, RuntimeError, ValueError):

@@ -319,7 +319,7 @@ def test_the_keys_of_vi(shell: Open, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("paste", [marked, unmarked])
-def test_a_pasted_script_may_have_remarks(shell: Open, paste: Paste) -> None:
+def test_a_pasted_script_may_have_comments(shell: Open, paste: Paste) -> None:
     window = shell()
     script = "#!/usr/bin/env raftudp-shell\n  # what's this?\n\n\tget fruit/pear\nexit\n"
     assert window.end(paste(script)) == 0

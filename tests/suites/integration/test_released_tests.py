@@ -72,7 +72,8 @@ LATER_FILES = {
     },
 }
 """By release: its files that the previous release lacks."""
-_SINCE_0_11_1 = {
+_SINCE_0_11_6 = {"wanted.letters": "wanted.typed"}
+_SINCE_0_11_1 = _SINCE_0_11_6 | {
     # These tests fake a terminal.
     'setenv("FORCE_COLOR", "1")': 'setattr("raftudp_shell.printing.output.is_terminal", bool)',
     # The help of a command has an explanation below its table.
@@ -95,7 +96,11 @@ MOVED = {
     "0.10.0": _SINCE_0_11_0,
     "0.11.0": _SINCE_0_11_0 | _MODULE_LIMIT,
     "0.11.1": _SINCE_0_11_1 | _MODULE_LIMIT | _OLD_PATHS,
-    "0.11.5": {" and spinner.called != is_data": ""},
+    "0.11.2": _SINCE_0_11_6,
+    "0.11.3": _SINCE_0_11_6,
+    "0.11.4": _SINCE_0_11_6,
+    "0.11.5": _SINCE_0_11_6 | {" and spinner.called != is_data": ""},
+    "0.11.6": _SINCE_0_11_6,
 }
 """By release: replacements in the old tests, for internal parts and the wording of advice."""
 _UP_TO_0_11_1 = {

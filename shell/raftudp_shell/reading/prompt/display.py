@@ -223,7 +223,7 @@ class PromptDisplay:
         for character in re.sub(r"\x1b\[[0-9;]*m", "", text):  # a user's prompt may have colours
             width = get_cwidth(character)
             if character == "\n" or column + width > columns:
-                row = row + 1
+                row += 1
                 column = 0
             column += width
         return (row + 1, 0) if column >= columns else (row, column)

@@ -14,43 +14,43 @@ from raftudp_shell.running.context import CommandContext
 failed_fields = failed_action
 
 
-def kill(context: CommandContext, *letters: str, yes: str = "") -> CommandResult:
+def kill(context: CommandContext, *typed_names: str, yes: str = "") -> CommandResult:
     """Run `kill NAME... [--yes]`, which ends the servers' processes at once, as in a crash."""
     assert context.processes is not None
-    names = _running(context, letters)
+    names = _running(context, typed_names)
     confirm_stop(context, names, () if context.processes.has_disks else names, is_given=bool(yes))
     _controls(context).run("kill", names)
     return _done(context, names, f"{names:was|were} killed{after_stop(context, names)}")
 
 
-def pause(context: CommandContext, *letters: str) -> CommandResult:
+def pause(context: CommandContext, *typed_names: str) -> CommandResult:
     """Run `pause NAME...`, which suspends the servers' processes."""
-    names = _running(context, letters)
+    names = _running(context, typed_names)
     _controls(context).run("pause", names)
     undo = f"'resume {' '.join(names)}' lets {names:it|them} continue"
     return _done(context, names, f"{names:is|are} paused; {undo}")
 
 
-def resume(context: CommandContext, *letters: str) -> CommandResult:
+def resume(context: CommandContext, *typed_names: str) -> CommandResult:
     """Run `resume [NAME...]`, which lets the named servers, or else all paused servers,
     continue.
     """
-    names = _with_fault(context, letters, _controls(context).faults().paused, "paused")
+    names = _with_fault(context, typed_names, _controls(context).faults().paused, "paused")
     _controls(context).run("resume", names)
     return _done(context, names, f"{names:runs|run} again")
 
 
-def cut(context: CommandContext, *letters: str) -> CommandResult:
+def cut(context: CommandContext, *typed_names: str) -> CommandResult:
     """Run `cut NAME...`, which cuts each named server off from the other servers."""
-    names = _resolved(context, letters)
+    names = _resolved(context, typed_names)
     _controls(context).run("cut_off", names)
     undo = f"'heal {' '.join(names)}' connects {names:it|them} again"
     return _done(context, names, f"{names:is|are} cut off from the other servers; {undo}")
 
 
-def heal(context: CommandContext, *letters: str) -> CommandResult:
+def heal(context: CommandContext, *typed_names: str) -> CommandResult:
     """Run `heal [NAME...]`, which reconnects the named servers, or else all that are cut off."""
-    names = _with_fault(context, letters, _controls(context).faults().cut_off, "cut off")
+    names = _with_fault(context, typed_names, _controls(context).faults().cut_off, "cut off")
     _controls(context).run("heal", names)
     return _done(context, names, f"{names:is|are} connected again")
 
@@ -60,24 +60,24 @@ def _controls(context: CommandContext) -> Controls:
     return context.controls
 
 
-def _resolved(context: CommandContext, letters: Sequence[str]) -> Names:
-    return Names(dict.fromkeys(map(context.servers.resolve, letters)))
+def _resolved(context: CommandContext, typed_names: Sequence[str]) -> Names:
+    return Names(dict.fromkeys(map(context.servers.resolve, typed_names)))
 
 
-def _running(context: CommandContext, letters: Sequence[str]) -> Names:
-    names = _resolved(context, letters)
+def _running(context: CommandContext, typed_names: Sequence[str]) -> Names:
+    names = _resolved(context, typed_names)
     if stopped := Names(name for name in _controls(context).faults().stopped if name in names):
         raise NotDone(f"nothing was changed: {stopped} {stopped:is|are} not running")
     return names
 
 
 def _with_fault(
-    context: CommandContext, letters: Sequence[str], faulty: Sequence[str], fault: str
+    context: CommandContext, typed_names: Sequence[str], faulty: Sequence[str], fault: str
 ) -> Names:
     """Return the servers that the user named, or else all in `faulty`. Raises NotDone if there are
     none, or if a named server does not have the fault.
     """
-    names = _resolved(context, letters or faulty)
+    names = _resolved(context, typed_names or faulty)
     if not names:
         raise NotDone(f"no server is {fault}")
     if others := Names(name for name in names if name not in faulty):

@@ -108,38 +108,38 @@ def at(context: CommandContext, wanted: HelpWanted) -> CommandResult:
     width = context.width()
     position = wanted.position
     node = position.node
-    if not node.path and not wanted.letters:
+    if not node.path and not wanted.typed:
         return _overview(node, width)
 
     rows: list[tuple[str, str]] = []
     for word, child in node.children.items():
-        if word.startswith(wanted.letters.lower()):
+        if word.startswith(wanted.typed.lower()):
             rows += [(command.usage, command.description) for command in child.commands()]
 
     argument = position.argument
     if argument is not None and argument.kind is ArgumentKind.SERVER:
         names = context.lookups.names()
-        known = [(name, "a server") for name in names if name.startswith(wanted.letters)]
+        known = [(name, "a server") for name in names if name.startswith(wanted.typed)]
         if (
-            LEADER.startswith(wanted.letters)
+            LEADER.startswith(wanted.typed)
             and LEADER not in dict(known)
-            and (known or wanted.letters)
+            and (known or wanted.typed)
         ):
             known.append((LEADER, "the current leader"))
         rows += known or [(argument.name, argument.help)]
-    elif argument is not None and not wanted.letters:
+    elif argument is not None and not wanted.typed:
         rows.append((argument.name, argument.help))
 
     if position.pending is not None and position.pending.value is not None:
         rows.append((position.pending.value, position.pending.help))
-    if not wanted.letters:
+    if not wanted.typed:
         rows += [(option.usage, option.help) for option in position.further_options]
-    if node.command is not None and not wanted.letters and _is_enough(position):
+    if node.command is not None and not wanted.typed and _is_enough(position):
         enough = "run the command" if position.values or position.options else node.command.help
         rows.append((_ENTER, enough))
 
     if not rows:
-        raise WrongUsage(f"nothing here begins with '{wanted.letters}'")
+        raise WrongUsage(f"nothing here begins with '{wanted.typed}'")
     notes = ("", f"Usage: {node.command.usage}") if node.command is not None else ()
     return _result(width, rows, notes)
 

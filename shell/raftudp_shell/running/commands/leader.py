@@ -35,9 +35,9 @@ def run(context: CommandContext) -> CommandResult:
     return CommandResult(text, [leader._asdict()])
 
 
-def transfer(context: CommandContext, letters: str) -> CommandResult:
+def transfer(context: CommandContext, typed_name: str) -> CommandResult:
     """Run `leader transfer NAME`, which requests a handover and waits until NAME leads."""
-    name = context.servers.resolve(letters)
+    name = context.servers.resolve(typed_name)
     reports = require_answers(context.servers.ask())
     before = leader_of(reports)
     if before is not None and before.name == name:

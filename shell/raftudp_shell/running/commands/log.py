@@ -54,7 +54,7 @@ class _Row(NamedTuple):
 
 
 def run(
-    context: CommandContext, letters: str | None = None, *, count: str = str(ENTRIES_SHOWN)
+    context: CommandContext, typed_name: str | None = None, *, count: str = str(ENTRIES_SHOWN)
 ) -> CommandResult:
     """Run `log [NAME] [--count N]`, which shows the latest log entries of NAME or the leader beside
     those of the other servers.
@@ -63,7 +63,7 @@ def run(
         raise WrongUsage(f"--count needs a whole number from 1 to {LOG_ENTRIES_MAXIMUM}")
     wanted = int(count)
 
-    name = _leader(context) if letters is None else context.servers.resolve(letters)
+    name = _leader(context) if typed_name is None else context.servers.resolve(typed_name)
     reports = sorted(context.servers.ask(), key=lambda report: report.name != name)
     status = reports[0].answer
     if status is None:

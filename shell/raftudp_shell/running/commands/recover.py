@@ -33,9 +33,9 @@ _INIT: Final = ("cluster_id", "epoch", "is_new")
 """The JSON fields of `init`, the same as those of `raftudp init --json`."""
 
 
-def forget(context: CommandContext, *letters: str, yes: str = "") -> CommandResult:
+def forget(context: CommandContext, *typed_names: str, yes: str = "") -> CommandResult:
     """Run `forget NAME [NAME...] [--yes]`, which wipes servers and restarts them empty."""
-    names = Names(dict.fromkeys(context.servers.resolve(each) for each in letters))
+    names = Names(dict.fromkeys(context.servers.resolve(each) for each in typed_names))
     assert context.processes is not None, "only a shell that manages processes has this command"
     where = "in memory and on disk" if context.processes.has_disks else "in memory"
     risk = judge(evidence_of(context), Wipe(names))
@@ -51,12 +51,12 @@ def forget(context: CommandContext, *letters: str, yes: str = "") -> CommandResu
 
 
 def recover(
-    context: CommandContext, letters: str, *, gone: str | None = None, yes: str | None = None
+    context: CommandContext, typed_name: str, *, gone: str | None = None, yes: str | None = None
 ) -> CommandResult:
     """Run `recover NAME [--gone NAME...] [--yes CLUSTER-ID]`, which continues the cluster with the
     data of NAME after a loss of quorum.
     """
-    name = context.servers.resolve(letters)
+    name = context.servers.resolve(typed_name)
     lost = [context.servers.resolve(each) for each in split_list(gone or "")]
     assert context.processes is not None, "only a shell that manages processes has this command"
 

@@ -14,10 +14,10 @@ from raftudp_shell.running.findings import urgent_advice
 failed_fields = failed_action
 
 
-def run(context: CommandContext, *letters: str) -> CommandResult:
+def run(context: CommandContext, *typed_names: str) -> CommandResult:
     """Run `start [NAME...]`, which starts the named servers, or else all stopped servers."""
     assert context.processes is not None
-    names = tuple(dict.fromkeys(context.servers.resolve(each) for each in letters))
+    names = tuple(dict.fromkeys(context.servers.resolve(each) for each in typed_names))
     if not names:
         names = tuple(n for n in context.servers.known() if not context.processes.is_running(n))
     if not names:

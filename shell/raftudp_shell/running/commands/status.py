@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TypeAlias
+
 from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
@@ -41,51 +43,42 @@ from raftudp_shell.running.servers import named_error
 
 _ROLE_STYLES = {"leader": "bold green", "candidate": "yellow", "blank": "yellow"}
 
+_Diagnoses: TypeAlias = dict[str, DiagnosisAnswer | None]
+"""Maps a server's address to its diagnosis, or to None if it sent none."""
 
-def run(context: CommandContext, letters: str | None = None, *, live: str = "") -> CommandResult:
+
+def run(context: CommandContext, typed_name: str | None = None, *, live: str = "") -> CommandResult:
     """Run `status [NAME]` or `status --live`, which shows the state of all servers or of one."""
-    if live and letters is not None:
+    if live and typed_name is not None:
         raise WrongUsage("--live shows all servers: leave out the name")
     if live:
         return show_live(context)
 
-    name = None if letters is None else context.servers.resolve(letters)
+    name = None if typed_name is None else context.servers.resolve(typed_name)
     evidence = evidence_of(context)
     found = judge(evidence)
     reports = [_with_known_state(report, evidence, found) for report in evidence.reports]
-    holding = [report.server for report in reports if report.answer and report.answer.cluster]
-    diagnoses = {server: evidence.diagnoses.get(server) for server in holding}
+    diagnoses = _diagnoses_of(reports, evidence)
 
-    wanted = [report for report in reports if name in (None, report.name)]
+    wanted = [report for report in reports if name is None or report.name == name]
     if not wanted:
         raise NotDone(f"{name} was not found; 'servers' lists the known servers")
     objects = [status_fields(report, diagnoses.get(report.server)) for report in wanted]
 
-    first = wanted[0]
     text: list[TextPart]
     if name is None:
-        text = [_overview(Evidence(reports, processes=evidence.processes), found, context.width())]
-        leaders = (each.server for each in reports if each.answer and each.answer.role == "leader")
-        use = data_use(diagnoses.get(next(leaders, "")))  # the leader's limit counts
+        corrected = Evidence(reports, processes=evidence.processes)
+        text = [_overview(corrected, found, context.width())]
         # Scripts may expect nothing after the servers if nothing is wrong.
-        if use is not None and (context.is_terminal or use.is_nearly_full):
-            text += ["", _data_use(use)]
-    elif first.answer is not None:
-        text = _detail(first.server, first.answer, diagnoses.get(first.server), found)
+        text += _data_note(reports, diagnoses, shows_routine=context.is_terminal)
+        text += _backup_notes(context, evidence, shows_routine=context.is_terminal)
     else:
-        return CommandResult(None, objects, ExitStatus.FAILED, named_error(first))
-
-    for backup in with_reports(context.client, evidence).backups:
-        if backup.has_failed or backup.is_overdue:
-            text += ["", f"{backup.text} Backups have failed or stopped: see 'why'."]
-        elif context.is_terminal or name is not None:
-            text += ["", backup.text]
-
-    if found.is_urgent:
-        text += ["", str(found)]
-    else:
-        for note in side_notes(evidence):
-            text += ["", note.text]
+        report = wanted[0]
+        if report.answer is None:
+            return CommandResult(None, objects, ExitStatus.FAILED, named_error(report))
+        text = _detail(report.server, report.answer, diagnoses.get(report.server), found)
+        text += _backup_notes(context, evidence, shows_routine=True)
+    text += _problem_notes(evidence, found)
 
     status = ExitStatus.failed_if(all(report.answer is None for report in wanted))
     return CommandResult(text, objects, status, reports=wanted)
@@ -96,9 +89,58 @@ def failed_fields(failed: FailedCommand) -> JsonObject:
     return {"name": failed.argument(0)}
 
 
+def _diagnoses_of(reports: list[ServerReport], evidence: Evidence) -> _Diagnoses:
+    """Return the diagnosis of each server that holds a cluster's data."""
+    return {
+        report.server: evidence.diagnoses.get(report.server)
+        for report in reports
+        if report.answer and report.answer.cluster
+    }
+
+
+def _data_note(
+    reports: list[ServerReport], diagnoses: _Diagnoses, *, shows_routine: bool
+) -> list[TextPart]:
+    """Return a paragraph on the size of the data at the leader, whose limit decides."""
+    leaders = [each.server for each in reports if each.answer and each.answer.role == "leader"]
+    if not leaders:
+        return []
+
+    use = data_use(diagnoses.get(leaders[0]))
+    if use is not None and (shows_routine or use.is_nearly_full):
+        return ["", _data_use(use)]
+    return []
+
+
+def _backup_notes(
+    context: CommandContext, evidence: Evidence, *, shows_routine: bool
+) -> list[TextPart]:
+    """Return paragraphs on the backups. Those that work are named only if `shows_routine`."""
+    text: list[TextPart] = []
+    for backup in with_reports(context.client, evidence).backups:
+        if backup.has_failed or backup.is_overdue:
+            text += ["", f"{backup.text} Backups have failed or stopped: see 'why'."]
+        elif shows_routine:
+            text += ["", backup.text]
+    return text
+
+
+def _problem_notes(evidence: Evidence, found: Finding) -> list[TextPart]:
+    """Return a paragraph on the cluster's urgent problem, or else one on each lesser problem."""
+    if found.is_urgent:
+        return ["", str(found)]
+
+    text: list[TextPart] = []
+    for note in side_notes(evidence):
+        text += ["", note.text]
+    return text
+
+
 def _data_use(use: DataUse) -> str:
     """Return a line about the size of the data, with advice if little room is left."""
-    return f"{use.text}\n{advice.NEARLY_FULL.problem}" if use.is_nearly_full else use.text
+    if use.is_nearly_full:
+        return f"{use.text}\n{advice.NEARLY_FULL.problem}"
+    return use.text
 
 
 def _with_known_state(report: ServerReport, evidence: Evidence, found: Finding) -> ServerReport:
@@ -108,14 +150,18 @@ def _with_known_state(report: ServerReport, evidence: Evidence, found: Finding) 
         return report._replace(answer=report.answer._replace(state=OUTDATED))
     if found.is_loss and evidence.gone and report.answer is not None:
         return report._replace(answer=report.answer._replace(state=found.cause))
+
     if found.is_loss and report.name in evidence.gone:
         text = f"{report.name} {advice.HINT_GONE}"
         return failure_report(report.server, report.name, text, report.cause)
+
     if report.cause == advice.UNRESOLVED.cause and evidence.is_on_kubernetes:
         if evidence.answers or report.name in evidence.pods:  # then the addresses are right
             text = advice.HINT_UNRESOLVED_POD
             return failure_report(report.server, report.name, text, report.cause)
-    if (hearing := evidence.unreached.get(report.name or "")) and not send_errors_of([report]):
+
+    hearing = evidence.unreached.get(report.name or "")
+    if hearing and not send_errors_of([report]):
         text = advice.HINT_UNREACHED.format(address=report.server, others=Names(hearing))
         return failure_report(report.server, report.name, text, report.cause)
     return report
@@ -125,52 +171,99 @@ def _overview(evidence: Evidence, found: Finding, width: int) -> RenderableType:
     """Return the table of `status`, with a row for each server, followed by notes on their
     states.
     """
-    leader = evidence.leader
-    by_term = sorted(evidence.answers.values(), key=lambda answer: answer.term)
-    lags = {(a.cluster, each.name): str(each.lag_entries) for a in by_term for each in a.followers}
+    table = _narrow_table(evidence) if width < OVERVIEW_WIDTH_MINIMUM else _wide_table(evidence)
 
-    is_narrow = width < OVERVIEW_WIDTH_MINIMUM
-    table = new_table("NAME", "ROLE")
-    if is_narrow:
-        table.add_column("STATE", overflow="fold")
-    else:
-        for column in ("TERM", "COMMIT", "APPLIED", "LAG"):
-            table.add_column(column, justify="right", no_wrap=True)
-        for column in ("LEADER", "STATE", "UP"):
-            table.add_column(column, overflow="fold")
-
-    notes: list[RenderableType] = []
+    notes = []
     for report in evidence.reports:
-        name = visible(report.name or report.server)
+        note = _server_note(report, evidence, found)
+        if note is not None:
+            notes.append(Text(note))
+
+    if notes:
+        return Group(table, Text(""), *notes)
+    return Group(table)
+
+
+def _narrow_table(evidence: Evidence) -> Table:
+    table = new_table("NAME", "ROLE")
+    table.add_column("STATE", overflow="fold")
+
+    for report in evidence.reports:
+        if report.answer is None:
+            table.add_row(_name(report), _role(report))
+        else:
+            table.add_row(_name(report), _role(report), report.answer.state)
+    return table
+
+
+def _wide_table(evidence: Evidence) -> Table:
+    table = new_table("NAME", "ROLE")
+    for column in ("TERM", "COMMIT", "APPLIED", "LAG"):
+        table.add_column(column, justify="right", no_wrap=True)
+    for column in ("LEADER", "STATE", "UP"):
+        table.add_column(column, overflow="fold")
+
+    for report in evidence.reports:
         answer = report.answer
         if answer is None:
-            table.add_row(name, Text("no answer", style="red"))
-            notes.append(Text(visible(named_error(report))))
+            table.add_row(_name(report), _role(report))
             continue
 
-        figures = (
-            str(answer.term),
-            *_commit_and_applied(answer),
-            lags.get((answer.cluster, answer.name), "-") if answer.role == "follower" else "-",
-            visible(answer.leader.name) or "-",
-        )
+        commit_index, last_applied = _commit_and_applied(answer)
         table.add_row(
-            name,
-            Text(answer.role, style=_ROLE_STYLES.get(answer.role, "")),
-            *(() if is_narrow else figures),
+            _name(report),
+            _role(report),
+            str(answer.term),
+            commit_index,
+            last_applied,
+            _lag(answer, evidence),
+            visible(answer.leader.name) or "-",
             answer.state,
-            *(() if is_narrow else (duration_text(answer.uptime_s),)),
+            duration_text(answer.uptime_s),
         )
+    return table
 
-        hint = hint_of(answer, found, has_leader=leader is not None)
-        if evidence.processes and answer.name in evidence.processes.cut_off:
-            hint = advice.HINT_CUT_OFF.format(name=name)
-        if member := evidence.running_twice.get(answer.name):
-            hint = advice.HINT_TWICE.format(member=member, other=report.server)
-        if hint is not None:
-            notes.append(Text(f"{name} {hint}"))
 
-    return Group(table, *([Text(""), *notes] if notes else []))
+def _name(report: ServerReport) -> str:
+    return visible(report.name or report.server)
+
+
+def _role(report: ServerReport) -> Text:
+    if report.answer is None:
+        return Text("no answer", style="red")
+    return Text(report.answer.role, style=_ROLE_STYLES.get(report.answer.role, ""))
+
+
+def _lag(answer: StatusAnswer, evidence: Evidence) -> str:
+    """Return how many entries a follower has not confirmed to its leader, or "-" if unknown."""
+    if answer.role != "follower":
+        return "-"
+
+    # A deposed leader may still report its followers, so the highest term decides.
+    by_term = sorted(evidence.answers.values(), key=lambda other: other.term)
+    for other in reversed(by_term):
+        lags = {follower.name: follower.lag_entries for follower in other.followers}
+        if other.cluster == answer.cluster and answer.name in lags:
+            return str(lags[answer.name])
+    return "-"
+
+
+def _server_note(report: ServerReport, evidence: Evidence, found: Finding) -> str | None:
+    """Return the line below the table that explains a server's state, if it needs one."""
+    answer = report.answer
+    if answer is None:
+        return visible(named_error(report))
+
+    name = _name(report)
+    if member := evidence.running_twice.get(answer.name):
+        return f"{name} {advice.HINT_TWICE.format(member=member, other=report.server)}"
+    if evidence.processes and answer.name in evidence.processes.cut_off:
+        return f"{name} {advice.HINT_CUT_OFF.format(name=name)}"
+
+    hint = hint_of(answer, found, has_leader=evidence.leader is not None)
+    if hint is None:
+        return None
+    return f"{name} {hint}"
 
 
 def _commit_and_applied(answer: StatusAnswer) -> tuple[str, str]:
@@ -199,6 +292,7 @@ def _detail(
         parts += ["", _membership(answer)]
     if answer.followers:
         parts += ["", _followers(answer, diagnosis)]
+
     hint = hint_of(answer, found)
     if hint is not None:
         parts += ["", Text(f"{visible(answer.name)} {hint}")]
@@ -206,8 +300,15 @@ def _detail(
 
 
 def _facts(address: str, answer: StatusAnswer) -> list[tuple[str, str]]:
-    cluster = answer.cluster
-    leader = f"{answer.leader.name} at {answer.leader.address}" if answer.leader.name else "none"
+    leader = "none"
+    if answer.leader.name:
+        leader = f"{answer.leader.name} at {answer.leader.address}"
+
+    cluster_id = epoch = "none"
+    if answer.cluster is not None:
+        cluster_id = answer.cluster.cluster_id.hex()
+        epoch = str(answer.cluster.epoch)
+
     version, is_native = parse_reported_version(answer.version)
     commit_index, last_applied = _commit_and_applied(answer)
     return [
@@ -222,8 +323,8 @@ def _facts(address: str, answer: StatusAnswer) -> list[tuple[str, str]]:
         ("last log index", str(answer.last_log_index)),
         ("durability", answer.durability),
         ("instance", answer.instance_id.hex()),
-        ("cluster", cluster.cluster_id.hex() if cluster is not None else "none"),
-        ("recovery epoch", str(cluster.epoch) if cluster is not None else "none"),
+        ("cluster", cluster_id),
+        ("recovery epoch", epoch),
         ("up", duration_text(answer.uptime_s)),
         ("version", version),
         ("native module", "active" if is_native else "not active"),
@@ -233,8 +334,8 @@ def _facts(address: str, answer: StatusAnswer) -> list[tuple[str, str]]:
 def _membership(answer: StatusAnswer) -> Table:
     table = new_table("MEMBER", "ADDRESS", "INSTANCE")
     for member in answer.membership.members:
-        filled = member.instance_id.hex() if member.instance_id is not None else "none"
-        table.add_row(visible(member.name), visible(member.address), filled)
+        instance = member.instance_id.hex() if member.instance_id is not None else "none"
+        table.add_row(visible(member.name), visible(member.address), instance)
     return table
 
 

@@ -6,7 +6,7 @@ import time
 from collections.abc import Mapping, Sequence
 
 from raftudp.client.inspection.explanation import is_port_closed
-from raftudp.common.sentences import listed
+from raftudp.common.sentences import Names, listed
 from raftudp.diagnosis.advice import WOULD_STOP
 from raftudp.diagnosis.commands import start_command
 from raftudp.diagnosis.evidence import Evidence
@@ -25,21 +25,17 @@ _MEMORY = "memory"
 failed_fields = failed_action
 
 
-def run(context: CommandContext, *letters: str, yes: str = "") -> CommandResult:
+def run(context: CommandContext, *typed_names: str, yes: str = "") -> CommandResult:
     """Run `stop NAME [NAME...] [--yes]`, which shuts servers down gracefully."""
-    names = tuple(dict.fromkeys(context.servers.resolve(each) for each in letters))
-    answers = {name: context.servers.require_answer(name) for name in names}
-    in_memory = {
-        name: answer.instance_id
-        for name, answer in answers.items()
-        if answer.durability == _MEMORY
-        and not _is_restarted_by_kubernetes(context, name)  # a pod waits until others have its data
-    }
+    names = tuple(dict.fromkeys(context.servers.resolve(each) for each in typed_names))
+    in_memory = _losing_data(context, names)
     confirm_stop(context, names, list(in_memory), is_given=bool(yes))
 
+    # The last message is the result of the command, and may get advice about all servers.
     *others, last = names
     for name in others:
-        context.show(server_action("stop", name, _stop(context, name)))
+        text = _stop(context, name)
+        context.show(server_action("stop", name, text))
     text = _stop(context, last)
 
     if context.processes is None:
@@ -48,6 +44,19 @@ def run(context: CommandContext, *letters: str, yes: str = "") -> CommandResult:
     else:
         text += after_stop(context, names)
     return server_action("stop", last, text)
+
+
+def _losing_data(context: CommandContext, names: Sequence[str]) -> dict[str, bytes]:
+    """Return the instance ID of each server in `names` whose data is at risk when it stops. Raises
+    `NotDone` if any of the servers does not answer.
+    """
+    instance_ids = {}
+    for name in names:
+        answer = context.servers.require_answer(name)
+        # A pod waits until others have its data.
+        if answer.durability == _MEMORY and not _is_restarted_by_kubernetes(context, name):
+            instance_ids[name] = answer.instance_id
+    return instance_ids
 
 
 def _is_restarted_by_kubernetes(context: CommandContext, name: str) -> bool:
@@ -75,12 +84,13 @@ def confirm_stop(
 def _stop(context: CommandContext, name: str) -> str:
     """Stop a server, and return the message for the user."""
     context.client.stop(context.servers.address(name))
+
+    # Only the shell of `raftudp up` has the servers' processes, and can see them end.
     if context.processes is None:
-        after = (
-            "It starts again at once, in the same container. 'status' shows when it is back"
-            if _is_restarted_by_kubernetes(context, name)
-            else "If a service manager runs it, it starts again, and 'status' shows it"
-        )
+        if _is_restarted_by_kubernetes(context, name):
+            after = "It starts again at once, in the same container. 'status' shows when it is back"
+        else:
+            after = "If a service manager runs it, it starts again, and 'status' shows it"
         return f"{name} is stopping. {after}"
 
     if not context.processes.wait_until_ended(name, END_TIMEOUT_S):
@@ -123,7 +133,9 @@ def _only_member(context: CommandContext) -> str | None:
     """
     reports = context.servers.ask()
     members = list(Evidence(reports).members)
-    return members[0] if len(members) == 1 and len(reports) > 1 else None
+    if len(members) == 1 and len(reports) > 1:
+        return members[0]
+    return None
 
 
 def after_stop(context: CommandContext, names: Sequence[str]) -> str:
@@ -132,4 +144,4 @@ def after_stop(context: CommandContext, names: Sequence[str]) -> str:
     """
     if advice := urgent_advice(context):
         return f".\n{advice}"
-    return f"; '{start_command(names)}' starts {'it' if len(names) == 1 else 'them'} again"
+    return f"; '{start_command(names)}' starts {Names(names):it|them} again"

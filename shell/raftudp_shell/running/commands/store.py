@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.client.results import ServerReport
@@ -33,59 +33,89 @@ from raftudp_shell.running.servers import UnknownServer, named_error, require_an
 
 _DUMP: Final = "dump"
 _UNKNOWN: Final = dict.fromkeys(("applied_index", "revision", "items"))
+"""The JSON fields that are null for a server whose keys can't be read."""
 
 
-def run(context: CommandContext, letters: str | None = None, prefix: str = "") -> CommandResult:
+class _Listing(NamedTuple):
+    """The output for one server: its keys, or the reason why they can't be read."""
+
+    result: LongResult
+    has_failed: bool
+
+
+def run(context: CommandContext, typed_name: str | None = None, prefix: str = "") -> CommandResult:
     """Run `store [NAME] [PREFIX]` or `store dump [NAME]`, which lists the keys that each server, or
     only NAME, holds locally.
     """
-    if letters == _DUMP and not context.servers.has_name(letters):
-        letters = prefix or None
+    # In `store dump NAME`, the name arrives in the place of the prefix.
+    if typed_name == _DUMP and not context.servers.has_name(typed_name):
+        typed_name = prefix or None
         prefix = ""
     check_printable(bytes_of(prefix))
-    if letters is not None:
-        name = _server_name(context, letters, prefix)
-        context.show(_store(context, name, bytes_of(prefix), context.servers.require_answer(name)))
-        return CommandResult()
+
+    if typed_name is None:
+        return _show_all(context, bytes_of(prefix))
+
+    name = _server_name(context, typed_name, prefix)
+    status = context.servers.require_answer(name)
+    context.show(_store(context, name, bytes_of(prefix), status))
+    return CommandResult()
+
+
+def _show_all(context: CommandContext, prefix: bytes) -> CommandResult:
+    """Print the keys or the error of each server. The command fails only if all servers fail."""
     reports = require_answers(context.servers.ask())
-    errors: list[str] = []
-
-    def store_or_error(report: ServerReport) -> LongResult:
-        name = report.name or report.server
-        error = report.error or ""
-        try:
-            if report.answer is not None:  # a silent server is not asked again
-                return _store(context, name, bytes_of(prefix), report.answer)
-        except RaftudpError as failure:
-            error = str(failure)
-        errors.append(error)
-        text = named_error(report) if report.answer is None else f"{name}: {error}"
-        fields = {"name": name, **_UNKNOWN, "error": error}
-        return LongResult(lambda _: [f"{visible(text)}\n"], json_lines([fields]))
-
     with ThreadPoolExecutor(len(reports)) as pool:  # a slow server does not delay the others
-        stores = list(pool.map(store_or_error, reports))
+        listings = list(pool.map(partial(_store_or_error, context, prefix), reports))
+
+    context.show(_joined([listing.result for listing in listings]))
+    status = ExitStatus.failed_if(all(listing.has_failed for listing in listings))
+    return CommandResult(status=status, reports=reports)
+
+
+def _store_or_error(context: CommandContext, prefix: bytes, report: ServerReport) -> _Listing:
+    name = report.name or report.server
+    if report.answer is None:  # a silent server is not asked again
+        return _failure(name, error=report.error or "", text=named_error(report))
+
+    try:
+        return _Listing(_store(context, name, prefix, report.answer), has_failed=False)
+    except RaftudpError as error:
+        return _failure(name, error=str(error), text=f"{name}: {error}")
+
+
+def _failure(name: str, *, error: str, text: str) -> _Listing:
+    """Return what is printed in place of a server's keys: `error` in JSON, or else `text`."""
+    fields = {"name": name, **_UNKNOWN, "error": error}
+    result = LongResult(lambda _layout: [f"{visible(text)}\n"], json_lines([fields]))
+    return _Listing(result, has_failed=True)
+
+
+def _joined(results: list[LongResult]) -> LongResult:
+    """Join the results of several servers. As text, they have an empty line between them."""
 
     def texts(layout: TableLayout) -> Iterator[str]:
-        for number, store in enumerate(stores):
-            yield "\n" if number else ""
-            yield from store.texts(layout)
+        separator = ""
+        for result in results:
+            yield separator
+            yield from result.texts(layout)
+            separator = "\n"
 
-    context.show(LongResult(texts, (text for store in stores for text in store.json_texts)))
-    return CommandResult(status=ExitStatus.failed_if(len(errors) == len(stores)), reports=reports)
+    json_texts = (text for result in results for text in result.json_texts)
+    return LongResult(texts, json_texts)
 
 
-def _server_name(context: CommandContext, letters: str, prefix: str) -> str:
+def _server_name(context: CommandContext, typed_name: str, prefix: str) -> str:
     """Resolve the argument NAME. If it stands alone and matches no server, the error shows where a
     prefix belongs.
     """
     try:
-        return context.servers.resolve(letters)
+        return context.servers.resolve(typed_name)
     except UnknownServer as error:
         names = list(context.servers.known())
-        if prefix or not names or context.servers.has_name(letters):
+        if prefix or not names or context.servers.has_name(typed_name):
             raise
-        command = context.to_copy(f"store {quoted(names[0])} {quoted(letters)}")
+        command = context.to_copy(f"store {quoted(names[0])} {quoted(typed_name)}")
         raise UnknownServer(f"{error}. A prefix comes after a server's name:\n{command}") from None
 
 
@@ -95,8 +125,10 @@ def _store(context: CommandContext, name: str, prefix: bytes, status: StatusAnsw
     """
     if status.cluster is None:
         raise NotDone(f"{name} is empty; 'status' shows more")
+
     address = context.servers.address(name)
     items = KeyPages(context.client, prefix, server=address)
+
     # A page names a revision, which is no log index. The status was read just before it.
     owner = f"{visible(name)} itself, applied up to index {status.last_applied}: "
     fields = {"name": name, "applied_index": status.last_applied, "revision": items.revision}

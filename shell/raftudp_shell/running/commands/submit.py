@@ -51,17 +51,11 @@ def read(
     check_printable(bytes_of(key))
 
     item = context.client.get(bytes_of(key), revision=at)
-    _, value, changed_at = item or (None, None, None)
-    fields = submit_fields("read", bytes_of(key), value, changed_at, DONE)
-    fields |= {**number_fields(item), "found": item is not None}
-
     if item is None:
-        text = f"{visible(key)} {f'was absent at revision {at}' if at else 'is absent'}"
-        is_folder = looks_like_folder(bytes_of(key))
-        hint = prefix_hint(context, bytes_of(key), "list", "ls") if is_folder else None
-        if raw:
-            return CommandResult(None, [fields], ExitStatus.FAILED, error=text, hint=hint)
-        return CommandResult(Unwrapped(text), [fields], hint=hint)
+        return _absent(context, key, at, is_raw=bool(raw))
+
+    fields = submit_fields("read", bytes_of(key), item.value, item.revision, DONE)
+    fields |= {**number_fields(item), "found": True}
 
     numbers = f"revision {item.revision}"
     if details:
@@ -74,12 +68,34 @@ def read(
 
     if raw:
         return CommandResult(item.value, [fields])
+
     lines = _value_lines(context, key, item.value)
     lines[0] = f"{key} = {lines[0]}"
     lines[-1] += notes
-    return CommandResult(
-        list(map(Unwrapped, lines)) if lines[1:] else Unwrapped(lines[0]), [fields]
-    )
+    if len(lines) == 1:
+        return CommandResult(Unwrapped(lines[0]), [fields])
+    return CommandResult([Unwrapped(line) for line in lines], [fields])
+
+
+def _absent(
+    context: CommandContext, key: str, revision: int | None, *, is_raw: bool
+) -> CommandResult:
+    """Return the result of a read that found no key."""
+    fields = submit_fields("read", bytes_of(key), None, None, DONE)
+    fields |= {**number_fields(None), "found": False}
+
+    if revision:
+        text = f"{visible(key)} was absent at revision {revision}"
+    else:
+        text = f"{visible(key)} is absent"
+
+    hint = None
+    if looks_like_folder(bytes_of(key)):
+        hint = prefix_hint(context, bytes_of(key), "list", "ls")
+
+    if is_raw:  # a script could not tell an absent key from an empty value
+        return CommandResult(None, [fields], ExitStatus.FAILED, error=text, hint=hint)
+    return CommandResult(Unwrapped(text), [fields], hint=hint)
 
 
 def _value_lines(context: CommandContext, key: str, value: bytes) -> list[str]:
@@ -113,32 +129,69 @@ def write(
     if new and must_exist:
         raise WrongUsage("give only one of --new and --must-exist")
 
-    name = bytes_of(key)
     data = given_value(context, value, file, exact)
-    hint = None if expiry or new else expiry_hint(context, name)
-    # --keep-lease creates a key in a step of its own, to know that it has.
-    condition: dict[str, Any] = {"must_exist": True} if must_exist or keep_lease else {}
+    hint = None
+    if not expiry and not new:  # this write removes a time to live that the key may have
+        hint = expiry_hint(context, bytes_of(key))
 
     with naming_lease(context, lease):
-        while True:
-            if not new:
-                with suppress(KeyNotFound):
-                    revision = context.client.put(name, data, **expiry, **condition).revision
-                    return _written("write", key, data, revision, hint)
-            if must_exist:
-                return _not_done("write", key, data, "is absent. It may have expired")
-            if created := context.client.compare_and_set(name, None, data, **expiry):
-                break
-            if new:
-                return _not_written(context, "write", key, data, "exists already. To see its value")
+        if new:
+            return _create(context, key, data, expiry)
+        if must_exist:
+            return _replace(context, key, data, expiry, hint)
+        if keep_lease:
+            return _write_keeping_lease(context, key, data)
+        written = context.client.put(bytes_of(key), data, **expiry)
+    return _written("write", key, data, written.revision, hint)
 
-    if keep_lease:
-        advice = "Use --lease or --ttl" if new else "To fail instead, add --must-exist"
-        context.say(
-            f"Warning: {visible(key)} was absent, so it had no lease to keep. It was created, and"
-            f" never expires. {advice}."
-        )
-    return _written("write", key, data, created.revision, None)
+
+def _create(
+    context: CommandContext, key: str, data: bytes, expiry: dict[str, Any]
+) -> CommandResult:
+    """Write a key only if it is absent."""
+    created = context.client.compare_and_set(bytes_of(key), None, data, **expiry)
+    if not created:
+        return _not_written(context, "write", key, data, "exists already. To see its value")
+
+    if "keep_lease" in expiry:
+        _warn_of_no_lease(context, key, "Use --lease or --ttl")
+    return _written("write", key, data, created.revision, hint=None)
+
+
+def _replace(
+    context: CommandContext, key: str, data: bytes, expiry: dict[str, Any], hint: str | None
+) -> CommandResult:
+    """Write a key only if it exists."""
+    try:
+        written = context.client.put(bytes_of(key), data, must_exist=True, **expiry)
+    except KeyNotFound:
+        return _not_done("write", key, data, "is absent. It may have expired")
+    return _written("write", key, data, written.revision, hint)
+
+
+def _write_keeping_lease(context: CommandContext, key: str, data: bytes) -> CommandResult:
+    """Write a key and keep its lease, or create the key and warn that it has none.
+
+    These are two requests, so that the shell knows which one happened. Both fail if another client
+    creates the key between them, and are then repeated.
+    """
+    name = bytes_of(key)
+    while True:
+        with suppress(KeyNotFound):
+            written = context.client.put(name, data, keep_lease=True, must_exist=True)
+            return _written("write", key, data, written.revision, hint=None)
+
+        created = context.client.compare_and_set(name, None, data, keep_lease=True)
+        if created:
+            _warn_of_no_lease(context, key, "To fail instead, add --must-exist")
+            return _written("write", key, data, created.revision, hint=None)
+
+
+def _warn_of_no_lease(context: CommandContext, key: str, advice: str) -> None:
+    context.say(
+        f"Warning: {visible(key)} was absent, so it had no lease to keep. It was created, and"
+        f" never expires. {advice}."
+    )
 
 
 def _expiry(ttl: str | None, lease: str | None, keep_lease: str) -> dict[str, Any]:
@@ -149,11 +202,14 @@ def _expiry(ttl: str | None, lease: str | None, keep_lease: str) -> dict[str, An
     are_given = (ttl is not None, lease is not None, bool(keep_lease))
     if are_given.count(True) > 1:
         raise WrongUsage("give only one of --ttl, --lease and --keep-lease")
+
     if ttl is not None:
         return {"ttl": _seconds(ttl)}
     if lease is not None:
         return {"lease": typed_lease(lease)}
-    return {"keep_lease": True} if keep_lease else {}
+    if keep_lease:
+        return {"keep_lease": True}
+    return {}
 
 
 def given_value(context: CommandContext, typed: str, file: str | None, exact: str) -> bytes:
@@ -191,8 +247,10 @@ def compare(
     name = bytes_of(key)
     expiry = _expiry(None, lease, keep_lease)
     hint = None if expiry else expiry_hint(context, name)
+
     with naming_lease(context, lease):
         swapped = context.client.compare_and_set(name, bytes_of(old), bytes_of(new), **expiry)
+
     if swapped.swapped:
         return _written("compare", key, bytes_of(new), swapped.revision, hint)
     reason = "is absent or has another value. To see it"
@@ -205,6 +263,7 @@ def increment(
     """Run `increment KEY [BY] [--ttl TIME] [--raw]`, which adds BY to a counter."""
     if not re.fullmatch(r"[-+]?[0-9]{1,4000}", by):
         raise WrongUsage(f"BY is a whole number such as 5 or -1, not '{visible(by)}'")
+
     name = bytes_of(key)
     ttl_s = None if ttl is None else _seconds(ttl)
     try:
@@ -214,8 +273,11 @@ def increment(
         raise NotDone(
             f"not done: {visible(key)} is not a whole number. To see its value, run: {command}"
         ) from None
+
     fields = submit_fields("increment", name, b"%d" % number, None, DONE)
-    return CommandResult(Unwrapped(str(number) if raw else f"done: {key} = {number}"), [fields])
+    if raw:
+        return CommandResult(Unwrapped(str(number)), [fields])
+    return CommandResult(Unwrapped(f"done: {key} = {number}"), [fields])
 
 
 def _written(
@@ -251,14 +313,19 @@ def delete(context: CommandContext, key: str, *, prefix: str = "", yes: str = ""
             hint = prefix_hint(context, bytes_of(key), "delete", "del --prefix")
             return result._replace(hint=hint)
         return result
+
     deleted = context.client.delete(bytes_of(key))
-    hint = None if deleted.found else prefix_hint(context, bytes_of(key), "delete", "del --prefix")
+    hint = None
+    if not deleted.found:
+        hint = prefix_hint(context, bytes_of(key), "delete", "del --prefix")
+
     if deleted.found:
         text = f"done: {key} is deleted  (revision {deleted.revision})"
     elif hint is not None:
         text = f"nothing was deleted: no key is named {key}"
     else:
         text = f"done: {key} was absent already"
+
     fields = submit_fields("delete", bytes_of(key), None, deleted.revision, DONE)
     return CommandResult(Unwrapped(text), [{**fields, "found": deleted.found}], hint=hint)
 
@@ -273,10 +340,25 @@ def command_to_check(call: CommandCall) -> str:
 
 def failed_fields(failed: FailedCommand) -> JsonObject:
     """Return the JSON fields for a failed command on one key, such as `get` or `put`."""
-    operation = None if failed.words in ((), ("submit",)) else failed.words[-1]
-    typed = {"write": failed.argument(1), "compare": failed.argument(2)}.get(operation or "")
-    key, value = (None if text is None else bytes_of(text) for text in (failed.argument(0), typed))
+    operation = None
+    if failed.words not in ((), ("submit",)):
+        operation = failed.words[-1]
+
+    key = _argument_bytes(failed, 0)
+    value = None
+    if operation == "write":  # KEY VALUE
+        value = _argument_bytes(failed, 1)
+    elif operation == "compare":  # KEY OLD NEW
+        value = _argument_bytes(failed, 2)
+
     fields = submit_fields(operation, key, value, None, failed.outcome)
     if operation == "read":
         fields |= number_fields(None)
-    return {**fields, "found": None} if operation in ("read", "delete") else fields
+    if operation in ("read", "delete"):
+        fields["found"] = None
+    return fields
+
+
+def _argument_bytes(failed: FailedCommand, position: int) -> bytes | None:
+    text = failed.argument(position)
+    return None if text is None else bytes_of(text)

@@ -116,10 +116,10 @@ def complete(text: str, keys: Callable[[str], Iterable[str]]) -> list[str]:
     if len(words) <= 1 and not text.endswith(" "):
         return [Unfinished(f"{word} ") for word in WORDS if word.startswith(text)]
     word = words[0].text
-    letters = "" if len(words) == 1 else words[1].text
+    typed = "" if len(words) == 1 else words[1].text
     if word not in WORDS or len(words) > 2 or (len(words) == 2 and text.endswith(" ")):
         return []
-    return [_with_key(word, key) for key in keys(letters) if key.startswith(letters)]
+    return [_with_key(word, key) for key in keys(typed) if key.startswith(typed)]
 
 
 def _with_key(word: str, key: str) -> str:

@@ -87,7 +87,7 @@ def read_json(
                 deque(islice(entries, _MEMBERS_READ_AHEAD), maxlen=0)
                 raise ValueError(f"{_place(line, name, entry)}: {_reason(error)}") from None
 
-            count = count + 1
+            count += 1
             has_values = has_values or name != "etcd" or "value" in entry
             if name == "jsonl":
                 if len(entry) > len(_ENTRY_FIELDS):

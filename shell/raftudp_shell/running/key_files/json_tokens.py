@@ -49,7 +49,7 @@ def documents(window: TextWindow) -> Iterator[str]:
         yield first
         if window.text.startswith("\n{", window.position):
             first = "{"
-            window.position = window.position + 1
+            window.position += 1
             window.fill()
         elif (first := next_character(window, _BETWEEN_DOCUMENTS)) not in '{["-0123456789tfn':
             raise _not_json(window, f"unexpected {first!r} after the end of the data")
