@@ -12,38 +12,79 @@ from raftudp.server.runtime.log.silent_members import SILENT_US
 from tests.timed_network import DELAY_S, TimedNetwork
 
 
-def test_loss_is_reported_but_not_a_stop_or_reordering() -> None:
-    network = TimedNetwork()
-    paths = LossyPaths(SILENT_US)
-    random = Random(1)
-    cluster = network.cluster
-    follower = network.cluster.follower()
+class WatchedCluster:
+    """A cluster whose leader's status goes to `LossyPaths` five times a second."""
 
-    async def lines_within(seconds: int) -> list[NewsLine]:
+    def __init__(self) -> None:
+        self.network = TimedNetwork()
+        self.cluster = self.network.cluster
+        self.follower = self.cluster.follower().name
+        self.paths = LossyPaths(SILENT_US)
+
+    def disturb_a_fifth(self, *, delay_s: float | None) -> None:
+        """Let others overtake a fifth of the datagrams, or drop these if `delay_s` is None."""
+        random = Random(1)
+        self.network.keeps_order = False
+        self.network.delay_s = lambda _: delay_s if random.random() < 0.2 else DELAY_S
+
+    async def lines_within(self, seconds: int) -> list[NewsLine]:
         lines = []
         for _ in range(5 * seconds):
             await asyncio.sleep(0.2)
-            lines += paths.update(cluster.leader().replica.status(cluster.now_us), cluster.now_us)
+            status = self.cluster.leader().replica.status(self.cluster.now_us)
+            lines += self.paths.update(status, self.cluster.now_us)
         return lines
 
-    async def run() -> None:
-        for seconds in (12, 1):
-            cluster.cut_off = {follower.name}
-            assert not await lines_within(seconds)
-            cluster.cut_off = set()
-            assert not await lines_within(8)
-        network.keeps_order = False
-        network.delay_s = lambda _: 0.08 if random.random() < 0.2 else DELAY_S
-        assert not await lines_within(20)
-        network.delay_s = lambda _: None if random.random() < 0.2 else DELAY_S
-        lines = await lines_within(12)
-        assert [line.event for line in lines] == ["path_lossy"] * 2 and len(paths.percents) == 2
-        assert "lost or late" in lines[0].message
-        assert 15 < int(re.search(r"(\d+)%", lines[0].message)[1]) < 50
-        network.delay_s = lambda _: DELAY_S
-        cluster.cut_off = {follower.name}
-        events = [line.event for line in await lines_within(14)]
-        assert events == ["path_unmeasured", "path_recovered"]
-        assert not paths.percents
 
-    network.run(run())
+def test_a_long_or_short_stop_of_a_follower_is_not_reported() -> None:
+    watched = WatchedCluster()
+
+    async def stop_twice() -> list[NewsLine]:
+        lines = []
+        for seconds in (12, 1):
+            watched.cluster.cut_off = {watched.follower}
+            lines += await watched.lines_within(seconds)
+            watched.cluster.cut_off = set()
+            lines += await watched.lines_within(8)
+        return lines
+
+    lines = watched.network.run(stop_twice())
+
+    assert lines == []
+
+
+def test_reordering_is_not_reported() -> None:
+    watched = WatchedCluster()
+    watched.disturb_a_fifth(delay_s=0.08)
+
+    lines = watched.network.run(watched.lines_within(20))
+
+    assert lines == []
+
+
+def test_lasting_loss_is_reported_for_each_follower() -> None:
+    watched = WatchedCluster()
+    watched.disturb_a_fifth(delay_s=None)
+
+    lines = watched.network.run(watched.lines_within(12))
+
+    assert [line.event for line in lines] == ["path_lossy"] * 2
+    assert len(watched.paths.percents) == 2
+    assert "lost or late" in lines[0].message
+    assert 15 < int(re.search(r"(\d+)%", lines[0].message)[1]) < 50
+
+
+def test_a_report_ends_when_the_follower_is_silent_or_the_loss_ends() -> None:
+    watched = WatchedCluster()
+    watched.disturb_a_fifth(delay_s=None)
+
+    async def end_the_loss() -> list[NewsLine]:
+        await watched.lines_within(12)
+        watched.network.delay_s = lambda _: DELAY_S
+        watched.cluster.cut_off = {watched.follower}
+        return await watched.lines_within(14)
+
+    lines = watched.network.run(end_the_loss())
+
+    assert [line.event for line in lines] == ["path_unmeasured", "path_recovered"]
+    assert not watched.paths.percents
