@@ -243,8 +243,8 @@ def _cells(record: TokenRecord | None) -> list[str]:
 
 
 def _end(token: TokenHash) -> str:
-    remark = " (expired)" if token.has_expired(time.time()) else ""
-    return f"{token.expires or 'never'}{remark}"
+    suffix = " (expired)" if token.has_expired(time.time()) else ""
+    return f"{token.expires or 'never'}{suffix}"
 
 
 @access.command("hash", epilog=examples("raftudp access hash", "raftudp access hash < password"))

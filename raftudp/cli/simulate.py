@@ -353,14 +353,6 @@ def _print_report(report: Report, settings: Settings, real_s: float, as_json: bo
         return  # there are figures only of runs without a failure
 
     simulated_s = total.simulated_us / 1e6
-    crashes = total.crashes_with_pieces
-    terms = total.terms_with_pieces
-    snapshots = total.snapshots_with_pieces
-    other_terms = total.pieces_of_other_terms
-    other_sizes = total.pieces_of_other_sizes
-    same = total.restores_of_same_cluster
-    other = total.restores_of_other_cluster
-    etcd = total.restores_of_etcd
     rows = (
         ("seeds", f"{report.seeds:,} of {settings.servers} servers"),
         ("leaders elected", f"{total.leaders:,}"),
@@ -373,7 +365,14 @@ def _print_report(report: Report, settings: Settings, real_s: float, as_json: bo
         ("additions", f"{total.additions:,}, and {total.removals:,} removals"),
         ("snapshots installed", f"{total.snapshots:,}"),
         ("recoveries", f"{total.recoveries:,}, which lost {total.commits_lost:,} writes"),
-        ("restores", f"{same:,} of the same cluster, {other:,} of another, {etcd:,} of etcd"),
+        (
+            "restores",
+            (
+                f"{total.restores_of_same_cluster:,} of the same cluster,"
+                f" {total.restores_of_other_cluster:,} of another,"
+                f" {total.restores_of_etcd:,} of etcd"
+            ),
+        ),
         ("into empty clusters", f"{total.restores_into_empty:,} of the restores"),
         (
             "pending restores",
@@ -385,9 +384,18 @@ def _print_report(report: Report, settings: Settings, real_s: float, as_json: bo
         ),
         (
             "incomplete entries",
-            f"met {crashes:,} crashes, {terms:,} elections, {snapshots:,} snapshots",
+            (
+                f"met {total.crashes_with_pieces:,} crashes, {total.terms_with_pieces:,} elections,"
+                f" {total.snapshots_with_pieces:,} snapshots"
+            ),
         ),
-        ("unmatched pieces", f"{other_terms:,} of another term, {other_sizes:,} of another size"),
+        (
+            "unmatched pieces",
+            (
+                f"{total.pieces_of_other_terms:,} of another term,"
+                f" {total.pieces_of_other_sizes:,} of another size"
+            ),
+        ),
         ("runs of pieces", f"{total.piece_runs:,}"),
         ("messages", f"{total.messages:,}, of them {total.messages_lost:,} lost"),
         ("too large for path", f"{total.too_large:,} of the lost messages"),
@@ -446,8 +454,8 @@ def _replay(
     if timeline is not None:
         faults = ", ".join(sorted(world.drawn_faults.faults)) or "none"
         failures = " ".join(f"{failed.check}: {failed.message}" for failed in report.failed)
-        remark = f"Faults: {faults}. {failures}"
-        write_page(world.timeline(f"Simulation with seed {seed}", remark), timeline)
+        comment = f"Faults: {faults}. {failures}"
+        write_page(world.timeline(f"Simulation with seed {seed}", comment), timeline)
     return report.status
 
 

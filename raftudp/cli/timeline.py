@@ -73,8 +73,8 @@ def timeline(*, files: tuple[str, ...], output: Path) -> None:
 
     found = with_crashes(sorted(found, key=lambda event: event.at_us))
     title = f"raftudp: {', '.join(servers)}"
-    remark = "".join(f" {note[0].upper()}{note[1:]}." for note in notes)
-    write_page(Timeline(title, found, start_us=0, remark=remark), output)
+    comment = "".join(f" {note[0].upper()}{note[1:]}." for note in notes)
+    write_page(Timeline(title, found, start_us=0, comment=comment), output)
 
 
 def _read(name: str) -> LogEvents:

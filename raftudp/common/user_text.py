@@ -164,7 +164,7 @@ def split_list(text: str) -> list[str]:
 
 
 def unusual_characters(text: str) -> str:
-    """Return a remark for an error message that names the invisible or look-alike characters in
+    """Return a note for an error message that names the invisible or look-alike characters in
     `text`. Empty if there are none.
     """
     if text.isascii() and text.isprintable():

@@ -48,8 +48,8 @@ def bug_timeline(bug: PlantedBug, caught: Caught) -> tuple[Timeline, str]:
             return _of_script(bug.script_name, caught, title), verdict
         world = World(bug.timeline_settings or bug.settings, caught.seed, keep_all_events=True)
         run_world(world)
-    remark = f"Seed {caught.seed}. The run ends where the bug is caught. {verdict}"
-    return world.timeline(title, remark), verdict
+    comment = f"Seed {caught.seed}. The run ends where the bug is caught. {verdict}"
+    return world.timeline(title, comment), verdict
 
 
 def _of_scene(scene: Scene) -> tuple[Timeline, str]:

@@ -917,9 +917,9 @@ class World:
         if self._recorder is not None:
             self._recorder.observe(who)
 
-    def timeline(self, title: str, remark: str) -> Timeline:
+    def timeline(self, title: str, comment: str) -> Timeline:
         """The timeline of the run so far."""
         assert self._recorder is not None, "all events are kept"
         events = [*timeline_events(self.recent_events), *self._recorder.events()]
         events.sort(key=lambda event: event.at_us)
-        return Timeline(title, events, remark=remark, details=self._recorder.details())
+        return Timeline(title, events, comment=comment, details=self._recorder.details())

@@ -51,7 +51,7 @@ class Timeline(NamedTuple):
     """The unit of the chart's time axis: `time`, or `step` if each 1,000 microseconds stand for one
     step of a scripted scene.
     """
-    remark: str = ""
+    comment: str = ""
     details: Details = Details()
     end_us: int = 0
     """The time at which the chart ends, on the scale of `Event.at_us`. With 0, it ends a little
@@ -63,7 +63,7 @@ def page(timeline: Timeline) -> str:
     """Render the timeline as an HTML document."""
     events, left_out = _most_important(timeline.events)
     details, left_out_too = _latest(timeline.details)
-    remark = f"{timeline.remark} {left_out} {left_out_too}"
+    comment = f"{timeline.comment} {left_out} {left_out_too}"
 
     first_us = events[0].at_us if events else 0
     end_us = timeline.end_us or (events[-1].at_us if events else 0)
@@ -75,7 +75,7 @@ def page(timeline: Timeline) -> str:
         **details_data(details, servers, first_us),
         "start": None if timeline.start_us is None else timeline.start_us + first_us,
         "unit": timeline.unit,
-        "remark": remark.strip(),
+        "comment": comment.strip(),
         "notes": [(max(0, at_us - first_us), *texts) for at_us, *texts in timeline.notes],
     }
 

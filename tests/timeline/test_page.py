@@ -32,11 +32,11 @@ def data_of(text: str) -> dict[str, object]:
 
 def test_text_stays_text() -> None:
     """No text of a log can end the element that it is in."""
-    text = page(Timeline(HOSTILE, EVENTS, notes=[Note(1_000, HOSTILE)], remark=HOSTILE))
+    text = page(Timeline(HOSTILE, EVENTS, notes=[Note(1_000, HOSTILE)], comment=HOSTILE))
     assert text.count("<script") == text.count("</script>") == 2
     assert "<img" not in text and "<!--" not in text
     assert data_of(text)["servers"] == [HOSTILE, "b"]
-    assert data_of(text)["remark"] == HOSTILE
+    assert data_of(text)["comment"] == HOSTILE
 
 
 def test_only_its_own_script_may_run() -> None:
@@ -54,11 +54,11 @@ def test_too_many_events(monkeypatch: pytest.MonkeyPatch) -> None:
     frequent = [Event(time_us, "b", "commit", "a commit") for time_us in range(3_000, 3_009)]
     data = data_of(page(Timeline("a title", [*EVENTS, *frequent])))
     assert data["servers"] == [HOSTILE, "b"]
-    assert "Commits are left out" in str(data["remark"])
+    assert "Commits are left out" in str(data["comment"])
     monkeypatch.setattr(module, "EVENTS_MAXIMUM", 1)
     data = data_of(page(Timeline("a title", EVENTS)))
     assert data["servers"] == ["b"]
-    assert data["remark"] == "Only the last 1 events are shown."
+    assert data["comment"] == "Only the last 1 events are shown."
 
 
 def test_too_many_messages(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -69,4 +69,4 @@ def test_too_many_messages(monkeypatch: pytest.MonkeyPatch) -> None:
     details = Details(arrows, logs=[LogEnd(at, "b", 1, 0, ()) for at in times_us])
     data = data_of(page(Timeline("a title", EVENTS, details=details)))
     assert [row[0] for row in (*data["messages"], *data["logs"])] == [100, 200] * 2
-    assert "only for the last 2 messages" in str(data["remark"])
+    assert "only for the last 2 messages" in str(data["comment"])

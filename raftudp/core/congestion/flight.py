@@ -144,8 +144,8 @@ class Flight:
         if latest_repeated > latest_serial:
             # Taking a first copy for the second one would make all that was sent between them count
             # as lost. So only one repetition counts, and only if nothing else explains the answer.
-            # An older datagram is not timed, because its own acknowledgement may have been lost.
             latest_serial = latest_serial or first_repeated
+            # An older datagram is not timed, because its own acknowledgement may have been lost.
             timed = None
         elif timed is not None:
             timed.measures_base = measures_base  # they arrived together, so it met no queue either

@@ -112,7 +112,7 @@ class RepetitionBudget:
     def take(self, now_us: int) -> bool:
         """Take a credit for one retransmission. Returns False if no credit is left."""
         if has_credit := self._count(now_us) >= 1:
-            self._credits = self._credits - 1
+            self._credits -= 1
             self._taken_us = now_us
         return has_credit
 

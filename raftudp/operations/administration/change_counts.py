@@ -53,7 +53,8 @@ class ChangeCount:
             self._groups = Counter({group_of(earlier, self._pattern): self.keys})
 
         self.keys += len(keys)
-        self._first += keys[: EXAMPLES - len(self._first)]
+        missing_examples = EXAMPLES - len(self._first)
+        self._first += keys[:missing_examples]
         self._groups.update(groups_of(keys, self._pattern))
 
         if len(self._groups) > 2 * _GROUPS_KEPT:
@@ -74,7 +75,12 @@ class ChangeCount:
         largest = self._groups.most_common(GROUPS_SHOWN)
         if self.keys <= EXAMPLES or largest[0][1] == 1:
             return ", ".join(map(shown_key, self._first)) + self._rest(self.keys - len(self._first))
-        shown = largest[: EXAMPLES + sum(count > 1 for _, count in largest)]
+
+        # A group of one key summarises nothing, so a few of them are enough as examples.
+        with_several_keys = [(name, count) for name, count in largest if count > 1]
+        with_one_key = [(name, count) for name, count in largest if count == 1]
+        shown = with_several_keys + with_one_key[:EXAMPLES]
+
         parts = [
             f"{shown_key(name)} ({count})" if self._pattern.match(name) else shown_key(name)
             for name, count in shown

@@ -197,8 +197,8 @@ class WatchedStateMachine(LongSwitchState):
             is_applied, more_work = super().apply_small_writes(one, 0, kind, applied)
             if not is_applied:
                 break
-            count = count + 1
-            work = work + more_work
+            count += 1
+            work += more_work
             self._checks.after_apply(self.identity, self)
         return count, work
 

@@ -96,8 +96,8 @@ class RealFile:
             if not piece:
                 break
             pieces.append(piece)
-            offset = offset + len(piece)
-            length = length - len(piece)
+            offset += len(piece)
+            length -= len(piece)
         return b"".join(pieces)
 
     def write(self, offset: int, data: bytes) -> None:
@@ -105,7 +105,7 @@ class RealFile:
         rest = memoryview(data)
         while rest:
             written = os.pwrite(self._descriptor, rest, offset)
-            offset = offset + written
+            offset += written
             rest = rest[written:]
 
     def reserve(self, size_bytes: int) -> bool:

@@ -23,9 +23,13 @@ class ContainerEnd(NamedTuple):
 
     @property
     def text(self) -> str:
-        why = "killed" if self.exit_code == _KILLED else ""
-        why = why if self.reason in ("", "Error", "Completed") else self.reason
-        return f"The container ended with exit code {self.exit_code}{f' ({why})' if why else ''}."
+        ended = f"The container ended with exit code {self.exit_code}"
+        # These two reasons say no more than the exit code.
+        if self.reason and self.reason not in ("Error", "Completed"):
+            return f"{ended} ({self.reason})."
+        if self.exit_code == _KILLED:
+            return f"{ended} (killed)."
+        return f"{ended}."
 
 
 class Pod(NamedTuple):
@@ -90,18 +94,19 @@ def pod_of(item: Mapping[str, Any]) -> Pod | None:
         if (one["type"], one["status"]) == ("PodScheduled", "False")
     )
 
+    stateful_set, _, _ordinal = metadata["name"].rpartition("-")
     return Pod(
-        metadata["name"],
-        metadata["uid"],
-        metadata["name"].rpartition("-")[0],
-        metadata.get("labels", {}).get("app.kubernetes.io/instance", ""),
-        containers,
-        last.get("containerID", ""),
-        state.get("waiting", {}).get("reason", ""),
-        status.get("phase") == "Pending",
-        next(unscheduled, ""),
-        deleted_at,
-        ready[0] if ready and not deleted_at else None,
+        name=metadata["name"],
+        uid=metadata["uid"],
+        stateful_set=stateful_set,
+        release=metadata.get("labels", {}).get("app.kubernetes.io/instance", ""),
+        containers=containers,
+        previous=last.get("containerID", ""),
+        waits_for=state.get("waiting", {}).get("reason", ""),
+        is_pending=status.get("phase") == "Pending",
+        why_no_node=next(unscheduled, ""),
+        deleted_at=deleted_at,
+        ready_at=ready[0] if ready and not deleted_at else None,
     )
 
 

@@ -147,7 +147,7 @@ chart.onDraw = (visible) => {
   drawOverview();
   drawTable(visible);
 };
-setText($("summary"), `${summary()} ${data.remark}`);
+setText($("summary"), `${summary()} ${data.comment}`);
 addFilters();
 if (data.messages.length) addLegend();
 projectorSwitch($("projector"));

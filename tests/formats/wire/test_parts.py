@@ -268,8 +268,8 @@ def test_on_loopback_more_is_in_flight_only_if_the_socket_buffer_takes_it(buffer
             for part in parts[: buffer_bytes // 59_900]:
                 receiver.receive(PROCESS, part, now_us)
             lost_bytes += sum(len(part.data) for part in parts[buffer_bytes // 59_900 :])
-            now_us = now_us + 500
-            rounds = rounds + 1
+            now_us += 500
+            rounds += 1
             for acknowledgement in receiver.acknowledgements(PROCESS, [transfer]):
                 sender.acknowledge(acknowledgement, now_us)
     assert lost_bytes < 0.02 * 100 * len(body)

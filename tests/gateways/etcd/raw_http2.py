@@ -78,7 +78,7 @@ def integer(value: int, bits: int, first: int = 0) -> bytes:
     if value < limit:
         return bytes([first | value])
     result = [first | limit]
-    value = value - limit
+    value -= limit
     while value >= 128:
         result.append(value % 128 + 128)
         value //= 128

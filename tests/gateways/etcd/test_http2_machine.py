@@ -68,7 +68,7 @@ class Pair:
                 return
             self.client.send_data(stream, data[:room], end_stream=len(data) <= room)
             self.unsent[stream] = data[room:]
-            size = size - room
+            size -= room
             if len(data) <= room:
                 del self.unsent[stream]
 

@@ -133,7 +133,7 @@ def test_lists_leave_out_the_keys_of_the_system(
             cluster.leader(), old_wire.List(1, False, b"raftudp/", keys[-1], limit)
         )
         assert page.items
-        keys = keys + [item.key for item in page.items]
+        keys += [item.key for item in page.items]
         more = page.more
     assert keys[1:] == [b"raftudp/a", b"raftudp/z"]
 

@@ -149,7 +149,7 @@ def test_markup_stays_text(page: Page, tmp_path: Path) -> None:
     )
     for notes, place in (([], "#story"), ([Note(1_000, MARKUP, MARKUP, MARKUP)], "#steps")):
         show(
-            page, Timeline(MARKUP, happened, notes=notes, remark=MARKUP, details=details), tmp_path
+            page, Timeline(MARKUP, happened, notes=notes, comment=MARKUP, details=details), tmp_path
         )
         page.locator("#rows tr").first.click()
         for part in (place, "h1", "#summary", "#chart .message", "#logs", "#rows", "#details"):

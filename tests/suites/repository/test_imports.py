@@ -42,7 +42,7 @@ def imports_of(module: str) -> Iterator[str]:
 
 
 def test_no_files_import_each_other() -> None:
-    """The contract on circles does not see one between a package's `__init__.py` and its files."""
+    """The contract on cycles does not see one between a package's `__init__.py` and its files."""
     TopologicalSorter({module: set(imports_of(module)) - {module} for module in MODULES}).prepare()
 
 

@@ -70,8 +70,8 @@ def raise_level(store: KeyValueStore, index: int, before: int, level: int) -> No
     the feature level from `before` to `level`. No key is converted.
     """
     if before < KEYSPACE <= level:
-        # Earlier snapshots don't say when the latest change was.
         store.counts_versions = True
+        # Earlier snapshots don't say when the latest change was.
         store.changed_at = index
     if before < ONE_REVISION <= level:
         # Clients hold log indexes up to here. None of them may become a future revision.

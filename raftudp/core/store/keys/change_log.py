@@ -309,7 +309,7 @@ class ChangeLog:
             block = self.blocks[number] if number < len(self.blocks) else self._open
             entries, searched = block.search(position - block.first, start, end)
             position = block.first + len(block.keys)
-            work = work + searched
+            work += searched
             if entries or work >= STEP_WORK:
                 break
         return FoundChanges(block, entries, position, work)
