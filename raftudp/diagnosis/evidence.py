@@ -13,6 +13,7 @@ from raftudp.diagnosis.certificate_reports import CertificateReport, RefusedFile
 from raftudp.diagnosis.commands import Site
 from raftudp.diagnosis.places import NOWHERE, Places
 from raftudp.diagnosis.reports import ServerReport
+from raftudp.formats.wire import replica_states
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer, HistoryAnswer
 from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.system.kubernetes.config_map_names import namespace_of
@@ -22,6 +23,10 @@ if TYPE_CHECKING:  # these imports would delay the first error of a client
     from raftudp.core.consensus.outputs import ServerStatus
     from raftudp.system.kubernetes.replica_pods import StuckPod
 
+JUST_STARTED_S: Final = 30
+"""Uptime below which a replica counts as just started. The leader may need this long to find a new
+process: the DNS of Kubernetes caches addresses.
+"""
 UNHEARD_US: Final = 2_000_000
 """Time without a message after which a server counts as cut off, stopped or overloaded."""
 JUST_HEARD_US: Final = 300_000
@@ -286,6 +291,18 @@ class Evidence:
         """Return the names of the servers that any other server has heard in the last `time_us`."""
         heard = (each for told in self.diagnoses.values() for each in told.heard)
         return {name for name, ago_us in heard if ago_us <= time_us}
+
+    @property
+    def is_new_cluster(self) -> bool:
+        """Whether nothing suggests that a cluster was created."""
+        if self.states != {replica_states.NOT_INITIALISED}:
+            return False
+        return not (self.earlier_cluster or self.marker_problem or self.unused_marker)
+
+    def is_heard(self, name: str) -> bool:
+        """Whether the server has answered the leader recently."""
+        heard_us = self.heard_us.get(name)
+        return heard_us is not None and heard_us <= UNHEARD_US
 
     def still_heard(self, silent: Iterable[str]) -> list[str]:
         """Return the `silent` servers that another server hears, and that therefore run."""

@@ -7,10 +7,10 @@ from typing import Final, Protocol
 
 from raftudp.core.consensus.outputs import ServerStatus
 from raftudp.diagnosis.commands import Site
-from raftudp.diagnosis.evidence import OwnState
+from raftudp.diagnosis.evidence import JUST_STARTED_S, OwnState
 from raftudp.diagnosis.failed_request import LEADER_MISSED_US
 from raftudp.diagnosis.finding import Finding
-from raftudp.diagnosis.judgement import JUST_STARTED_S, judge
+from raftudp.diagnosis.own_state_rules import explain_own_state
 from raftudp.system.kubernetes.config_map_names import namespace_of
 from raftudp.system.marker.content import MarkerContent
 
@@ -75,4 +75,4 @@ class OwnStateJudge:
             disk_write_us=self._disk_write_us(),
             is_new_pod=self._is_pod and as_of_us - self._started_us < NEW_POD_US,
         )
-        return judge(own)
+        return explain_own_state(own)

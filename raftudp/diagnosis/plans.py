@@ -1,4 +1,4 @@
-"""What an administrator is about to do. `judge(evidence, plan)` returns the objection, if any."""
+"""What an administrator is about to do. `plan_rules.py` finds the objection, if any."""
 
 from __future__ import annotations
 

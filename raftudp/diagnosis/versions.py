@@ -87,3 +87,21 @@ def objection_to_new_epoch(answers: Collection[StatusAnswer]) -> Finding | None:
     # A recovery epoch begins at the minimum feature level, and these servers could not follow.
     names = sorted(answer.name for answer in answers if is_too_old(answer.version))
     return advice.EPOCH_NEEDS_FLOOR.found(servers=names, previous=PREVIOUS) if names else None
+
+
+def add_version_problems(found: Finding, evidence: Evidence) -> Finding:
+    """Add to a finding the problems that the replicas' software versions cause. They replace a
+    finding that is only their symptom, or that is not urgent.
+    """
+    answers = evidence.answers.values()
+    if not found.is_loss and (names := left_behind(evidence)):
+        behind = advice.LEFT_BEHIND.found(servers=names)
+        is_about_them = set(found.servers) <= set(names)
+        is_symptom = is_about_them and found.cause in ("member-apart", "catching-up")
+        if is_symptom or not found.is_urgent or found.cause == "members-apart":
+            return behind
+        return found.then(behind._replace(cause=""))
+
+    if not found.is_urgent and (unusable := unusable_cluster(answers)):
+        return found._replace(footnote=f"{found.footnote}\n{unusable}".strip())
+    return found

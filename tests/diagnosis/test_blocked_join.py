@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from raftudp.diagnosis.cluster_rules.order import diagnose_cluster
 from raftudp.diagnosis.evidence import Evidence
-from raftudp.diagnosis.judgement import judge
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer, Heard
 from tests.diagnosis.situation import Situation
 from tests.shell.fakes import ADDRESSES
@@ -15,4 +15,6 @@ from tests.shell.fakes import ADDRESSES
 def test_a_replacement_that_only_the_leader_knows(ago_us: int, is_named: bool) -> None:
     reports = Situation("leader data silent,heard_us=9000000").status()
     told = {ADDRESSES["ss-0"]: DiagnosisAnswer(1, (Heard("new", ago_us),), "", ())}
-    assert ("member remove ss-2" in judge(Evidence(reports, diagnoses=told)).text) == is_named
+    assert (
+        "member remove ss-2" in diagnose_cluster(Evidence(reports, diagnoses=told)).text
+    ) == is_named

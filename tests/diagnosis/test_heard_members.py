@@ -6,8 +6,9 @@ from unittest.mock import Mock
 
 import pytest
 
+from raftudp.diagnosis.cluster_rules.order import diagnose_cluster
 from raftudp.diagnosis.evidence import Evidence
-from raftudp.diagnosis.judgement import judge
+from raftudp.diagnosis.plan_rules import find_objection
 from raftudp.diagnosis.plans import InitAfterLoss, Recover
 from raftudp.errors import NotDone
 from raftudp.operations.administration.quorum_recovery import recover
@@ -21,7 +22,7 @@ def test_no_advice_gives_up_a_member_that_is_heard(first: str, heard_us: int) ->
     diagnoses = it.ask_diagnosis([it.addresses["ss-0"]])
     evidence = Evidence(it.status(), it.places, diagnoses, marker=it.read())
     plan = Recover("ss-0") if evidence.newest else InitAfterLoss(evidence.site)
-    for found in (judge(evidence), judge(evidence, plan)):
+    for found in (diagnose_cluster(evidence), find_objection(evidence, plan)):
         assert ("--gone" in str(found)) == (heard_us > 1_000_000)
 
 

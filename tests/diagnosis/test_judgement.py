@@ -6,8 +6,9 @@ from itertools import combinations_with_replacement, product
 
 import pytest
 
+from raftudp.diagnosis.cluster_rules.order import diagnose_cluster
 from raftudp.diagnosis.evidence import Evidence, LocalProcesses
-from raftudp.diagnosis.judgement import judge
+from raftudp.diagnosis.plan_rules import find_objection
 from raftudp.diagnosis.plans import InitAfterLoss, Recover, SkipIndex, Wipe
 from raftudp.diagnosis.server_lines import explanation_of
 from tests.diagnosis.situation import Situation
@@ -37,7 +38,7 @@ def test_no_advice_gives_up_data_that_may_exist(where: str) -> None:
             processes=it.processes and LocalProcesses(stopped, "disk" in where),
             has_waited=has_waited,
         )
-        found = judge(evidence)
+        found = diagnose_cluster(evidence)
         words = (explanation_of(evidence, found).command or "").split()
         with_data = {*it.having("leader"), *it.having("data")}
         assert not {"--gone", "forget", "delete"} & set(words), line
@@ -55,19 +56,19 @@ def test_no_advice_gives_up_data_that_may_exist(where: str) -> None:
             )
         if "recover" in words and marker != "recovering":
             assert {found.survivor} == with_data, line
-        if evidence.marker and judge(evidence, InitAfterLoss(evidence.site)) is None:
+        if evidence.marker and find_objection(evidence, InitAfterLoss(evidence.site)) is None:
             assert it.having("empty").keys() == it.servers.keys(), line
             assert "empty=quorum-lost" not in servers, line
-        if evidence.marker and judge(evidence, Recover("ss-0")) is None:
+        if evidence.marker and find_objection(evidence, Recover("ss-0")) is None:
             lost = {*it.having("empty"), *(stopped if where == "up" else ())}
             assert (with_data, lost) == ({"ss-0"}, {"ss-1", "ss-2"}), line
         if with_data:  # all have applied index 4
-            assert "already applied" in str(judge(evidence, SkipIndex(4))), line
+            assert "already applied" in str(find_objection(evidence, SkipIndex(4))), line
             may_skip = len(with_data) > 1 and line.count("epoch=2") in (0, len(with_data))
-            assert (judge(evidence, SkipIndex(5)) is None) == may_skip, line
+            assert (find_objection(evidence, SkipIndex(5)) is None) == may_skip, line
         keeping = with_data | set(stopped if where == "up disk" else ())
         for name in keeping:
-            assert len(keeping) == 3 or judge(evidence, Wipe([name])), line
+            assert len(keeping) == 3 or find_objection(evidence, Wipe([name])), line
 
 
 @pytest.mark.parametrize("difference", [{"cluster_id": b"x" * 16}, {"epoch": 2}])
@@ -78,14 +79,14 @@ def test_skip_counts_no_majority_of_another_cluster(difference: dict[str, object
     answer = other.answer._replace(cluster=cluster, term=99, last_log_term=99)
     other = other._replace(server="127.0.0.1:7000", answer=answer)
     evidence = Evidence([*Situation("silent leader silent").status(), other])
-    assert "different clusters or recovery epochs" in str(judge(evidence, SkipIndex(5)))
+    assert "different clusters or recovery epochs" in str(find_objection(evidence, SkipIndex(5)))
 
 
 @pytest.mark.parametrize(("index", "is_safe"), [(4, True), (5, False)])
 def test_a_removed_server_may_be_wiped_unless_it_has_more(index: int, is_safe: bool) -> None:
     """The cluster has no majority, but that server is no member."""
     situation = Situation(f"data silent data,removed,index={index} | members=2")
-    assert (judge(Evidence(situation.status()), Wipe(["ss-2"])) is None) == is_safe
+    assert (find_objection(Evidence(situation.status()), Wipe(["ss-2"])) is None) == is_safe
 
 
 def test_a_name_that_runs_twice() -> None:
@@ -93,7 +94,7 @@ def test_a_name_that_runs_twice() -> None:
     reports = Situation("leader data stopped").status()
     twin = Situation("leader empty").status()[1]._replace(server="127.0.0.1:7000")
     evidence = Evidence([*reports, twin])
-    found = explanation_of(evidence, judge(evidence))
+    found = explanation_of(evidence, diagnose_cluster(evidence))
     assert [server.name for server in found.servers] == ["ss-0", "ss-1", "ss-2", "ss-1"]
     assert found.cause == "member-down"
 
@@ -105,7 +106,7 @@ def test_two_sides_are_found_although_they_use_the_same_name(difference: dict[st
     """The replacement of a server that was declared gone has its name, at another address."""
     (one,) = Situation("leader").status()
     answer = one.answer._replace(cluster=one.answer.cluster._replace(**difference))
-    found = judge(Evidence([one, one._replace(server="127.0.0.1:7000", answer=answer)]))
+    found = diagnose_cluster(Evidence([one, one._replace(server="127.0.0.1:7000", answer=answer)]))
     assert (found.cause, found.is_urgent) == ("split-brain", True)
     assert one.server in found.text
 
@@ -119,7 +120,9 @@ def test_a_leader_that_was_last_heard_before_the_question_may_have_failed(
     servers = Situation("silent,followed,heard_us=100000 data data")
     reports = servers.status()
     told = servers.ask_diagnosis([report.server for report in reports if report.answer])
-    assert judge(Evidence(reports, diagnoses=told, status_wait_us=wait_us)).cause == cause
+    assert (
+        diagnose_cluster(Evidence(reports, diagnoses=told, status_wait_us=wait_us)).cause == cause
+    )
 
 
 @pytest.mark.parametrize(("replaced", "is_asked"), [(0, True), (0, False), (1, True), (1, False)])
@@ -129,7 +132,7 @@ def test_a_replacement_waits_for_the_old_process(replaced: int, is_asked: bool) 
     old = reports[replaced]
     new = Situation("empty empty leader").status()[replaced]._replace(server="127.0.0.1:7000")
     asked = [new, *(one for one in reports if is_asked or one is not old)]
-    found = judge(Evidence(asked, has_waited=True))
+    found = diagnose_cluster(Evidence(asked, has_waited=True))
     assert found.problem == f"ss-{replaced} runs twice, at {old.server} and at {new.server}."
     assert found.cause == "catching-up"
 
@@ -139,7 +142,9 @@ def test_a_replacement_waits_for_the_old_process(replaced: int, is_asked: bool) 
 def test_only_a_usable_timeout_is_advised(figure: str, delay_us: int, is_advised: bool) -> None:
     """Nobody wants a failover that takes a minute."""
     it = Situation(f"leader,{figure}={delay_us} data data")
-    found = judge(Evidence(it.status(), diagnoses=it.ask_diagnosis(it.addresses.values())))
+    found = diagnose_cluster(
+        Evidence(it.status(), diagnoses=it.ask_diagnosis(it.addresses.values()))
+    )
     assert found.cause in {"frequent-elections", "long-round-trip"}
     assert ("--election-timeout-ms" in found.text) == is_advised
 
@@ -155,4 +160,4 @@ def test_a_restarted_leader_does_not_run_twice(host: str, uptime_s: int, has_dis
     assert old.answer and new.answer
     answer = new.answer._replace(uptime_s=uptime_s, leader=old.answer.leader)
     new = new._replace(server=old.server.replace("127.0.0.1", host), answer=answer)
-    assert "twice" not in judge(Evidence([new, *followers], has_waited=True)).text
+    assert "twice" not in diagnose_cluster(Evidence([new, *followers], has_waited=True)).text

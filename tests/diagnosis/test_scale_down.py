@@ -6,8 +6,8 @@ from collections.abc import Collection
 from dataclasses import replace
 
 from raftudp.core.consensus.vocabulary import Member, Membership
+from raftudp.diagnosis.cluster_rules.order import diagnose_cluster
 from raftudp.diagnosis.evidence import Evidence
-from raftudp.diagnosis.judgement import judge
 from raftudp.diagnosis.reports import ServerReport
 from raftudp.diagnosis.scaled_down import with_missing_pods
 from raftudp.diagnosis.wait_figures import STOP_LEFT
@@ -50,18 +50,18 @@ def scaled_down(leaving: Collection[str], ended: Collection[str] = ()) -> Eviden
 
 
 def during_a_drain(evidence: Evidence) -> str:
-    return judge(replace(evidence, pods={"ss-0": PODS["drained"]})).text
+    return diagnose_cluster(replace(evidence, pods={"ss-0": PODS["drained"]})).text
 
 
 def test_five_members_that_stay_tolerate_a_second_failure() -> None:
     evidence = scaled_down(leaving=[])
     assert "tolerates a failure" in during_a_drain(evidence)
-    assert "tolerates another failure" in judge(evidence).text
+    assert "tolerates another failure" in diagnose_cluster(evidence).text
 
 
 def test_leaving_replicas_do_not_count_as_spare() -> None:
     evidence = scaled_down(leaving=["ss-3", "ss-4"])
-    for text in (during_a_drain(evidence), judge(evidence).text):
+    for text in (during_a_drain(evidence), diagnose_cluster(evidence).text):
         assert "tolerates" not in text
         assert "will tolerate no further failure after the pending stops" in text
         assert "ss-3 and ss-4 were told to stop, and wait for ss-0" in text
@@ -71,7 +71,7 @@ def test_leaving_replicas_do_not_count_as_spare() -> None:
 
 def test_terminating_pods_do_not_count_as_spare_before_they_report_a_wait() -> None:
     pods = {"ss-0": PODS["drained"], "ss-3": PODS["ending"], "ss-4": PODS["ending"]}
-    found = judge(replace(scaled_down(leaving=[]), pods=pods))
+    found = diagnose_cluster(replace(scaled_down(leaving=[]), pods=pods))
     assert "will tolerate no further failure after the pending stops" in found.text
 
 
@@ -92,7 +92,7 @@ def test_the_second_leaving_replica_waits_for_the_member_that_can_return() -> No
 def test_a_member_without_a_pod_can_be_removed_also_during_a_drain() -> None:
     evidence = scaled_down(leaving=["ss-3"], ended=["ss-4"])
 
-    found = judge(replace(evidence, pods={"ss-0": PODS["drained"]}))
+    found = diagnose_cluster(replace(evidence, pods={"ss-0": PODS["drained"]}))
 
     assert "member remove ss-4" in found.footnote
     assert "member add ss-4" in found.footnote
@@ -113,7 +113,7 @@ def test_a_survivor_that_missed_the_scale_down_names_the_silent_member() -> None
         empty = usual.answer("ss-0")._replace(name=member.name, instance_id=b"z" * 16)
         reports.append(ServerReport(member.address, member.name, empty, None))
 
-    found = judge(Evidence(reports))
+    found = diagnose_cluster(Evidence(reports))
 
     assert found.cause == "quorum-lost"
     assert "But ss-0 does not answer, and may have newer data" in found.text

@@ -15,10 +15,10 @@ from raftudp.core.store.keys.items import Item
 from raftudp.diagnosis.advice import ELECTION
 from raftudp.diagnosis.backup_reports import decode_backups
 from raftudp.diagnosis.certificate_reports import decode_refused, decode_reports
+from raftudp.diagnosis.cluster_rules.order import diagnose_cluster
 from raftudp.diagnosis.environment import is_started_by_up
 from raftudp.diagnosis.evidence import Evidence, LocalProcesses
 from raftudp.diagnosis.finding import Finding
-from raftudp.diagnosis.judgement import judge
 from raftudp.diagnosis.places import Places
 from raftudp.diagnosis.reports import Explanation, ServerReport
 from raftudp.diagnosis.scaled_down import with_missing_pods
@@ -64,7 +64,7 @@ def unless_electing(evidence: Evidence) -> Explanation | None:
     """Return the explanation of `evidence`, or None if an election is in progress. The servers must
     then be asked again.
     """
-    found = judge(evidence)
+    found = diagnose_cluster(evidence)
     return None if found.cause == ELECTION.cause else explanation_of(evidence, found)
 
 
@@ -76,7 +76,7 @@ def investigate(ask: Callable[[], Evidence]) -> tuple[Evidence, Finding]:
     while True:
         has_waited = monotonic_s() >= deadline
         evidence = replace(ask(), has_waited=has_waited)
-        if (found := judge(evidence)).cause != ELECTION.cause:
+        if (found := diagnose_cluster(evidence)).cause != ELECTION.cause:
             return evidence, found
         time.sleep(PAUSE_S)
 

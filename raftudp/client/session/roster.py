@@ -6,8 +6,8 @@ from typing import Final, NamedTuple
 from raftudp.client.same_replica import is_same_replica
 from raftudp.core.consensus.vocabulary import Cluster, Member, Membership, ServerId
 from raftudp.diagnosis.failed_request import Condition, FailedRequest
-from raftudp.diagnosis.judgement import judge
 from raftudp.diagnosis.places import NOWHERE, Places
+from raftudp.diagnosis.request_rules import explain_failed_request
 from raftudp.errors import NoAnswer
 from raftudp.formats.wire.client_messages import HelloAnswer, LeaderHint, RefusalReason
 from raftudp.limits import MEMBERS_MAXIMUM
@@ -553,7 +553,7 @@ class Roster:
             is_in_pod=self.is_in_pod,
         )
 
-        error = failed.error(judge(failed))
+        error = failed.error(explain_failed_request(failed))
         # A cluster that is not open may be the successor of a lost one, which the session will
         # follow. Or it is one replica with a wrong data directory, while the others are down.
         error._is_final = failed.condition is Condition.OTHER_CLUSTER and any(

@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 from typing import Final
 
 from raftudp.diagnosis.certificate_reports import CertificateReport, RefusedFile
-from raftudp.diagnosis.judgement import expiring_certificate
+from raftudp.diagnosis.cluster_rules.with_leader import expiring_certificate
 from raftudp.errors import ClientError
 from raftudp.gateways.shared.certificate import Expiry
 from raftudp.gateways.shared.gateway import MONITOR_INTERVAL_S, Gateway

@@ -17,8 +17,8 @@ from raftudp.diagnosis.commands import Site
 from raftudp.diagnosis.environment import places_of, programs_directory
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Case
-from raftudp.diagnosis.judgement import judge
 from raftudp.diagnosis.places import Prompt
+from raftudp.diagnosis.plan_rules import find_objection
 from raftudp.diagnosis.plans import RepairPlan
 from raftudp.diagnosis.reports import ServerReport
 from raftudp.errors import ClientError, NameNotResolved, NoAnswer, OutcomeUnknown
@@ -236,10 +236,10 @@ class AdministrativeCommand:
         return Evidence(reports, self._places, diagnoses, marker=marker, declared_gone=self._gone)
 
     def _check(self, evidence: Evidence, plan: RepairPlan) -> None:
-        """Raise `_error` if `judge` finds a reason in `evidence` not to carry out the planned
+        """Raise `_error` if the diagnosis finds a reason in `evidence` not to carry out the planned
         repair.
         """
-        if (objection := judge(evidence, plan)) is not None:
+        if (objection := find_objection(evidence, plan)) is not None:
             raise self._error(str(objection))
 
     def _note_unresolved(self, outcomes: Iterable[Reported | ClientError]) -> None:

@@ -23,9 +23,10 @@ from raftudp.diagnosis.commands import Site
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.failed_request import with_errors
 from raftudp.diagnosis.finding import for_prompt
-from raftudp.diagnosis.judgement import SAFE_MEMBERS, judge
 from raftudp.diagnosis.places import Prompt
+from raftudp.diagnosis.plan_rules import find_objection
 from raftudp.diagnosis.plans import Init, InitAfterLoss
+from raftudp.diagnosis.voters import SAFE_MEMBERS
 from raftudp.errors import ClientError, FoundingError
 from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.limits import IDENTIFIER_BYTES
@@ -195,7 +196,7 @@ class _Creation(AdministrativeCommand):
         answers = self._wait_for_all()
         if any(answer.cluster is not None for answer in answers.values()):
             return self._marker.read() or self._write_lost_marker(answers)
-        if objection := judge(self._evidence(answers, None), Init(self._site)):
+        if objection := find_objection(self._evidence(answers, None), Init(self._site)):
             if (earlier := self._marker.read()) is None:
                 raise FoundingError(str(objection))
             return earlier
@@ -447,7 +448,7 @@ class _Creation(AdministrativeCommand):
         """Why the cluster does not work now, and what to do."""
         why = str(error) if error.finding is None else for_prompt(error.finding, self._places)
         empty = Names(() if evidence.joined else evidence.answers)
-        if empty and (found := judge(evidence, InitAfterLoss(self._site))):
+        if empty and (found := find_objection(evidence, InitAfterLoss(self._site))):
             why = str(found._replace(problem=f"{empty} {empty:is|are} empty."))
         return f"The cluster exists, but does not work now. {why}"
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 from raftudp.client.blocking_client import Client
 from raftudp.client.steps import AdminSteps
 from raftudp.diagnosis.evidence import Evidence
-from raftudp.diagnosis.judgement import judge
+from raftudp.diagnosis.plan_rules import find_objection
 from raftudp.diagnosis.plans import SkipIndex
 from raftudp.diagnosis.stopped_machine import stopped_machine
 from raftudp.errors import NotDone
@@ -51,6 +51,6 @@ def _ask(client: Client, index: int, timeout_s: float) -> dict[str, StatusAnswer
     answers = {report.server: report.answer for report in reports if report.answer is not None}
     if not answers:
         raise NotDone(f"nothing was changed: {reports[0].error}")
-    if objection := judge(Evidence(reports), SkipIndex(index)):
+    if objection := find_objection(Evidence(reports), SkipIndex(index)):
         raise NotDone(str(objection))
     return answers

@@ -23,9 +23,10 @@ from raftudp.client.same_replica import ReplicaAddress
 from raftudp.core.consensus.vocabulary import Cluster, Member, Membership
 from raftudp.diagnosis import advice
 from raftudp.diagnosis.evidence import Evidence, log_end
-from raftudp.diagnosis.judgement import Voters, judge
 from raftudp.diagnosis.places import Prompt
+from raftudp.diagnosis.plan_rules import find_objection
 from raftudp.diagnosis.plans import FinishRecovery, Recover
+from raftudp.diagnosis.voters import Voters
 from raftudp.errors import ClientError, RecoveryError
 from raftudp.limits import IDENTIFIER_BYTES
 from raftudp.operations.administration.administrative_command import (
@@ -211,7 +212,7 @@ class _Recovery(AdministrativeCommand):
     def _open_recovered(self, seen: MarkerContent, evidence: Evidence) -> Recovered:
         """Open the recovered cluster to clients, in case an earlier run ended before that step."""
         if self._open_again(seen.cluster) is not None:
-            raise RecoveryError(str(judge(evidence, Recover(self._survivor))))
+            raise RecoveryError(str(find_objection(evidence, Recover(self._survivor))))
         return Recovered(
             seen.cluster, self._survivor, is_new=False, notices=self._stay_off(evidence.silent)
         )

@@ -19,7 +19,7 @@ from raftudp.core.consensus.vocabulary import (
     SnapshotHead,
 )
 from raftudp.core.store.sessions import Sessions
-from raftudp.diagnosis.judgement import Voters
+from raftudp.diagnosis.voters import Voters
 from raftudp.errors import RecoveryError
 from raftudp.operations.administration.quorum_recovery import Recovered, _Recovery
 from raftudp.simulation.planted_bugs.planting import (

@@ -10,8 +10,8 @@ from collections.abc import Sequence
 from typing import Final
 
 from raftudp.core.consensus.vocabulary import Role
+from raftudp.diagnosis.cluster_rules.order import diagnose_cluster
 from raftudp.diagnosis.evidence import JUST_HEARD_US, Evidence
-from raftudp.diagnosis.judgement import judge
 from raftudp.diagnosis.reports import ServerReport
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer, Heard
 from raftudp.simulation.checks.violations import Violation
@@ -51,7 +51,7 @@ def check_diagnosis(running: Sequence[Process]) -> None:
             if one in followers
         }
 
-        found = judge(Evidence(reports, diagnoses=diagnoses, has_waited=True))
+        found = diagnose_cluster(Evidence(reports, diagnoses=diagnoses, has_waited=True))
         if found.cause in _WITHOUT_LEADER:
             names = ", ".join(one.name for one in reached)
             text = f"{leader.name} leads a majority, but a client of {names} is told: {found.text}"

@@ -8,8 +8,8 @@ from typing import Final, NamedTuple
 
 from raftudp.client.results import ServerReport
 from raftudp.core.consensus.trace import Action
+from raftudp.diagnosis.cluster_rules.state_machines import differing_machines, reported_restore
 from raftudp.diagnosis.evidence import Evidence
-from raftudp.diagnosis.judgement import differing_machines, reported_restore
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer, HistoryAnswer, PastEvent
 from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp_shell.parsing.texts import visible

@@ -7,10 +7,11 @@ from collections.abc import Collection, Sequence
 from pathlib import Path
 
 from raftudp.client.inspection.explanation import gather
+from raftudp.diagnosis.cluster_rules.order import diagnose_cluster
 from raftudp.diagnosis.evidence import Evidence
-from raftudp.diagnosis.judgement import Voters, judge
 from raftudp.diagnosis.places import Places, Prompt
 from raftudp.diagnosis.reports import ServerReport
+from raftudp.diagnosis.voters import Voters
 from raftudp.errors import RaftudpError
 from raftudp.operations.local.process_evidence import process_evidence
 from raftudp.system.marker.file_marker import FileMarker
@@ -65,7 +66,7 @@ def urgent_advice(
     """
     deadline = time.monotonic() + (LOSS_TIMEOUT_S if emptied else 0)
     while not Voters(evidence := evidence_of(context)).have_majority():
-        found = judge(evidence)
+        found = diagnose_cluster(evidence)
         is_clear = found.is_urgent and evidence.answers.keys() >= set(emptied)
         if is_clear or time.monotonic() >= deadline:
             if is_brief and found.cause == "quorum-lost" and found.survivor and found.command:
@@ -73,7 +74,7 @@ def urgent_advice(
             return str(found) if found.is_urgent else None
         time.sleep(PAUSE_S)
     if evidence.leader is None and evidence.processes and evidence.processes.cut_off:
-        found = judge(evidence)
+        found = diagnose_cluster(evidence)
         return str(found) if found.is_urgent else None
     return None
 

@@ -8,9 +8,9 @@ from random import Random
 from typing import Final
 
 from raftudp.diagnosis import advice
+from raftudp.diagnosis.cluster_rules.order import diagnose_cluster
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding
-from raftudp.diagnosis.judgement import judge
 from raftudp.diagnosis.reports import ServerReport
 from raftudp.diagnosis.scaled_down import with_missing_pods
 from raftudp.simulation.checks.violations import Stuck, Violation
@@ -299,7 +299,7 @@ class PlannedWorld(ScriptedWorld):
             if name not in self.pods.wanted:
                 without_pod.append(name)
 
-        return judge(with_missing_pods(Evidence(reports, has_waited=True), without_pod))
+        return diagnose_cluster(with_missing_pods(Evidence(reports, has_waited=True), without_pod))
 
     def _wait_for(self, is_so: Callable[[], bool], timeout_us: int = PATIENCE_US) -> None:
         deadline_us = self.schedule.now_us + timeout_us

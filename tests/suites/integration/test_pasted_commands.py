@@ -13,7 +13,7 @@ import pytest
 
 from raftudp import Client
 from raftudp.client.inspection.explanation import gather
-from raftudp.diagnosis.judgement import judge
+from raftudp.diagnosis.cluster_rules.order import diagnose_cluster
 from raftudp.diagnosis.places import Places
 from tests.suites.integration.backup_commands import on
 from tests.suites.integration.bank_example import BANK
@@ -76,7 +76,7 @@ def advice(cluster: RealCluster, reader: str) -> str:
     if reader == "pod":
         pod = Places(str(cluster.marker_file), known_in_pod=tuple(cluster.addresses.items()))
         with cluster.client() as asking:
-            return str(judge(gather(asking, asking.status(timeout=TIMEOUT_S), pod)))
+            return str(diagnose_cluster(gather(asking, asking.status(timeout=TIMEOUT_S), pod)))
     return paste(cluster, f"raftudp {reader} {' '.join(places(cluster))}")[1]
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from raftudp.diagnosis.judgement import is_full
+from raftudp.diagnosis.cluster_rules.state_machines import is_full
 from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.gateways.etcd.context.etcd_caller import MEMBER_ID, EtcdCaller
 from raftudp.gateways.etcd.protocol.failures import Code, EtcdError

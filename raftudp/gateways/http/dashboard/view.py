@@ -7,10 +7,10 @@ from typing import Final
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.common.sentences import Names
 from raftudp.diagnosis.advice import WORKS
+from raftudp.diagnosis.cluster_rules.order import diagnose_cluster
 from raftudp.diagnosis.commands import INIT
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding
-from raftudp.diagnosis.judgement import judge
 from raftudp.gateways.http.dashboard.recorder import role_of
 from raftudp.operations.local.controls import Faults
 
@@ -24,7 +24,7 @@ _PASSING: Final = {"election", "catching-up", "members-catching-up"}
 
 def cluster_view(evidence: Evidence, faults: Faults | None) -> JsonObject:
     """The JSON of the page. `faults` is None if the page has no buttons."""
-    finding = judge(evidence)
+    finding = diagnose_cluster(evidence)
     leader = None if finding.cause in _WITHOUT_MAJORITY else evidence.leader
     cluster = evidence.newest[0].cluster if evidence.newest else None
     if leader is None or not leader.is_open:

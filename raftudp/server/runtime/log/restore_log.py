@@ -7,8 +7,8 @@ from typing import Final
 
 from raftudp.core.store.restores.commands import PLACEHOLDER
 from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.diagnosis.cluster_rules.state_machines import pending_restore
 from raftudp.diagnosis.commands import Site
-from raftudp.diagnosis.judgement import pending_restore
 from raftudp.diagnosis.restore_report import RestoreReport
 from raftudp.server.runtime.log.telemetry import Telemetry
 

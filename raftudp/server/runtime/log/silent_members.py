@@ -6,7 +6,7 @@ from typing import Final
 
 from raftudp.core.consensus.outputs import ServerStatus
 from raftudp.core.consensus.vocabulary import Role
-from raftudp.diagnosis.judgement import tolerated_failures
+from raftudp.diagnosis.voters import tolerated_failures
 
 SILENT_US: Final = 2_000_000
 """How long a member may not answer before it is reported. Heartbeats are much more frequent."""

@@ -5,8 +5,8 @@ from __future__ import annotations
 from raftudp.client.inspection.comparison import Comparison
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.diagnosis import advice
+from raftudp.diagnosis.cluster_rules.state_machines import differing_machines
 from raftudp.diagnosis.evidence import Evidence
-from raftudp.diagnosis.judgement import differing_machines
 from raftudp.diagnosis.reports import ServerReport
 from raftudp_shell.parsing.texts import counted
 from raftudp_shell.printing.command_results import CommandResult, ExitStatus, FailedCommand

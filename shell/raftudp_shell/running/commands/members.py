@@ -23,7 +23,7 @@ from raftudp.diagnosis.commands import (
 )
 from raftudp.diagnosis.environment import is_started_by_up
 from raftudp.diagnosis.evidence import Evidence
-from raftudp.diagnosis.judgement import SAFE_MEMBERS, tolerated_failures
+from raftudp.diagnosis.voters import SAFE_MEMBERS, tolerated_failures
 from raftudp.errors import NotDone
 from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.system.kubernetes.pod_names import set_and_ordinal

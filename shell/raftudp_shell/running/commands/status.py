@@ -16,9 +16,10 @@ from raftudp.client.results import ServerReport
 from raftudp.common.durations import duration_text
 from raftudp.common.sentences import Names
 from raftudp.diagnosis import advice, versions
+from raftudp.diagnosis.cluster_rules.order import diagnose_cluster
+from raftudp.diagnosis.cluster_rules.side_notes import side_notes
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding
-from raftudp.diagnosis.judgement import judge, side_notes
 from raftudp.diagnosis.path_figures import datagram_bytes, follower_losses
 from raftudp.diagnosis.reports import failure_report, send_errors_of
 from raftudp.diagnosis.server_lines import hint_of
@@ -56,7 +57,7 @@ def run(context: CommandContext, typed_name: str | None = None, *, live: str = "
 
     name = None if typed_name is None else context.servers.resolve(typed_name)
     evidence = evidence_of(context)
-    found = judge(evidence)
+    found = diagnose_cluster(evidence)
     reports = [_with_known_state(report, evidence, found) for report in evidence.reports]
     diagnoses = _diagnoses_of(reports, evidence)
 

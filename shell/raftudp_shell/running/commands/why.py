@@ -11,9 +11,9 @@ from raftudp.client.coroutines import run_blocking
 from raftudp.client.inspection.explanation import investigate
 from raftudp.client.inspection.json_fields import JsonObject, why_fields
 from raftudp.diagnosis.advice import SAVE_COPY
+from raftudp.diagnosis.cluster_rules.order import diagnose_cluster
 from raftudp.diagnosis.commands import ANOTHER_TERMINAL
 from raftudp.diagnosis.finding import for_prompt
-from raftudp.diagnosis.judgement import judge
 from raftudp.diagnosis.reports import Explanation
 from raftudp.diagnosis.server_lines import explanation_of
 from raftudp.errors import NoAnswer, NotDone, RaftudpError
@@ -96,7 +96,7 @@ def reason_to_wait(context: CommandContext) -> str | None:
         evidence = evidence_of(context, context.client.status(timeout=STATUS_TIMEOUT_S))
     except RaftudpError:
         return None  # the client was closed
-    found = judge(evidence)
+    found = diagnose_cluster(evidence)
     return None if found.cause in WORKS else found.problem
 
 

@@ -1,0 +1,1 @@
+"""The rules that diagnose a cluster, divided by its situation. Begin with `order.py`."""

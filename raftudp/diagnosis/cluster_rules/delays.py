@@ -1,0 +1,180 @@
+"""The rules for slow disks, processes and networks, which delay writes or cause elections."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from raftudp.diagnosis import advice
+from raftudp.diagnosis.cluster_rules.silent_servers import about_silent
+from raftudp.diagnosis.election_timeouts import advised_timeouts
+from raftudp.diagnosis.evidence import THROTTLED_PERCENT, Evidence
+from raftudp.diagnosis.finding import Finding
+from raftudp.diagnosis.path_figures import ELECTION_TIMEOUT, LAG_BYTES, ROUND_TRIP
+from raftudp.diagnosis.voters import Voters, lagging_servers, working_voters
+from raftudp.diagnosis.wait_figures import BEHIND_US, COMMIT_WAIT, DISK_WAIT, FOLLOWERS_BEHIND
+from raftudp.formats.wire import recent_figures
+from raftudp.formats.wire.client_messages import StatusAnswer
+
+SLOW_DISK_US: Final = 250_000
+LONG_WAIT_US: Final = 500_000
+"""Queueing time of requests above which a replica counts as overloaded."""
+LONG_PAUSE_US: Final = 1_000_000
+"""Duration of one event-loop iteration above which a replica is reported as overloaded or
+suspended. A single such pause delays requests, whether or not it causes an election.
+"""
+SLOW_US: Final = 200_000
+"""Round-trip time to the leader above which a follower counts as slow, because it delays writes."""
+LAG_ENTRIES: Final = 1_000
+"""Number of missing log entries above which a follower counts as behind."""
+MANY_ELECTIONS: Final = 3
+CALM_US: Final = 60_000_000
+"""Time since the latest election after which frequent elections are no longer reported."""
+
+
+def waiting_writes(evidence: Evidence, leader: str) -> Finding | None:
+    """The finding if the leader commits nothing, or if its next commit needs a server that lags."""
+    voters = Voters(evidence)
+    lagging = lagging_servers(evidence)
+    running = [*voters.answering, *(name for name in voters.silent if name in evidence.unreached)]
+    heard = working_voters(evidence)
+    wait_us = evidence.figure(COMMIT_WAIT).get(leader, 0)
+    needs_lagging = lagging and len(heard - lagging) < voters.needed
+    if not wait_us and not needs_lagging:
+        return None
+
+    reason = (
+        disks_behind(evidence)
+        or followers_behind(evidence, leader)
+        or delayed_server(evidence)
+        or long_round_trip(evidence)
+        or advice.NO_COMMIT.found(leader=leader, seconds=wait_us / 1e6)
+    )
+    problem = f"{advice.WRITES_WAIT.problem} {reason.problem}"
+    found = reason._replace(problem=problem, is_urgent=True)
+
+    if apart := [name for name in running if name not in heard | lagging]:
+        found = found.then(advice.ALSO_APART.found(servers=apart))
+    if down := [n for n in evidence.silent if n in evidence.members and n not in running]:
+        found = found.then(about_silent(advice.ALSO_DOWN, evidence, down))
+    return found
+
+
+def frequent_elections(evidence: Evidence, leader: str) -> Finding | None:
+    """Return a finding if there were many recent elections, with their likely reason."""
+    count = max(evidence.figure(recent_figures.ELECTIONS).values(), default=0)
+    ago_us = min(evidence.figure(recent_figures.ELECTION_AGO).values(), default=0)
+    if count < MANY_ELECTIONS or ago_us > CALM_US:
+        return None
+
+    if throttled := _throttling(evidence):
+        reason = throttled
+    elif pauses := evidence.figure(recent_figures.LONGEST_PAUSE):
+        longest_us = max(pauses.values())
+        wanted_ms = advised_timeouts(2 * longest_us)
+        case = advice.ELECTIONS_BY_PAUSES if wanted_ms else advice.ELECTIONS_BY_LONG_PAUSES
+        reason = case.found(servers=sorted(pauses), seconds=longest_us / 1e6, wanted_ms=wanted_ms)
+    else:
+        slow = delayed_server(evidence) or long_round_trip(evidence)
+        reason = slow or advice.ELECTIONS_UNEXPLAINED.found(leader=leader)
+
+    minutes = recent_figures.RECENT_US // 60_000_000
+    return advice.FREQUENT_ELECTIONS.found(count=count, minutes=minutes).then(reason)
+
+
+def delayed_server(evidence: Evidence) -> Finding | None:
+    """Return a finding if CPU throttling, a disk, many requests or a pause delays a server."""
+    # Throttling also lengthens the measured writes and waits.
+    if throttled := _throttling(evidence):
+        return throttled
+    if behind := disks_behind(evidence):
+        return behind
+
+    slow = {name: us for name, us in evidence.figure("disk_write_us").items() if us > SLOW_DISK_US}
+    if slow:
+        seconds = max(slow.values()) / 1e6
+        pauses = evidence.figure("pause_us")
+        # Overload also causes pauses that are too short to measure, and 0.11.3 subtracts none.
+        if all(pauses.get(name, 0) > LONG_PAUSE_US for name in slow):
+            pause_s = max(pauses[name] for name in slow) / 1e6
+            return advice.DISK_OR_PAUSE.found(servers=slow, seconds=seconds, pause=pause_s)
+        return advice.SLOW_DISK.found(servers=slow, seconds=seconds)
+
+    dropping = evidence.figure("dropped_ago_us")
+    for name, wait_us in evidence.figure("request_wait_us").items():
+        if wait_us > LONG_WAIT_US or name in dropping:
+            dropped = ", and some were dropped or refused" if name in dropping else ""
+            return advice.TOO_MANY_REQUESTS.found(
+                servers=[name], seconds=wait_us / 1e6, dropped=dropped
+            )
+
+    for name, pause_us in evidence.figure("pause_us").items():
+        if pause_us > LONG_PAUSE_US:
+            used = evidence.figure("pause_cpu_us").get(name, 0) / 1e6
+            return advice.OVERLOADED.found(servers=[name], seconds=pause_us / 1e6, used=used)
+    return None
+
+
+def _throttling(evidence: Evidence) -> Finding | None:
+    told = evidence.figure(THROTTLED_PERCENT)
+    if not told:
+        return None
+    return advice.THROTTLED.found(servers=sorted(told), percent=max(told.values()))
+
+
+def disks_behind(evidence: Evidence) -> Finding | None:
+    """Return a finding if servers report that they wait for their disk."""
+    if not (waits := evidence.figure(DISK_WAIT)):
+        return None
+    return advice.DISK_BEHIND.found(servers=sorted(waits), seconds=max(waits.values()) / 1e6)
+
+
+def followers_behind(evidence: Evidence, leader: str) -> Finding | None:
+    """Return a finding if the leader reports followers that lag behind it."""
+    if not (names := evidence.followers_in(FOLLOWERS_BEHIND)):
+        return None
+    return advice.MEMBER_BEHIND.found(servers=names, leader=leader, seconds=BEHIND_US / 1e6)
+
+
+def long_round_trip(evidence: Evidence) -> Finding | None:
+    """Return a finding if a server reports a round trip that is long for its election timeout."""
+    round_trips = evidence.figure(ROUND_TRIP)
+    if not round_trips:
+        return None
+    name = max(round_trips, key=round_trips.__getitem__)
+    wanted_ms = advised_timeouts(5 * round_trips[name])
+    case = advice.LONG_ROUND_TRIP if wanted_ms else advice.TOO_LONG_ROUND_TRIP
+    return case.found(
+        servers=[name],
+        ms=round_trips[name] / 1000,
+        timeout_ms=evidence.figure(ELECTION_TIMEOUT).get(name, 0) // 1000,
+        wanted_ms=wanted_ms,
+    )
+
+
+def all_followers_slow(leader: StatusAnswer) -> Finding | None:
+    """Return a finding if there are several followers and all answer the leader late, so that no
+    single follower is the likely cause.
+    """
+    round_trips = {name: rtt_us or 0 for name, _index, _lag, rtt_us, _heard_us in leader.followers}
+    if len(round_trips) <= 1:
+        return None
+
+    shortest_us = min(round_trips.values())
+    if shortest_us <= SLOW_US:
+        return None
+    return advice.ALL_FOLLOWERS_SLOW.found(
+        servers=sorted(round_trips), leader=leader.name, ms=shortest_us / 1000
+    )
+
+
+def slow_followers(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding]:
+    """Yield a finding for each follower that answers late or lacks much of the log."""
+    lacks_much = leader.name in evidence.figure(LAG_BYTES)  # a few entries can have megabytes
+    most = max((follower.lag_entries for follower in leader.followers), default=0)
+    for name, _index, lag, rtt_us, _heard_us in leader.followers:
+        round_trip_us = rtt_us or 0
+        is_furthest_behind = lag > 0 and lag == most
+        is_behind = lag > LAG_ENTRIES or (lacks_much and is_furthest_behind)
+        if round_trip_us > SLOW_US or is_behind:
+            yield advice.SLOW_MEMBER.found(servers=[name], ms=round_trip_us / 1000, lag=lag)

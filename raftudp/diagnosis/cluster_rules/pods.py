@@ -1,0 +1,156 @@
+"""The rules that use what Kubernetes reports about the replicas' pods."""
+
+from __future__ import annotations
+
+from functools import reduce
+
+from raftudp.diagnosis import advice
+from raftudp.diagnosis.cluster_rules.delays import waiting_writes
+from raftudp.diagnosis.commands import kubectl_command
+from raftudp.diagnosis.evidence import JUST_STARTED_S, Evidence
+from raftudp.diagnosis.finding import Finding
+from raftudp.diagnosis.voters import Voters, case_by_tolerance, stopping_servers, working_voters
+
+
+def members_without_pods(evidence: Evidence) -> Finding | None:
+    """Return a finding if members have no pod. A pod that waits to run comes first."""
+    if not evidence.without_pod or any(pod.is_waiting for pod in evidence.pods.values()):
+        return None
+
+    voters = Voters(evidence)
+    effect = "The cluster does not work now."
+    if evidence.leader is not None and voters.have_majority():
+        staying = set(voters.answering) - stopping_servers(evidence)
+        if len(staying) > voters.needed:
+            effect = "The cluster tolerates fewer failures now."
+        else:
+            effect = "The cluster tolerates no failure now."
+    return advice.MEMBERS_WITHOUT_PODS.found(evidence.site, evidence.without_pod, effect=effect)
+
+
+def add_removals(found: Finding, evidence: Evidence) -> Finding:
+    """Add to a finding the commands that remove the members without pods, if a leader can do so."""
+    if evidence.leader is None or not Voters(evidence).have_majority():
+        return found
+
+    lines = [found.footnote]
+    for name in evidence.without_pod:
+        lines.append(str(advice.REMOVE_WITHOUT_POD.found(evidence.site, [name])))
+        lines.append(str(advice.FREE_NAME.found(evidence.site, [name])))
+    return found._replace(footnote="\n".join(lines).strip())
+
+
+def add_possible_restart(found: Finding, evidence: Evidence) -> Finding:
+    """On Kubernetes, add to a finding that its silent servers may be restarting. Kubernetes does
+    not show a restart after the `stop` command, because the replica restarts inside the same
+    container.
+    """
+    if not evidence.is_on_kubernetes or found.cause not in {"member-down", "leader-unreachable"}:
+        return found
+    if not evidence.heard_within(JUST_STARTED_S * 1_000_000).issuperset(found.servers):
+        return found
+    found = found._replace(step="").then(advice.RESTARTING.found(servers=found.servers))
+    if evidence.unreached:
+        return found.then(advice.STILL_UNREACHED.found())
+    return found
+
+
+def add_pod_problems(found: Finding, evidence: Evidence) -> Finding:
+    """Add to a finding the problems that Kubernetes reports about the pods.
+
+    If they explain why servers are silent, they replace the guessed causes.
+    """
+    pods = evidence.pods
+    site = evidence.site
+    if not pods:
+        return found
+
+    def worst_first(name: str) -> tuple[bool, bool, bool]:
+        return name in evidence.answers, not pods[name].is_waiting, not pods[name].has_failed
+
+    names = sorted(pods, key=worst_first)
+    by_reason: dict[str, list[str]] = {}
+    for name in names:
+        by_reason.setdefault(pods[name].why, []).append(name)
+
+    reports = [advice.POD_REPORT.found(servers=alike, why=why) for why, alike in by_reason.items()]
+    if failed := [name for name in names if pods[name].has_failed]:
+        logs = kubectl_command(site.places.namespace, "logs", failed[0], "--previous")
+        reports.append(advice.POD_LOG.found(command=logs))
+
+    case = advice.POD_NOT_CREATED if pods[names[0]].found is None else advice.POD_EVENTS
+    last = case.found(site, names)
+    service = _service(evidence)
+
+    # Waiting pods may have data, so no advice that gives it up may remain.
+    waiting = [name for name in evidence.silent if name in pods and pods[name].is_waiting]
+    if not waiting and not _pods_explain(found, evidence):
+        if found.cause not in (advice.WORKS.cause, advice.MEMBER_DOWN.cause) and not found.is_loss:
+            if service.problem != found.problem:
+                reports.insert(0, service)
+        reports.append(advice.POD_DETAILS.found(command=last.command))
+        return reduce(Finding.then, reports, found)
+
+    absent = waiting or found.servers
+    if outdated := [n for n in waiting if pods[n].is_outdated and not pods[n].lacks_node]:
+        last = advice.PODS_OUTDATED.found(site, outdated)
+    elif all(_is_pod_new(evidence, name) and name not in failed for name in absent):
+        how = "stopped, and will be started again" if waiting else "started"
+        reports.insert(0, advice.PODS_STARTED.found(servers=absent, how=how))
+        last = last._replace(problem="")
+
+    told = reduce(Finding.then, [reports[0], service, *reports[1:], last])
+    return told._replace(
+        cause=found.cause, servers=tuple(absent), is_urgent=bool(waiting) or found.is_urgent
+    )
+
+
+def _pods_explain(found: Finding, evidence: Evidence) -> bool:
+    """Whether a finding only says that servers are not heard, and their pods show the reason."""
+    is_silence = found.cause in {"member-down", "member-apart", "leader-unreachable"}
+    if found.cause in {"members-down", "no-answer", "name-not-resolved"}:
+        return bool(found.servers) and all(_has_just_failed(evidence, n) for n in found.servers)
+    is_start = found.cause == advice.JUST_STARTED.cause and not found.is_urgent
+    return (is_silence or is_start) and all(pod_explains(evidence, n) for n in found.servers)
+
+
+def pod_explains(evidence: Evidence, name: str) -> bool:
+    """Whether the state of a server's pod explains why the server is not heard."""
+    # A replica that is cut off is not Ready either, so that alone explains nothing.
+    if (pod := evidence.pods.get(name)) is None:
+        return False
+    return pod.is_waiting or pod.started_ago_s is None or _is_pod_new(evidence, name)
+
+
+def _has_just_failed(evidence: Evidence, name: str) -> bool:
+    """Whether the replica's pod reports a failure, and is waiting to restart or has only just
+    restarted.
+    """
+    pod = evidence.pods.get(name)
+    if pod is None or not pod.has_failed:
+        return False
+    return pod.is_waiting or _is_pod_new(evidence, name)
+
+
+def _is_pod_new(evidence: Evidence, name: str) -> bool:
+    ago_s = evidence.pods[name].started_ago_s
+    return ago_s is not None and ago_s < JUST_STARTED_S
+
+
+def _service(evidence: Evidence) -> Finding:
+    """The finding that says whether the cluster serves clients, and whether it tolerates
+    a failure.
+    """
+    leader = evidence.leader
+    if not evidence.is_open or len(working_voters(evidence)) < Voters(evidence).needed:
+        return advice.SERVES_NOT.found()
+    if leader and (waiting := waiting_writes(evidence, leader.name)):
+        return Finding("", waiting.problem)
+
+    case = case_by_tolerance(
+        evidence,
+        none=advice.SERVES,
+        until_stops=advice.SERVES_WITH_STOPPING_SPARE,
+        lasting=advice.SERVES_WITH_SPARE,
+    )
+    return case.found()

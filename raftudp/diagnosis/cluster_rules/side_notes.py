@@ -1,0 +1,57 @@
+"""The rules for what is worth a note, although it is no failure."""
+
+from __future__ import annotations
+
+from functools import reduce
+from typing import Final
+
+from raftudp.diagnosis import advice, versions
+from raftudp.diagnosis.evidence import Evidence
+from raftudp.diagnosis.finding import Finding
+from raftudp.diagnosis.path_figures import LASTING_LOSS
+from raftudp.diagnosis.wait_figures import FOLLOWERS_LOSSY
+from raftudp.formats.wire import recent_figures
+
+CLOCKS_APART_US: Final = 1_000_000
+"""Smallest difference between two servers' clocks that is reported. A smaller one could come from
+the servers answering at different moments, although all are asked at once.
+"""
+
+
+def add_side_notes(found: Finding, evidence: Evidence) -> Finding:
+    """Add the notes to a finding, unless they would distract from something to do."""
+    if found.is_urgent or found.remedy or not evidence.is_open:
+        return found
+    return reduce(Finding.then, side_notes(evidence), found)
+
+
+def side_notes(evidence: Evidence) -> list[Finding]:
+    """Return the notes that are not failures: message loss, an unfinished upgrade, and clocks that
+    differ.
+    """
+    lossy = evidence.followers_in(FOLLOWERS_LOSSY)  # an older leader does not name these followers
+    notes = []
+    for leader, percent in evidence.figure(LASTING_LOSS).items():
+        note = advice.LOSSY_PATH.found(percent=percent)
+        if lossy:
+            note = note.then(advice.LOSSY_FOLLOWERS.found(servers=lossy, leader=leader))
+        notes.append(note)
+
+    if upgrade := versions.open_upgrade(evidence):
+        notes.append(upgrade)
+    if clocks := _differing_clocks(evidence):
+        notes.append(clocks)
+    return notes
+
+
+def _differing_clocks(evidence: Evidence) -> Finding | None:
+    times = [(us, name) for name, us in evidence.figure(recent_figures.TIME_OF_DAY).items()]
+    if not times:
+        return None
+
+    earliest_us, behind = min(times)
+    latest_us, ahead = max(times)
+    apart_us = latest_us - earliest_us
+    if apart_us < CLOCKS_APART_US:
+        return None
+    return advice.CLOCKS_DIFFER.found(ahead=ahead, behind=behind, seconds=apart_us / 1e6)

@@ -1,0 +1,101 @@
+"""Builds the findings about servers that do not answer, with the advice on how to start them."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from raftudp.common.sentences import Names
+from raftudp.diagnosis import advice
+from raftudp.diagnosis.commands import start_command
+from raftudp.diagnosis.evidence import Evidence
+from raftudp.diagnosis.finding import Case, Finding
+from raftudp.diagnosis.voters import Voters
+
+
+def about_silent(case: Case, evidence: Evidence, silent: Sequence[str], **facts: object) -> Finding:
+    """Return the finding of `case` for the `silent` servers, with advice on how to start them."""
+    names = Names(silent)
+    are_stopped = all(evidence.runs(name) is False for name in names)
+    how = f"{names:is|are} not running" if are_stopped else f"{names:does|do} not answer"
+    are_listed = set(names) <= dict(evidence.site.servers).keys()
+    if are_stopped and are_listed and evidence.processes is None:
+        how += f" at {Names(evidence.addresses[name] for name in names)}"  # they may run elsewhere
+
+    survivor = None
+    if evidence.newest and not evidence.leader:
+        survivor = evidence.newest[0].name
+    found = case.found(
+        evidence.site,
+        names,
+        survivor=survivor,
+        cluster_id=evidence.earlier_cluster,
+        silence=f"{names} {how}",
+        **facts,
+    )
+
+    start = _start(evidence, names)
+    if start and case is advice.ONLY_COPY:
+        start = start._replace(problem="")
+    return found.then(start)
+
+
+def _start(evidence: Evidence, silent: Sequence[str]) -> Finding | None:
+    """Return advice on how to start the `silent` servers, or to see why they do not answer."""
+    site = evidence.site
+    here = evidence.processes
+    stopped = [name for name in silent if evidence.runs(name) is False]
+    if here is not None:
+        if stopped:
+            return advice.START.found(site, here.stopped)
+        return None
+    if evidence.is_beside_up and stopped:
+        return advice.START_BESIDE_UP.found(servers=stopped, line=start_command(stopped))
+    if evidence.is_beside_up:
+        return Finding("", advice.ASK_UP)
+    if site.places.known_in_pod is not None or evidence.is_on_kubernetes:
+        return advice.SEE_PODS.found(site)
+    return _start_by_hand(evidence, silent, stopped)
+
+
+def _start_by_hand(evidence: Evidence, silent: Sequence[str], stopped: list[str]) -> Finding | None:
+    """Advise how to start or check silent servers outside `raftudp up` and Kubernetes.
+
+    A `raftudp serve` command is offered only if the server's data is not needed. The data directory
+    is unknown, so the command would start the server empty.
+    """
+    site = evidence.site
+    names = stopped + [name for name in silent if evidence.runs(name) is None]
+    if not names:
+        heard = [name for name in silent if name in evidence.unreached]
+        if heard:
+            return at_addresses(advice.IF_RUNNING, evidence, heard)
+        return None
+
+    check = at_addresses(advice.IF_ELSEWHERE if stopped else advice.IF_RUNNING, evidence, names)
+    if not stopped:
+        check = check.then(advice.PING.found(site, names))
+        if not evidence.answers or evidence.is_heard(names[0]):
+            return check
+
+    is_replaceable = evidence.is_new_cluster or (
+        evidence.leader and Voters(evidence).have_majority()
+    )
+    if any(answer.durability == "disk" for answer in evidence.answers.values()):
+        case = advice.START_WITH_DISK
+    elif is_replaceable and len(site.servers) == len(evidence.addresses):
+        # The replica must listen where the members expect it. This client may use another name.
+        servers = [(name, evidence.members.get(name, at)) for name, at in site.servers]
+        return check.then(advice.START_EMPTY.found(site._replace(servers=servers), names))
+    else:
+        case = advice.START_IN_MEMORY if evidence.newest else advice.START_AS_BEFORE
+    return case.found(site, names).then(check)
+
+
+def at_addresses(case: Case, evidence: Evidence, names: Sequence[str]) -> Finding:
+    """Return the finding of `case` for the servers in `names`, with their addresses."""
+    return case.found(servers=names, addresses=Names(evidence.addresses[name] for name in names))
+
+
+def on_kubernetes(case: Case, evidence: Evidence) -> Finding | None:
+    """Return the finding of `case` on Kubernetes, and None elsewhere."""
+    return case.found(evidence.site) if evidence.is_on_kubernetes else None

@@ -1,0 +1,102 @@
+"""The rules for the replicated state: a stopped or differing machine, a restore, a full store."""
+
+from __future__ import annotations
+
+from raftudp.common.sentences import Names
+from raftudp.common.sizes import size_text
+from raftudp.diagnosis import advice
+from raftudp.diagnosis.cluster_rules.silent_servers import on_kubernetes
+from raftudp.diagnosis.commands import Site
+from raftudp.diagnosis.evidence import Evidence
+from raftudp.diagnosis.finding import Finding
+from raftudp.diagnosis.restore_report import RestoreReport, restore_report
+from raftudp.diagnosis.stopped_machine import stopped_machine
+
+
+def stopped_machines(evidence: Evidence) -> Finding | None:
+    """Return the finding about the first stopped state machine, with all that stopped alike."""
+    machines = {evidence.names[at]: stopped_machine(one) for at, one in evidence.diagnoses.items()}
+    for stopped in machines.values():
+        if stopped:
+            names = [name for name in machines if machines[name] == stopped]
+            return stopped.finding(names, evidence.site)
+    return None
+
+
+def differing_machines(evidence: Evidence) -> Finding | None:
+    """The finding if the user's state machine had other results on some servers than on the
+    leader.
+    """
+    names = [name for name, index in evidence.figure("machine_differs_at").items() if index]
+    if names:
+        return advice.MACHINE_DIFFERS.found(servers=names)
+    return None
+
+
+def reported_restore(evidence: Evidence) -> Finding | None:
+    """The finding about a restore that the leader reports."""
+    # Only the leader's report counts, because a follower may be behind.
+    told = {evidence.names[address]: one for address, one in evidence.diagnoses.items()}
+    leader = evidence.leader
+    if leader is None or (report := restore_report(told.get(leader.name))) is None:
+        return None
+    cluster_id = None if leader.cluster is None else leader.cluster.cluster_id
+    return pending_restore(report, evidence.site, cluster_id)
+
+
+def pending_restore(report: RestoreReport, site: Site, cluster_id: bytes | None) -> Finding:
+    """The finding about a restore that has begun and not ended."""
+    if not report.is_interrupted:
+        return advice.RESTORE_RUNNING.found(it=report)
+    result = "serve an empty store" if report.is_closed else "keep the earlier data"
+    cancel = advice.CANCEL_RESTORE.found(site, result=result)
+    case = advice.RESTORE_INTERRUPTED if report.is_closed else advice.RESTORE_OVER_DATA_INTERRUPTED
+    found = case.found(site, cluster_id=cluster_id, it=report)._replace(footnote=str(cancel))
+    if report.is_placeholder:
+        return found.then(advice.RESTORE_WITHOUT_OPTIONS.found())
+    return found
+
+
+def full_store(evidence: Evidence, leader: str) -> Finding | None:
+    """Return a finding if the leader's store counts as full, or else None."""
+    # Only the leader refuses writes. A new or older leader reports no refusal, but the sizes.
+    used = evidence.figure("data_memory_bytes").get(leader, 0)
+    maximum = evidence.figure("data_bytes_maximum").get(leader, 0)
+    has_refused = evidence.figure("data_full").get(leader, 0)
+    if not is_full(used, maximum, has_refused=bool(has_refused)):
+        return None
+    return advice.STORE_FULL.found(used=size_text(used), maximum=size_text(maximum))
+
+
+def is_full(used: int, maximum: int, *, has_refused: bool) -> bool:
+    """Whether a store that uses `used` of `maximum` bytes counts as full. `has_refused` says
+    whether the leader has refused a write for lack of room.
+    """
+    # One very large write can be refused although most of the store is free.
+    full_percent = 50 if has_refused else 99
+    return maximum > 0 and used * 100 >= maximum * full_percent
+
+
+def add_low_limits(found: Finding, evidence: Evidence) -> Finding:
+    """Add to a finding the replicas whose data limit is below what the store uses. That becomes the
+    cause if there is no other.
+    """
+    if evidence.best_informed is None:
+        return found
+
+    # A replica that is catching up does not have the whole store yet.
+    used = evidence.figure("data_memory_bytes").get(evidence.best_informed.name, 0)
+    limits = evidence.figure("data_bytes_maximum")
+    names = sorted(name for name, limit in limits.items() if limit < used)
+    if not names:
+        return found
+
+    named_limits = Names(f"{name} ({size_text(limits[name])})" for name in names)
+    if found.cause == advice.STORE_FULL.cause:  # that finding has the size and the advice
+        return found.then(advice.LIMIT_EXCEEDED.found(limits=named_limits))
+
+    low = advice.LIMIT_TOO_LOW.found(servers=names, used=size_text(used), limits=named_limits)
+    low = low.then(on_kubernetes(advice.RAISE_IN_STATEFUL_SET, evidence))
+    if found.cause == advice.WORKS.cause:
+        return low.then(found._replace(cause="", problem=""))
+    return found.then(low._replace(cause=""))

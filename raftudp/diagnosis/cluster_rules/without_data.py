@@ -1,0 +1,140 @@
+"""The rules for a cluster in which no server with data answers."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from raftudp.core.consensus.vocabulary import FIRST_EPOCH
+from raftudp.diagnosis import advice
+from raftudp.diagnosis.cluster_rules.silent_servers import about_silent, on_kubernetes
+from raftudp.diagnosis.commands import Site
+from raftudp.diagnosis.evidence import Evidence
+from raftudp.diagnosis.failed_request import with_errors
+from raftudp.diagnosis.finding import Case, Finding
+from raftudp.diagnosis.places import Prompt
+from raftudp.diagnosis.reports import send_errors_of
+from raftudp.formats.wire import replica_states
+from raftudp.system.marker.content import MarkerContent
+
+
+def diagnose(evidence: Evidence) -> Finding:
+    """Tell a new cluster from one whose data is lost or on silent servers."""
+    silent = evidence.may_have_data
+    site = evidence.site
+    if evidence.gone and not silent:
+        return advice.LOST_WITH_PROCESSES.found(site, sorted(evidence.gone))
+    if not evidence.answers:
+        return _nobody_answers(evidence)
+    if not silent:
+        return _all_empty(evidence)
+
+    if evidence.is_new_cluster:
+        return about_silent(advice.NOT_ALL_STARTED, evidence, silent)
+
+    found = about_silent(advice.DATA_SILENT, evidence, silent)
+    if evidence.states != {"total-loss"} or evidence.processes or evidence.still_heard(silent):
+        return found
+    last = replace_without(site, silent, evidence.earlier_cluster)
+    return found._replace(footnote=str(last))
+
+
+def _nobody_answers(evidence: Evidence) -> Finding:
+    silent = evidence.silent
+    runs = {evidence.runs(name) for name in silent}
+    unresolved = [r.server for r in evidence.reports if r.cause == advice.UNRESOLVED.cause]
+    if unresolved:
+        found = advice.UNRESOLVED.found(evidence.site, [evidence.names[at] for at in unresolved])
+        return found.then(on_kubernetes(advice.NAMES_OF_PODS, evidence))
+
+    if (send_errors := send_errors_of(evidence.reports)) and len(send_errors) == len(silent):
+        return advice.CANT_SEND.found(servers=silent, unsent=with_errors(send_errors))
+
+    if runs == {False}:
+        case = advice.ALL_STOPPED if evidence.processes else advice.NOT_RUNNING
+        return about_silent(case, evidence, silent)
+
+    case = advice.WRONG_KEY if True in runs else advice.NO_ANSWER
+    hint = on_kubernetes(advice.READY_PODS, evidence)
+    return about_silent(case, evidence, silent).then(hint)
+
+
+def _all_empty(evidence: Evidence) -> Finding:
+    states = evidence.states
+    site = evidence.site
+    if evidence.is_new_cluster:
+        if (marker := evidence.marker) is None or evidence.processes is not None:
+            return advice.NOT_CREATED.found(site)
+        return unfinished_creation(advice.CREATION_INTERRUPTED, site, marker.cluster.epoch)
+
+    if states == {replica_states.NOT_INITIALISED} and evidence.earlier_cluster is None:
+        if not evidence.marker_problem:
+            return advice.MARKER_UNUSED.found(file=evidence.unused_marker)
+        return advice.MARKER_UNREADABLE.found(why=evidence.marker_problem)
+
+    elsewhere = data_elsewhere(evidence)
+    # `raftudp up` knows all servers, so its replicas will soon find out that all data is lost.
+    if elsewhere and evidence.processes is None:
+        return elsewhere
+
+    # Replicas that wait for a server that has left never find out that all are empty.
+    is_lost = "total-loss" in states or states == {replica_states.NOT_INITIALISED} or evidence.left
+    if is_lost and not elsewhere:
+        found = total_loss(site, evidence.marker, evidence.used_cluster)
+        is_recorded = evidence.marker or "total-loss" in states
+        if is_recorded:
+            return found
+        return found.then(advice.USED_BEFORE.found())
+
+    case = advice.DATA_NOT_FOUND if evidence.has_waited else advice.DATA_SEARCH
+    return case.found(site)
+
+
+def unfinished_creation(usual: Case, site: Site, epoch: int) -> Finding:
+    """Return the finding for a cluster whose creation was not finished. It is built from the
+    template `usual`. A cluster that replaces a lost cluster gets other advice, except in the shell
+    of `raftudp up`.
+    """
+    # A cluster that begins in a later epoch replaces a lost one, whose clients may be running.
+    if epoch == FIRST_EPOCH or site.places.prompt is Prompt.SHELL_OF_UP:
+        return usual.found(site)
+    found = advice.REPLACEMENT_INTERRUPTED.found(site)
+    return found._replace(cause=usual.cause, footnote=str(advice.FINISH_EMPTY.found(site)))
+
+
+def data_elsewhere(evidence: Evidence) -> Finding | None:
+    """Return a finding if all servers that answer are empty, but at least one of them receives
+    messages from a member with data.
+    """
+    hearing = [name for name, answer in evidence.answers.items() if answer.state == "quorum-lost"]
+    if hearing and not evidence.newest:
+        return advice.DATA_ELSEWHERE.found(servers=hearing)
+    return None
+
+
+def total_loss(site: Site, marker: MarkerContent | None, used: bytes | None = None) -> Finding:
+    """Return the finding for a cluster whose servers in `site` are all empty. If the marker file
+    lists further members, which may have the data, the advice is to start them first.
+    """
+    asked = dict(site.servers)
+    if marker and (unlisted := {name: at for name, at in marker.servers if name not in asked}):
+        everyone = Site([*site.servers, *unlisted.items()], site.places)
+        return advice.DATA_UNLISTED.found(everyone, unlisted)
+    case = advice.TOTAL_LOSS
+    other = advice.REPLACE_BY_EMPTY
+    if site.places.prompt is Prompt.SHELL_OF_UP:
+        case = advice.TOTAL_LOSS_HERE
+        other = advice.REPLACE_BY_BACKUP
+    cluster_id = used if marker is None else marker.cluster.cluster_id
+    check = advice.other_directory_note(site.places)
+    found = case.found(site, cluster_id=cluster_id, check=check)
+    return found._replace(footnote=str(other.found(site, cluster_id=cluster_id)))
+
+
+def replace_without(site: Site, gone: Sequence[str], cluster_id: bytes | None) -> Finding:
+    """Return the advice to replace a lost cluster without the servers in `gone`.
+
+    Its command restores a backup. Its footnote shows how to create an empty cluster instead.
+    """
+    found = advice.RESTORE_WITHOUT.found(site, gone, cluster_id=cluster_id)
+    empty = advice.REPLACE_BY_EMPTY.found(site, gone, cluster_id=cluster_id)
+    return found._replace(footnote=str(empty))

@@ -1,0 +1,103 @@
+"""Explains a replica's own state, for its log and `/readyz`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from raftudp.diagnosis import advice
+from raftudp.diagnosis.cluster_rules.delays import SLOW_DISK_US
+from raftudp.diagnosis.cluster_rules.without_data import total_loss
+from raftudp.diagnosis.cluster_rules.without_leader import add_rollout_warning
+from raftudp.diagnosis.evidence import JUST_STARTED_S, OwnState
+from raftudp.diagnosis.finding import Finding
+from raftudp.diagnosis.voters import tolerated_failures
+from raftudp.formats.wire import replica_states
+
+
+def explain_own_state(own: OwnState) -> Finding:
+    """Diagnose a replica from its own state. The finding has no text if nothing is wrong."""
+    if own.state == replica_states.NOT_INITIALISED and own.marker_problem:
+        return advice.MARKER_UNREADABLE.found(why=own.marker_problem)
+
+    if own.status.is_dismissed:
+        found = advice.OWN_REMOVAL.found(own.site, [own.status.identity.name])
+    elif own.state == "ready":
+        found = Finding("none", "")
+    elif own.state == replica_states.OUTDATED:
+        found = advice.LEFT_BEHIND.found(servers=[own.status.identity.name])
+    elif own.state == "total-loss":
+        found = total_loss(own.site, own.marker)
+    elif own.state == "quorum-lost":
+        found = _own_copy(own)
+    else:
+        found = _not_ready(own)
+
+    footnotes = [text for text in (found.footnote, own.marker_problem) if text]
+    return found._replace(footnote="; ".join(footnotes))
+
+
+def _own_copy(own: OwnState) -> Finding:
+    """The advice to recover from this replica's data."""
+    # If another replica has more data than this one, `recover` refuses and names it.
+    status = own.status
+    check = advice.other_directory_note(own.site.places)
+    site = own.site._replace(servers=[(s.name, s.address) for s in status.membership.members])
+    if not site.servers:
+        return advice.OWN_COPY_LOST.found(own.site, check=check)
+    found = advice.OWN_COPY.found(site, survivor=status.identity.name, log=status, check=check)
+    return add_rollout_warning(found, site)
+
+
+def _not_ready(own: OwnState) -> Finding:
+    status = own.status
+    members = [s.name for s in status.membership.members]
+    heard = {status.identity.name, *own.heard}
+    silent = [name for name in members or dict(own.site.servers) if name not in heard]
+
+    if own.state == "no-quorum" and (found := _no_quorum(own, members, silent)):
+        return found
+
+    if own.state == replica_states.NOT_INITIALISED:
+        if status.is_everyone_empty and own.is_marker_known:
+            unused = own.unused_marker if own.marker is None else ""
+            case = advice.MARKER_UNUSED if unused else advice.NOT_CREATED
+            return case.found(own.site, file=unused)
+        case = advice.OWN_WAIT
+    elif status.membership.is_filled_by(status.identity):
+        return advice.OWN_APPLYING.found()
+    elif silent and status.leader is None:
+        case = advice.OWN_WAIT_FOR_DATA
+    elif members and status.identity.name not in members:
+        return advice.OWN_JOINING.found(servers=members)
+    else:
+        return advice.OWN_CATCHING_UP.found()
+
+    if own.is_new:
+        case = advice.OWN_SEARCH
+    return case.found(servers=silent or ["all of them"])
+
+
+def _no_quorum(own: OwnState, members: Sequence[str], silent: Sequence[str]) -> Finding | None:
+    if own.is_new_pod or not own.has_waited:
+        case = advice.OWN_NEW_POD if own.is_new_pod else advice.OWN_ELECTION
+        return case.found(seconds=JUST_STARTED_S)
+    if own.disk_write_us > SLOW_DISK_US:
+        return advice.OWN_SLOW_DISK.found()
+    if not members:
+        return None
+
+    missing = len(silent) - tolerated_failures(len(members))
+    if missing <= 0:
+        return advice.OWN_NO_LEADER.found(servers=members)
+    return advice.OWN_MINORITY.found(servers=silent, which=_which_to_start(silent, missing))
+
+
+def _which_to_start(silent: Sequence[str], missing: int) -> str:
+    """Return the words for `missing` of the `silent` servers."""
+    if len(silent) == 1:
+        return silent[0]
+    if missing == len(silent):
+        return "them"
+    if missing == 1:
+        return "one of them"
+    return f"{missing} of them"

@@ -1,0 +1,270 @@
+"""Objects to a repair plan that could lose data, or that does not fit the cluster's state."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from typing import assert_never
+
+from raftudp.common.sentences import Names
+from raftudp.diagnosis import advice, plans, versions
+from raftudp.diagnosis.cluster_rules.silent_servers import at_addresses
+from raftudp.diagnosis.cluster_rules.without_data import data_elsewhere, replace_without, total_loss
+from raftudp.diagnosis.cluster_rules.without_leader import blocking_recovery
+from raftudp.diagnosis.commands import Site, start_command
+from raftudp.diagnosis.evidence import Evidence, has_log, log_end
+from raftudp.diagnosis.finding import Finding
+from raftudp.diagnosis.voters import Voters, majority_of, tolerated_failures
+from raftudp.formats.wire import replica_states
+from raftudp.system.marker.content import MarkerContent, MarkerState
+
+
+def find_objection(evidence: Evidence, plan: plans.RepairPlan) -> Finding | None:
+    """Return the reason not to carry out `plan`, or None if there is none."""
+    if isinstance(plan, plans.InitAfterLoss | plans.Recover | plans.FinishRecovery):
+        if found := versions.objection_to_new_epoch(evidence.answers.values()):
+            return found
+
+    match plan:
+        case plans.Init(site):
+            return _init(evidence, site)
+        case plans.InitAfterLoss(site):
+            return _init_after_loss(evidence, site)
+        case plans.Recover(survivor):
+            return _recover(evidence, survivor)
+        case plans.FinishRecovery(survivor):
+            return _finish_recovery(evidence, survivor)
+        case plans.Wipe(servers):
+            return _wipe(evidence, servers)
+        case plans.SkipIndex(index):
+            return _skip(evidence, index)
+        case _:
+            assert_never(plan)
+
+
+def _init(evidence: Evidence, site: Site) -> Finding | None:
+    marker = evidence.marker
+    answers = evidence.answers
+    if marker is None:  # another member may have the data of a cluster
+        knowing = [
+            name
+            for name, answer in answers.items()
+            if answer.state != replica_states.NOT_INITIALISED
+        ]
+        if knowing:
+            return advice.INIT_SECOND.found(site, knowing, file=site.places.marker)
+        return None
+
+    if marker.state is MarkerState.CREATING:
+        return _failed_creation(evidence, site, marker)
+    if not evidence.joined and not evidence.silent:
+        return _unchanged(data_elsewhere(evidence)) or total_loss(site, marker)
+    if marker.state is MarkerState.RECOVERING:
+        survivor = marker.survivor.name
+        cluster_id = marker.cluster.cluster_id
+        return advice.INIT_IN_RECOVERY.found(site, survivor=survivor, cluster_id=cluster_id)
+    return None
+
+
+def _failed_creation(evidence: Evidence, site: Site, marker: MarkerContent) -> Finding | None:
+    """Return a finding if all members answer, but so many have restarted empty that the creation of
+    the cluster can't finish.
+    """
+    members = marker.membership.members
+    answers = evidence.answers
+    joined = evidence.joined
+    if any(member.name not in answers for member in members):
+        return None
+
+    empty = [member for member in members if member.name not in joined]
+    restarted = [
+        member.name for member in empty if answers[member.name].instance_id != member.instance_id
+    ]
+    if not restarted or (joined and len(restarted) <= tolerated_failures(len(members))):
+        return None
+
+    found = advice.INIT_FAILED.found(
+        site, cluster_id=marker.cluster.cluster_id, restarted=Names(restarted)
+    )
+    with_backup = advice.REPLACE_BY_BACKUP.found(site, cluster_id=marker.cluster.cluster_id)
+    found = found._replace(footnote=str(with_backup))
+    if joined:
+        return found.then(advice.EMPTY_FIRST.found(servers=joined))
+    return found
+
+
+def _init_after_loss(evidence: Evidence, site: Site) -> Finding | None:
+    """Return the objection to replacing a lost cluster, or None. All servers in `site` must answer
+    and be empty. Other members can be declared gone.
+    """
+    marker = evidence.marker
+    assert marker is not None, "the marker file names the lost cluster"
+    if evidence.joined:
+        return advice.INIT_NO_LOSS.found(site, evidence.joined)
+
+    silent = [name for name, _ in site.servers if name not in evidence.answers]
+    if not silent and (elsewhere := data_elsewhere(evidence)):
+        return _unchanged(elsewhere)
+
+    if marker.state is not MarkerState.CREATING:  # otherwise it had no clients, and has no data
+        silent = silent or evidence.may_have_data
+    if not silent:
+        return None
+
+    if heard := evidence.still_heard(silent):
+        return at_addresses(advice.STILL_HEARD, evidence, heard)
+    gone = sorted({*evidence.gone, *silent})
+    last = replace_without(site, gone, marker.cluster.cluster_id)
+    return advice.MAY_HAVE_DATA.found(servers=silent)._replace(footnote=str(last))
+
+
+def _unchanged(found: Finding | None) -> Finding | None:
+    if found is None:
+        return None
+    return advice.UNCHANGED.found().then(found)
+
+
+def _recover(evidence: Evidence, survivor: str) -> Finding | None:
+    """Return the objection to a recovery from `survivor`, or None. The quorum must be lost, and no
+    server that answers may have newer data than `survivor`.
+    """
+    site = evidence.site
+    marker = evidence.marker
+    gone = sorted(evidence.gone)
+    assert marker is not None, "the marker file has the latest recovery epoch"
+
+    if alive := [name for name in gone if name in evidence.joined]:
+        return advice.NOT_GONE.found(servers=alive, options=" --gone ".join(alive))
+    if not evidence.newest:
+        if evidence.silent:
+            return advice.NO_COPY_ANSWERS.found(
+                servers=evidence.silent, names=", ".join(evidence.silent)
+            )
+        return data_elsewhere(evidence) or total_loss(site, marker)
+
+    voters = Voters(evidence)
+    best = evidence.newest[0]
+    if not voters.is_quorum_lost() and voters.have_majority():
+        earlier = marker.survivor.name
+        is_recovered = marker.state is MarkerState.RECOVERED and best.cluster == marker.cluster
+        case = advice.HAS_QUORUM
+        if is_recovered and earlier != survivor:
+            case = advice.RECOVERED_BEFORE
+        return case.found(site, gone, survivor=earlier)
+
+    newest = [answer.name for answer in evidence.newest]
+    if silent := blocking_recovery(evidence):
+        advised = survivor if survivor in newest else best.name
+        return _silent_may_have_data(evidence, silent, advised)
+
+    assert voters.is_quorum_lost(), "otherwise a majority answers, or silent members prevent it"
+    if survivor in newest:
+        return None
+
+    mine = evidence.answers.get(survivor)
+    if mine is None:
+        what = "does not answer"
+    elif mine.cluster is None:
+        what = "is empty"
+    else:
+        what = f"has data {log_end(mine)}"
+    return advice.NEWER_COPY.found(
+        site,
+        gone,
+        survivor=best.name,
+        chosen=f"{survivor} {what}",
+        newest=" or ".join(newest),
+        end=log_end(best),
+    )
+
+
+def _silent_may_have_data(evidence: Evidence, silent: Sequence[str], survivor: str) -> Finding:
+    """Return the objection to a recovery that the `silent` servers prevent."""
+    if heard := evidence.still_heard(silent):
+        return at_addresses(advice.STILL_HEARD, evidence, heard)
+    case = advice.EARLIER_EPOCH if Voters(evidence).is_quorum_lost() else advice.MAY_HAVE_QUORUM
+    gone = sorted({*evidence.gone, *silent})
+    last = advice.RECOVER_WITHOUT.found(evidence.site, gone, survivor=survivor)
+    return case.found(servers=silent)._replace(footnote=str(last))
+
+
+def _finish_recovery(evidence: Evidence, survivor: str) -> Finding | None:
+    """Return the objection to finishing an interrupted recovery, or None.
+
+    `survivor` must match the marker file, and no majority may have come back to serve clients in
+    the previous epoch. The new epoch is not open yet, so it has no writes to lose.
+    """
+    marker = evidence.marker
+    assert marker is not None, "the marker file names the recovery"
+    chosen = marker.survivor.name
+    answered = [(r, r.answer.cluster) for r in evidence.reports if r.answer is not None]
+    before = Evidence([r for r, cluster in answered if cluster not in (None, marker.cluster)])
+    if before.newest and before.newest[0].is_open and Voters(before).have_majority():
+        return advice.QUORUM_CAME_BACK.found(servers=before.answers, survivor=chosen)
+    if survivor != chosen:
+        return advice.OTHER_RECOVERY.found(evidence.site, sorted(evidence.gone), survivor=chosen)
+    return None
+
+
+def _skip(evidence: Evidence, index: int) -> Finding | None:
+    """Return the objection to skipping the command at log index `index`, or None.
+
+    A majority must answer, and no server that answers may have applied the command. Replicas that
+    have applied it restart empty after the skip, so they must be a minority.
+    """
+    answers = [report.answer for report in evidence.reports if report.answer is not None]
+    if further := [answer.name for answer in answers if answer.last_applied >= index]:
+        return advice.SKIP_APPLIED.found(servers=further, index=index)
+    if len({answer.cluster for answer in answers} - {None}) > 1:
+        return advice.SKIP_SEVERAL_CLUSTERS.found()
+    voters = Voters(evidence)
+    missing = [name for name in evidence.members if name not in voters.answering]
+    if missing and not voters.have_majority():
+        return advice.SKIP_MINORITY.found(servers=missing)
+    return None
+
+
+def _wipe(evidence: Evidence, names: Collection[str]) -> Finding | None:
+    """Return a warning if wiping the servers in `names` would lose the quorum or all data, or else
+    None.
+
+    A server that does not answer counts as having data only if `raftudp up` knows that it is
+    stopped and has a disk.
+    """
+    stopped = evidence.processes.stopped if evidence.processes else ()
+    holding = {name for name, answer in evidence.answers.items() if has_log(answer)}
+    holding |= set(stopped) & set(evidence.may_have_data)
+
+    voters = Voters(evidence)
+    members = evidence.members or evidence.addresses
+    voting = holding
+    if evidence.newest:
+        voting = {*voters.answering, *holding.intersection(voters.silent)}
+    needed = majority_of(len(members))
+    others = sorted(holding.difference(names))
+
+    if holding.isdisjoint(names) or len(voting.difference(names)) >= needed:
+        return None
+    if voting.isdisjoint(names) and any(answer.name not in names for answer in evidence.newest):
+        return None  # they don't vote, and another server has data that is as recent
+
+    untouched = set(members) - set(names)
+    unknown = Names(sorted(untouched.intersection(evidence.may_have_data) - holding))
+    unless = f", unless {unknown} still {unknown:has|have} data" if unknown else ""
+    joining = Names(sorted(untouched.intersection(evidence.answers) - voting))
+    if not others:
+        case = advice.WOULD_LOSE_ALL
+    elif joining and len(others) >= needed:
+        case = advice.WOULD_LACK_VOTERS
+    else:
+        case = advice.WOULD_LOSE_QUORUM
+    found = case.found(
+        servers=others, joining=joining, unless=unless, needed=needed, members=len(members)
+    )
+
+    if voters.have_majority() and len(voting.difference(names)) + len(joining) >= needed:
+        return found.then(advice.WAIT_FOR_VOTERS.found(servers=joining))
+
+    startable = [name for name in stopped if name not in names]
+    if startable and len(voting) >= needed:
+        return found.then(advice.AVOID_LOSS.found(start=start_command(startable)))
+    return found
