@@ -1,4 +1,60 @@
-"""Builds a cluster from one line of `situations.txt`, which describes the notation."""
+"""Builds a fake cluster from one line of text, such as those of `situations.txt`.
+
+A line has the servers ss-0, ss-1 and so on, separated by spaces, and then `|` and options.
+A server is a list of words, separated by commas. Each word may have a value after `=`:
+
+    leader data,lag=2000 stopped | disk up
+
+Here ss-0 leads, ss-1 lacks 2,000 entries, and ss-2 is not running. The servers have disks, and the
+user types in the shell of `raftudp up`.
+
+The first word of a server says whether it answers:
+
+    leader           It answers as the leader.
+    data[=STATE]     It answers, and has data. STATE is the replica's state, such as `quorum-lost`.
+    empty[=STATE]    It answers, and has no data.
+    stopped          It does not answer, and no process has its port.
+    suspended        It does not answer, but a process has its port.
+    silent           It does not answer, and nothing else is known.
+    unresolved       The client can't resolve its host name.
+
+Further words say what the server reports:
+
+    epoch=N, index=N         Its recovery epoch (default: 1) and last log index (default: 4).
+    version=V, uptime_s=N    Its release and its uptime.
+    removed                  It was removed from the cluster.
+    foreign                  It belongs to another cluster.
+    lookup=HOST              It can't resolve this host name.
+    refused_us=N             It refused to vote for ss-1 this long ago.
+    FIGURE=N                 It reports one of `FIGURES`.
+
+Or they say what others report about it:
+
+    followed           The others name it as their leader.
+    heard_us=N         The others last heard it this long ago.
+    answered_us=N      It last answered the leader this long ago (default: `heard_us`).
+    lag=N, rtt_us=N    The entries that it lacks, and its round-trip time to the leader.
+    pod=KIND           Kubernetes reports one of `PODS`.
+    no-pod             It has no pod. Only `test_situations.py` reads this word.
+    exit=N             Its process in `raftudp up` failed with this exit status.
+
+The options describe the cluster and the user:
+
+    members=N            The first N servers are the members (default: 3).
+    disk                 The servers keep their data on disks.
+    closed               The cluster is not open to clients.
+    marker=STATE         A `MarkerState` (default: created), or missing, damaged or unknown (path).
+    from=NAME            The surviving replica in the marker file of a recovery (default: ss-0).
+    recorded=N           The marker file lists the first N servers as the current members.
+    certificates=KIND,…  Each gateway reports one: soon or expired, perhaps with `-authority`.
+    files=NAME,…         Each gateway reports one file that it can't use.
+    used                 This client has used the cluster before.
+    unnamed              This client was given addresses without names.
+    shell, kubernetes    The user types in the shell, or in a pod.
+    up, beside-up        The user types in the shell of `raftudp up`, or in another terminal.
+    set-aside            `raftudp up` has set a folder with data aside.
+    lines, init          `test_situations.py` also records the servers' lines, or what `init` says.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +99,12 @@ FIGURES |= {"data_memory_bytes", "data_bytes_maximum", "data_full"}
 
 
 def _words(words: Iterable[str]) -> dict[str, str]:
-    return dict(word.partition("=")[::2] for word in words)
+    """Parse words of the form `NAME` or `NAME=VALUE`. A bare name has an empty value."""
+    values = {}
+    for word in words:
+        name, _, value = word.partition("=")
+        values[name] = value
+    return values
 
 
 class Situation(FakeCluster):
@@ -53,12 +114,23 @@ class Situation(FakeCluster):
         servers, _, rest = line.partition("|")
         self.options = options = _words(rest.split())
         self.servers = {f"ss-{n}": _words(one.split(",")) for n, one in enumerate(servers.split())}
+
+        leaders = self.having("leader") or self.having("followed")
         super().__init__(
-            leader=next(iter(self.having("leader") or self.having("followed")), ""),
+            leader=next(iter(leaders), ""),
             membership=Membership(MEMBERSHIP.members[: int(options.get("members", 3))]),
             cluster_id=CLUSTER.cluster_id if "used" in options else None,
         )
-        for number, kind in enumerate(options.get("certificates", "").split(",")):
+
+        self.addresses = {name: ADDRESSES[name] for name in self.servers}
+        self.listening = {ADDRESSES[name]: False for name in self.having("stopped")}
+        self.listening |= {ADDRESSES[name]: True for name in self.having("suspended")}
+        self.pods = {name: PODS[pod] for name, pod in self.having("pod").items()}
+        self._store_gateway_reports()
+        self._place_user()
+
+    def _store_gateway_reports(self) -> None:
+        for number, kind in enumerate(self.options.get("certificates", "").split(",")):
             if kind:
                 has_expired = "expired" in kind
                 is_authority = "authority" in kind
@@ -67,13 +139,14 @@ class Situation(FakeCluster):
                     expires, has_expired, is_authority, "CN=a", "/a.crt", f"etcd-{number}:2379"
                 )
                 self.values[CERTIFICATE_REPORT_PREFIX + b"%d" % number] = report.encode(), 1
-        for number, file in enumerate(filter(None, options.get("files", "").split(","))):
+
+        for number, file in enumerate(filter(None, self.options.get("files", "").split(","))):
             refused = RefusedFile(file, "it has a typo", f"etcd-{number}:2379")
             self.values[CERTIFICATE_REPORT_PREFIX + b"file%d" % number] = refused.encode(), 1
-        self.addresses = {name: ADDRESSES[name] for name in self.servers}
-        self.listening = {ADDRESSES[name]: False for name in self.having("stopped")}
-        self.listening |= {ADDRESSES[name]: True for name in self.having("suspended")}
-        self.pods = {name: PODS[pod] for name, pod in self.having("pod").items()}
+
+    def _place_user(self) -> None:
+        """Set the paths and processes that are known where the user types."""
+        options = self.options
         self.places = Places(None if options.get("marker") == "unknown" else "/marker", "/key")
         self.processes = None
         if "kubernetes" in options:
@@ -125,17 +198,7 @@ class Situation(FakeCluster):
             uptime_s=int(words.get("uptime_s", 75)),
             is_open="closed" not in self.options,
             is_dismissed="removed" in words,
-            followers=tuple(
-                wire.Follower(
-                    other,
-                    4,
-                    int(its.get("lag", 0)),
-                    int(its.get("rtt_us", 9)),
-                    int(its.get("answered_us", its.get("heard_us", 9))),
-                )
-                for other, its in self.servers.items()
-                if name == self.leader != other
-            ),
+            followers=self._followers() if name == self.leader else (),
         )
         if "foreign" in words:
             cluster = CLUSTER._replace(cluster_id=b"x" * 16)
@@ -144,6 +207,17 @@ class Situation(FakeCluster):
             return answer
         answer = answer._replace(role="blank", state=words["empty"] or "returning", cluster=None)
         return answer._replace(instance_id=b"\xff" * 16, membership=Membership(()))
+
+    def _followers(self) -> tuple[wire.Follower, ...]:
+        followers = []
+        for name, words in self.servers.items():
+            if name != self.leader:
+                match_index = 4
+                lag = int(words.get("lag", 0))
+                rtt_us = int(words.get("rtt_us", 9))
+                answered_us = int(words.get("answered_us", words.get("heard_us", 9)))
+                followers.append(wire.Follower(name, match_index, lag, rtt_us, answered_us))
+        return tuple(followers)
 
     def ask_status(self, servers: Iterable[str], **_: object) -> dict[str, Reported | NoAnswer]:
         found = dict.fromkeys(servers, NoAnswer("no answer", "silent"))
