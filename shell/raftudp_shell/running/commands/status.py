@@ -172,7 +172,10 @@ def _overview(evidence: Evidence, found: Finding, width: int) -> RenderableType:
     """Return the table of `status`, with a row for each server, followed by notes on their
     states.
     """
-    table = _narrow_table(evidence) if width < OVERVIEW_WIDTH_MINIMUM else _wide_table(evidence)
+    if width < OVERVIEW_WIDTH_MINIMUM:
+        table = _narrow_table(evidence)
+    else:
+        table = _wide_table(evidence)
 
     notes = []
     for report in evidence.reports:
