@@ -6,6 +6,7 @@ from collections import Counter
 
 import pytest
 
+from raftudp.core.consensus.state import State
 from raftudp.core.consensus.trace import Action
 from raftudp.simulation.planted_bugs.planting import planted
 from tests.suites.model.needed_rules import BUGS
@@ -36,8 +37,11 @@ def test_the_code_follows_the_model(name: str) -> None:
 
 
 @pytest.mark.release
-def test_code_that_allows_more_than_the_model_is_noticed() -> None:
+def test_code_that_allows_more_than_the_model_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
+    # A replay acknowledges a membership only to commit it, so this condition would hide the bug.
+    monkeypatch.setattr(State, "knows_membership", lambda *_: True)
     bounds, _ = RUNS["resizing"]
     scripts = (script_of(random_run(bounds, seed), bounds) for seed in range(1, 50))
+
     with planted(BUGS["overlapping-changes"]), pytest.raises(Difference):
         all(ModelScript(rules=False).run(script) for script in scripts)
