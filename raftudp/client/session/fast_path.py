@@ -98,6 +98,19 @@ class _Request:
         """
 
 
+def _written(answer: Answer, writes: WriteSession, sequence: int) -> Written | None:
+    """The result of the put `sequence`, if `answer` reports its success and nothing else."""
+    if type(answer) is not messages.WriteAnswer:
+        return None
+    if answer.client_id != writes.client_id or len(answer.results) != 1:
+        return None
+
+    answered, outcome, revision = answer.results[0]
+    if answered != sequence or outcome is not Outcome.DONE:
+        return None
+    return Written(revision, f"{writes.request_prefix}{sequence}")
+
+
 def _executed(answer: Answer, writes: WriteSession, sequence: int) -> Executed | None:
     """Decode the result of the command with this sequence number. Returns None unless `answer`
     holds exactly one result, which is valid and reports that this command was executed.
@@ -209,9 +222,15 @@ class FastPathSession(Session):
 
         operation = request.operation
         _, process, cluster = path.sender
-        if not isinstance(operation, Get):
+        message: messages.Request
+        if isinstance(operation, Get):
+            request.number = next(self._numbers)
+            get = GetRequest(request.number, operation.key)
+            message = Read(stale=False, gets=(get,))
+        else:
             writes = path.writes
-            request.number = sequence = writes.next_idle_sequence()
+            sequence = writes.next_idle_sequence()
+            request.number = sequence
             request.attempt = self._writes.next_attempt()
             first_incomplete = sequence  # no other write is pending on the fast path
             head = (writes.client_id, writes.opened_at, sequence, first_incomplete)
@@ -219,11 +238,7 @@ class FastPathSession(Session):
                 command = encode_command(Command(*head, operation))
             else:
                 command = encode_put(*head, operation)
-            message: messages.Request = messages.Write(process, request.attempt, (command,))
-        else:
-            request.number = next(self._numbers)
-            get = GetRequest(request.number, operation.key)
-            message = Read(stale=False, gets=(get,))
+            message = messages.Write(process, request.attempt, (command,))
 
         request.asked_us = now_us
         request.message = message
@@ -254,25 +269,23 @@ class FastPathSession(Session):
             return False
 
         operation = request.operation
-        is_write = type(operation) is not Get  # reads have numbers of their own
-        value: Written | Executed | Found | None = None
-        if type(operation) is Increment:
-            if value := _executed(answer, path.writes, request.number):
-                revision = value.revision
-        elif is_write and type(answer) is messages.WriteAnswer:
-            client_id, results = answer
-            writes = path.writes
-            if len(results) == 1 and client_id == writes.client_id:
-                sequence, outcome, revision = results[0]
-                if sequence == request.number and outcome is Outcome.DONE:
-                    value = Written(revision, f"{writes.request_prefix}{sequence}")
-        elif not is_write and type(answer) is ReadAnswer and len(answer.results) == 1:
+        value: Written | Executed | Found | None
+        if type(operation) is Get:
+            if type(answer) is not ReadAnswer or len(answer.results) != 1:
+                return False
             result = answer.results[0]
-            if result.request == request.number:
-                revision = answer.applied_index
-                value = found(operation.key, result, revision)
-        if value is None:
-            return False
+            if result.request != request.number:
+                return False
+            revision = answer.applied_index
+            value = found(operation.key, result, revision)
+        else:
+            if type(operation) is Increment:
+                value = _executed(answer, path.writes, request.number)
+            else:
+                value = _written(answer, path.writes, request.number)
+            if value is None:
+                return False
+            revision = value.revision
 
         seen = self._requests.seen_keys
         seen.highest = max(seen.highest, revision)

@@ -7,8 +7,8 @@ leader knows which of its messages was answered.
 UDP loses datagrams, and no layer below Raft repeats them. This happens after a lost AppendEntries:
 
 1. The leader sends a later AppendEntries, because it advances `next_index` without waiting for
-   answers. If it has no further entries, that is a heartbeat. The heartbeat comes early if the
-   follower's answer is late (`_find_losses`).
+   answers. If it has no further entries, that is a heartbeat. It usually comes early, as soon as
+   the follower's answer is late (`_find_losses`).
 2. The follower rejects that message, because its log lacks the previous entry. It keeps the
    message's entries in a buffer (`handle_append_entries`).
 3. The rejection tells the leader that the later message has overtaken the earlier one
@@ -17,8 +17,8 @@ UDP loses datagrams, and no layer below Raft repeats them. This happens after a 
 5. The leader sends only that message again, before any new entries (`_entries_for`).
 6. The follower appends it and the buffered messages, and accepts all of them in one answer.
 
-If the repetition is lost too, the same steps follow. A lost answer needs no repetition, because the
-next acceptance covers all earlier entries.
+If the repetition is lost too, the same steps follow. A lost acceptance needs no repetition, because
+the next one covers all earlier entries.
 
 An entry that does not fit into a datagram travels in pieces, which `incoming_entries` joins into an
 AppendEntries again.
@@ -304,7 +304,8 @@ def _handle_rejection(
 
     If the logs agree up to the hint and the following entries are on their way, the follower only
     has a gap. The rejected message then counts as arrived, and `_find_losses` finds the missing
-    one. In all other cases `next_index` moves back, as in the paper.
+    one. An outdated rejection is ignored, and so is one during a snapshot. Otherwise `next_index`
+    moves back, as in the paper.
     """
     if message.round:  # otherwise it refuses an earlier term, and has no level
         progress.level = message.level
@@ -362,7 +363,7 @@ def note_heard(
     is_answer: bool = True,
 ) -> None:
     """Record that a follower answered a message of `round_`, or only gave a sign of life."""
-    # The leader remembers only the latest rounds. An answer to an older one is ignored.
+    # The leader remembers only the latest rounds. An answer to an older one proves no liveness.
     oldest_round = state.replication.round - len(leadership.rounds_sent_us) + 1
     place = round_ - oldest_round
     if place >= 0:
@@ -435,7 +436,8 @@ def flush(
     heartbeat_to = leadership.progress if heartbeat else late
     sent, awaited = _choose_messages(state, leadership, heartbeat_to, asked or (), now_us)
 
-    # An early heartbeat causes no further one, so a follower that is down gets only regular ones.
+    # A late follower may be down, so it gets no new timer. If this round's message to it is lost
+    # too, the next regular heartbeat shows that.
     _plan_next_check(state, leadership, awaited - late, now_us)
 
     if sent or asked is not None:
@@ -451,8 +453,10 @@ def flush(
 def _find_losses(leadership: Leadership, now_us: int) -> set[ServerId]:
     """Step 1 of `flush`: decide what counts as lost, and add it to each follower's `entries.lost`.
 
-    A datagram is lost if later ones have arrived: either several of them, or one so long ago that
-    reordering can't explain it. Silence alone shows no loss, because the follower may be slow.
+    A datagram is lost if a later one has arrived, and reordering can't explain that: either that
+    one was sent at least three datagrams later, or the missing one was sent a little more than a
+    round trip ago. Silence alone shows no loss, because the follower may be slow.
+
     Returns the followers whose answer is late. They need a heartbeat, whose answer shows any loss.
     """
     late = set()
@@ -494,7 +498,7 @@ def _choose_messages(
     for follower, progress in leadership.progress.items():
         is_heartbeat = follower in heartbeat_to
         if is_heartbeat:
-            # Step 1 does not track probes, so an unanswered one is repeated with each heartbeat.
+            # `_find_losses` does not see probes, so each heartbeat repeats an unanswered one.
             progress.probe_sent = False
 
         needed_index = progress.next_index

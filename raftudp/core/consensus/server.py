@@ -1073,28 +1073,35 @@ class Server:
         sends the request that early.
         """
         state = self._state
-        refusal = self._commands_refusal([b""])  # whatever refuses all commands refuses this too
-        member = ""
+        refusal = self._level_refusal()
+        if refusal is not None or levels.is_committed(state, level):
+            self._answer(token, refusal)
+            return
 
+        if state.log.level < level:
+            if is_forced:
+                obstacle = levels.obstacle_for_quorum(state, level, now_us)
+            else:
+                obstacle = levels.obstacle(state, level, now_us)
+            if obstacle is not None:
+                refusal, member = obstacle
+                self._outputs.proposals.append(Proposal(token, refusal, member=member))
+                return
+            replication.append(state, [Entry(state.current_term, EntryKind.LEVEL, level)])
+
+        self._answer(token, Refusal.NOT_READY)  # the client asks again until it is committed
+
+    def _level_refusal(self) -> Refusal | None:
+        """The refusal that any command would get, but a recovered cluster need not be open."""
+        state = self._state
+        refusal = self._commands_refusal([b""])
         is_recovered = state.cluster is not None and state.cluster.epoch > FIRST_EPOCH
-        if refusal is Refusal.NOT_OPEN and is_recovered:
-            refusal = None
-            if state.as_leader.transfer is not None:
-                refusal = Refusal.TRANSFERRING
+        if refusal is not Refusal.NOT_OPEN or not is_recovered:
+            return refusal
 
-        if refusal is None and not levels.is_committed(state, level):
-            refusal = Refusal.NOT_READY
-            if state.log.level < level:
-                if is_forced:
-                    obstacle = levels.obstacle_for_quorum(state, level, now_us)
-                else:
-                    obstacle = levels.obstacle(state, level, now_us)
-                if obstacle is None:
-                    replication.append(state, [Entry(state.current_term, EntryKind.LEVEL, level)])
-                else:
-                    refusal, member = obstacle
-
-        self._outputs.proposals.append(Proposal(token, refusal, member=member))
+        if state.as_leader.transfer is not None:
+            return Refusal.TRANSFERRING
+        return None
 
     def _use_machine(self, token: Hashable, command: bytes, now_us: int) -> None:
         """Append `command`, which activates the user's state machine, if all members run that
@@ -1104,7 +1111,7 @@ class Server:
         refusal = self._commands_refusal([command])
         member = ""
         if refusal is None:
-            refusal = Refusal.NOT_READY
+            refusal = Refusal.NOT_READY  # the client asks again until the command has taken effect
             obstacle = levels.machine_obstacle(state, now_us)
             if obstacle is None:
                 replication.append_commands(state, [command])
@@ -1120,7 +1127,7 @@ class Server:
 
     def _skip_on_request(self, token: Hashable, index: Index) -> None:
         state = self._state
-        refusal: Refusal | None = Refusal.NOT_READY
+        refusal: Refusal | None = Refusal.NOT_READY  # the client asks again until it is committed
         if state.role is not Role.LEADER:
             refusal = self._not_leader_refusal()
         elif skipping.is_committed(state, index):

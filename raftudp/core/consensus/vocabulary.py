@@ -46,6 +46,7 @@ class Cluster(NamedTuple):
     """The recovery epoch. `FIRST_EPOCH` until the first recovery. It also rises after a total loss.
     """
     epoch_id: bytes
+    """Tells apart two recoveries that have chosen the same `epoch`."""
 
 
 class Role(IntEnum):
@@ -138,8 +139,11 @@ class Membership:
     def __init__(self, members: tuple[Member, ...], dismissed: tuple[str, ...] = ()) -> None:
         self.members = members
         self.dismissed = dismissed
-        filled = (s for s in members if s.instance_id is not None)
-        self._identities = tuple(ServerId(s.name, s.instance_id or b"") for s in filled)
+        self._identities = tuple(
+            ServerId(member.name, member.instance_id)
+            for member in members
+            if member.instance_id is not None
+        )
         self._others: dict[ServerId, tuple[ServerId, ...]] = {}
         """The cached results of `others`, which every step needs."""
 

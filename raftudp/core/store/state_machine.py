@@ -187,11 +187,13 @@ class ReplicatedState:
         if self._sessions.is_frozen or self.restore is not None:
             return 0, 0
         # The native module would drop neither an unfinished command's parts nor results of calls.
-        if APPLIER is None or self._parts.term or self._sessions.call_results:
+        has_unfinished_command = self._parts.term != 0
+        if APPLIER is None or has_unfinished_command or self._sessions.call_results:
             return 0, 0
 
         revisions = self.store.revisions
-        only_puts = self.level < SERVING_LEVEL or not revisions.since
+        commands_use_revisions = revisions.since != 0
+        only_puts = self.level < SERVING_LEVEL or not commands_use_revisions
         # The native module takes -1 to mean that the store does not count versions.
         revision_offset = revisions.offset if self.store.counts_versions else -1
         count, work = APPLIER.apply(

@@ -1,8 +1,9 @@
-"""Connects the core, the store, the clients, the storage and the network. Only this module knows
-the order in which outputs are processed.
+"""Connects the core, the store, the clients, the storage and the network. `_process_outputs` has
+the order in which the core's outputs are processed. `WriteBarrier` holds messages back until what
+they promise is durable.
 
 It has no socket, clock or randomness of its own, so the real event loop and the simulator run the
-same class. A crash between any two lines of `_process_outputs` leaves a different durable state.
+same class.
 """
 
 from __future__ import annotations
@@ -279,7 +280,7 @@ class Replica:
         server.
         """
         self._now_us = now_us
-        self._inputs.append(TransferRequested("stop", None))
+        self._inputs.append(TransferRequested("stop", target=None))
         self._step_and_answer()
 
     def ask_to_stop(self, now_us: int, *, leaves: bool) -> None:

@@ -204,6 +204,7 @@ class Loop:
 
         datagrams = self._socket.receive_segments(DATAGRAMS_PER_WAKEUP)
         now_us = self._clock()
+        # This is how long the socket was unread, so it includes the previous iteration's work.
         pause_us = now_us - self._read_us - 1_000 * sleep_ms
         self._read_us = now_us
 

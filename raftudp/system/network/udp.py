@@ -347,16 +347,18 @@ class UdpSocket:
             return self._native.receive(maximum, 1)
 
         batch: list[Datagram] = []
-        receive = self._receive_with_ancillary_data
-        for _ in range(maximum):
+        for number in range(maximum):
+            # Ancillary data costs time, and one read of it is enough for the count of drops.
+            needs_ancillary_data = number == 0 or self.tells_addresses
             try:
-                batch.append(receive())
+                if needs_ancillary_data:
+                    batch.append(self._receive_with_ancillary_data())
+                else:
+                    batch.append(self._receive())
             except BlockingIOError:
                 break
             except OSError as error:
                 self._count("receive", error)
-            if not self.tells_addresses:
-                receive = self._receive  # it is faster, and the first read has the count of drops
         return batch
 
     def _receive(self) -> Datagram:
