@@ -9,7 +9,7 @@ from raftudp.diagnosis.cluster_rules.delays import SLOW_DISK_US
 from raftudp.diagnosis.cluster_rules.without_data import total_loss
 from raftudp.diagnosis.cluster_rules.without_leader import add_rollout_warning
 from raftudp.diagnosis.evidence import JUST_STARTED_S, OwnState
-from raftudp.diagnosis.finding import Finding
+from raftudp.diagnosis.finding import Case, Finding
 from raftudp.diagnosis.voters import tolerated_failures
 from raftudp.formats.wire import replica_states
 
@@ -58,20 +58,28 @@ def _not_ready(own: OwnState) -> Finding:
         return found
 
     if own.state == replica_states.NOT_INITIALISED:
-        if status.is_everyone_empty and own.is_marker_known:
-            unused = own.unused_marker if own.marker is None else ""
-            case = advice.MARKER_UNUSED if unused else advice.NOT_CREATED
-            return case.found(own.site, file=unused)
-        case = advice.OWN_WAIT
-    elif status.membership.is_filled_by(status.identity):
+        return _not_initialised(own, silent)
+    if status.membership.is_filled_by(status.identity):
         return advice.OWN_APPLYING.found()
-    elif silent and status.leader is None:
-        case = advice.OWN_WAIT_FOR_DATA
-    elif members and status.identity.name not in members:
+    if silent and status.leader is None:
+        return _waiting_for(advice.OWN_WAIT_FOR_DATA, own, silent)
+    if members and status.identity.name not in members:
         return advice.OWN_JOINING.found(servers=members)
-    else:
-        return advice.OWN_CATCHING_UP.found()
+    return advice.OWN_CATCHING_UP.found()
 
+
+def _not_initialised(own: OwnState, silent: Sequence[str]) -> Finding:
+    if not own.status.is_everyone_empty or not own.is_marker_known:
+        return _waiting_for(advice.OWN_WAIT, own, silent)
+    if own.marker is None and own.unused_marker:
+        return advice.MARKER_UNUSED.found(own.site, file=own.unused_marker)
+    return advice.NOT_CREATED.found(own.site)
+
+
+def _waiting_for(case: Case, own: OwnState, silent: Sequence[str]) -> Finding:
+    """Return the finding of `case` for the `silent` servers. A replica that has just started can't
+    know yet which servers are silent, so it only says that it is asking them.
+    """
     if own.is_new:
         case = advice.OWN_SEARCH
     return case.found(servers=silent or ["all of them"])

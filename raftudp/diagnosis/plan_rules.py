@@ -196,13 +196,23 @@ def _finish_recovery(evidence: Evidence, survivor: str) -> Finding | None:
     marker = evidence.marker
     assert marker is not None, "the marker file names the recovery"
     chosen = marker.survivor.name
-    answered = [(r, r.answer.cluster) for r in evidence.reports if r.answer is not None]
-    before = Evidence([r for r, cluster in answered if cluster not in (None, marker.cluster)])
-    if before.newest and before.newest[0].is_open and Voters(before).have_majority():
-        return advice.QUORUM_CAME_BACK.found(servers=before.answers, survivor=chosen)
+
+    old = _outside_new_epoch(evidence, marker)
+    if old.newest and old.newest[0].is_open and Voters(old).have_majority():
+        return advice.QUORUM_CAME_BACK.found(servers=old.answers, survivor=chosen)
     if survivor != chosen:
         return advice.OTHER_RECOVERY.found(evidence.site, sorted(evidence.gone), survivor=chosen)
     return None
+
+
+def _outside_new_epoch(evidence: Evidence, marker: MarkerContent) -> Evidence:
+    """Return the evidence of the servers that are neither empty nor in the marker's epoch."""
+    reports = []
+    for report in evidence.reports:
+        answer = report.answer
+        if answer is not None and answer.cluster not in (None, marker.cluster):
+            reports.append(report)
+    return Evidence(reports)
 
 
 def _skip(evidence: Evidence, index: int) -> Finding | None:
@@ -226,31 +236,52 @@ def _skip(evidence: Evidence, index: int) -> Finding | None:
 def _wipe(evidence: Evidence, names: Collection[str]) -> Finding | None:
     """Return a warning if wiping the servers in `names` would lose the quorum or all data, or else
     None.
-
-    A server that does not answer counts as having data only if `raftudp up` knows that it is
-    stopped and has a disk.
     """
-    stopped = evidence.processes.stopped if evidence.processes else ()
-    holding = {name for name, answer in evidence.answers.items() if has_log(answer)}
-    holding |= set(stopped) & set(evidence.may_have_data)
+    holding = _servers_with_data(evidence)
+    if holding.isdisjoint(names):
+        return None
 
-    voters = Voters(evidence)
+    voting = _voters_with_data(evidence)
     members = evidence.members or evidence.addresses
-    voting = holding
-    if evidence.newest:
-        voting = {*voters.answering, *holding.intersection(voters.silent)}
-    needed = majority_of(len(members))
-    others = sorted(holding.difference(names))
-
-    if holding.isdisjoint(names) or len(voting.difference(names)) >= needed:
+    if len(voting.difference(names)) >= majority_of(len(members)):
         return None
     if voting.isdisjoint(names) and any(answer.name not in names for answer in evidence.newest):
         return None  # they don't vote, and another server has data that is as recent
+
+    return _wipe_warning(evidence, names, members)
+
+
+def _servers_with_data(evidence: Evidence) -> set[str]:
+    """Return the servers that are known to have data. A server that does not answer counts only if
+    `raftudp up` knows that it is stopped and has a disk.
+    """
+    holding = {name for name, answer in evidence.answers.items() if has_log(answer)}
+    if evidence.processes:
+        holding |= set(evidence.processes.stopped) & set(evidence.may_have_data)
+    return holding
+
+
+def _voters_with_data(evidence: Evidence) -> set[str]:
+    holding = _servers_with_data(evidence)
+    if not evidence.newest:
+        return holding  # no answer has a membership that says which of them vote
+
+    voters = Voters(evidence)
+    return {*voters.answering, *holding.intersection(voters.silent)}
+
+
+def _wipe_warning(evidence: Evidence, names: Collection[str], members: Collection[str]) -> Finding:
+    """Say what wiping the servers in `names` would lose, and how to avoid that if possible."""
+    holding = _servers_with_data(evidence)
+    voting = _voters_with_data(evidence)
+    needed = majority_of(len(members))
+    others = sorted(holding.difference(names))
 
     untouched = set(members) - set(names)
     unknown = Names(sorted(untouched.intersection(evidence.may_have_data) - holding))
     unless = f", unless {unknown} still {unknown:has|have} data" if unknown else ""
     joining = Names(sorted(untouched.intersection(evidence.answers) - voting))
+
     if not others:
         case = advice.WOULD_LOSE_ALL
     elif joining and len(others) >= needed:
@@ -261,9 +292,11 @@ def _wipe(evidence: Evidence, names: Collection[str]) -> Finding | None:
         servers=others, joining=joining, unless=unless, needed=needed, members=len(members)
     )
 
-    if voters.have_majority() and len(voting.difference(names)) + len(joining) >= needed:
+    voters_after_joining = len(voting.difference(names)) + len(joining)
+    if Voters(evidence).have_majority() and voters_after_joining >= needed:
         return found.then(advice.WAIT_FOR_VOTERS.found(servers=joining))
 
+    stopped = evidence.processes.stopped if evidence.processes else ()
     startable = [name for name in stopped if name not in names]
     if startable and len(voting) >= needed:
         return found.then(advice.AVOID_LOSS.found(start=start_command(startable)))

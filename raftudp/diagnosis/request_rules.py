@@ -39,8 +39,17 @@ def explain_failed_request(failed: FailedRequest) -> Finding:
     if case is advice.ERROR_DATA_ELSEWHERE:
         servers.append((UNKNOWN_NAME, UNKNOWN_ADDRESS))
 
-    ours = failed.cluster and failed.cluster.cluster_id.hex()
-    theirs = None if failed.best is None else failed.best.told_cluster
+    our_id = None
+    used_before = ""
+    if failed.cluster is not None:
+        our_id = failed.cluster.cluster_id.hex()
+        used_before = f", but this client used the cluster {our_id} before"
+
+    their_id = None
+    if failed.best is not None and failed.best.told_cluster is not None:
+        their_id = failed.best.told_cluster.cluster_id.hex()
+
+    # Each template uses only some of these facts.
     return case.found(
         Site(servers, failed.places),
         _names(failed.answered),
@@ -51,9 +60,9 @@ def explain_failed_request(failed: FailedRequest) -> Finding:
         also=also,
         resolve=resolve,
         leader=failed.silent_leader,
-        ours=ours,
-        theirs=theirs and theirs.cluster_id.hex(),
-        used=f", but this client used the cluster {ours} before" if ours else "",
+        ours=our_id,
+        theirs=their_id,
+        used=used_before,
     )
 
 
@@ -109,10 +118,15 @@ def _too_few_answers(failed: FailedRequest, also: str) -> Finding | None:
     if failed.is_directed or len(holding) >= needed:
         return None
 
+    if holding:
+        who_answered = f"{holding}"
+    else:
+        who_answered = f"{answered} can't vote"
+
     silent = Names(name for name in members if name not in answered)
     return advice.ERROR_NO_MAJORITY.found(
         servers=holding,
-        answered=holding or f"{answered} can't vote",
+        answered=who_answered,
         count=len(holding),
         members=len(members),
         needed=needed,

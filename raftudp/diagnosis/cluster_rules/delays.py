@@ -30,6 +30,14 @@ LAG_ENTRIES: Final = 1_000
 MANY_ELECTIONS: Final = 3
 CALM_US: Final = 60_000_000
 """Time since the latest election after which frequent elections are no longer reported."""
+PAUSES_PER_TIMEOUT: Final = 2
+"""The advised election timeout as a multiple of the longest pause, so that a somewhat longer pause
+causes no election either.
+"""
+ROUND_TRIPS_PER_TIMEOUT: Final = 5
+"""The advised election timeout as a multiple of the longest round trip. Raft needs a timeout that
+is much longer than a round trip (section 5.6 of the paper).
+"""
 
 
 def waiting_writes(evidence: Evidence, leader: str) -> Finding | None:
@@ -71,7 +79,7 @@ def frequent_elections(evidence: Evidence, leader: str) -> Finding | None:
         reason = throttled
     elif pauses := evidence.figure(recent_figures.LONGEST_PAUSE):
         longest_us = max(pauses.values())
-        wanted_ms = advised_timeouts(2 * longest_us)
+        wanted_ms = advised_timeouts(PAUSES_PER_TIMEOUT * longest_us)
         case = advice.ELECTIONS_BY_PAUSES if wanted_ms else advice.ELECTIONS_BY_LONG_PAUSES
         reason = case.found(servers=sorted(pauses), seconds=longest_us / 1e6, wanted_ms=wanted_ms)
     else:
@@ -84,22 +92,33 @@ def frequent_elections(evidence: Evidence, leader: str) -> Finding | None:
 
 def delayed_server(evidence: Evidence) -> Finding | None:
     """Return a finding if CPU throttling, a disk, many requests or a pause delays a server."""
-    # Throttling also lengthens the measured writes and waits.
-    if throttled := _throttling(evidence):
-        return throttled
-    if behind := disks_behind(evidence):
-        return behind
+    # Throttling comes first, because it also lengthens the measured writes and waits.
+    return (
+        _throttling(evidence)
+        or disks_behind(evidence)
+        or _slow_disks(evidence)
+        or _too_many_requests(evidence)
+        or _long_pause(evidence)
+    )
 
+
+def _slow_disks(evidence: Evidence) -> Finding | None:
     slow = {name: us for name, us in evidence.figure("disk_write_us").items() if us > SLOW_DISK_US}
-    if slow:
-        seconds = max(slow.values()) / 1e6
-        pauses = evidence.figure("pause_us")
-        # Overload also causes pauses that are too short to measure, and 0.11.3 subtracts none.
-        if all(pauses.get(name, 0) > LONG_PAUSE_US for name in slow):
-            pause_s = max(pauses[name] for name in slow) / 1e6
-            return advice.DISK_OR_PAUSE.found(servers=slow, seconds=seconds, pause=pause_s)
-        return advice.SLOW_DISK.found(servers=slow, seconds=seconds)
+    if not slow:
+        return None
 
+    seconds = max(slow.values()) / 1e6
+    pauses = evidence.figure("pause_us")
+
+    # A pause of the process can make a write look slow. A replica subtracts its pauses from the
+    # write time, but it misses short ones, and replicas up to version 0.11.3 subtract none.
+    if all(pauses.get(name, 0) > LONG_PAUSE_US for name in slow):
+        pause_s = max(pauses[name] for name in slow) / 1e6
+        return advice.DISK_OR_PAUSE.found(servers=slow, seconds=seconds, pause=pause_s)
+    return advice.SLOW_DISK.found(servers=slow, seconds=seconds)
+
+
+def _too_many_requests(evidence: Evidence) -> Finding | None:
     dropping = evidence.figure("dropped_ago_us")
     for name, wait_us in evidence.figure("request_wait_us").items():
         if wait_us > LONG_WAIT_US or name in dropping:
@@ -107,7 +126,10 @@ def delayed_server(evidence: Evidence) -> Finding | None:
             return advice.TOO_MANY_REQUESTS.found(
                 servers=[name], seconds=wait_us / 1e6, dropped=dropped
             )
+    return None
 
+
+def _long_pause(evidence: Evidence) -> Finding | None:
     for name, pause_us in evidence.figure("pause_us").items():
         if pause_us > LONG_PAUSE_US:
             used = evidence.figure("pause_cpu_us").get(name, 0) / 1e6
@@ -142,7 +164,7 @@ def long_round_trip(evidence: Evidence) -> Finding | None:
     if not round_trips:
         return None
     name = max(round_trips, key=round_trips.__getitem__)
-    wanted_ms = advised_timeouts(5 * round_trips[name])
+    wanted_ms = advised_timeouts(ROUND_TRIPS_PER_TIMEOUT * round_trips[name])
     case = advice.LONG_ROUND_TRIP if wanted_ms else advice.TOO_LONG_ROUND_TRIP
     return case.found(
         servers=[name],

@@ -60,49 +60,91 @@ def add_pod_problems(found: Finding, evidence: Evidence) -> Finding:
 
     If they explain why servers are silent, they replace the guessed causes.
     """
-    pods = evidence.pods
-    site = evidence.site
-    if not pods:
+    if not evidence.pods:
         return found
 
-    def worst_first(name: str) -> tuple[bool, bool, bool]:
-        return name in evidence.answers, not pods[name].is_waiting, not pods[name].has_failed
+    # Waiting pods may have data, so no advice that gives it up may remain.
+    if _silent_with_waiting_pods(evidence) or _pods_explain(found, evidence):
+        return _replace_with_reports(found, evidence)
+    return _append_reports(found, evidence)
 
-    names = sorted(pods, key=worst_first)
+
+def _append_reports(found: Finding, evidence: Evidence) -> Finding:
+    """Keep the text and the command of a finding, and add the reports about the pods."""
+    service = _service(evidence)
+    implies_service = found.cause in (advice.WORKS.cause, advice.MEMBER_DOWN.cause) or found.is_loss
+    if not implies_service and service.problem != found.problem:
+        found = found.then(service)
+
+    for report in _pod_reports(evidence):
+        found = found.then(report)
+    return found.then(advice.POD_DETAILS.found(command=_see_events(evidence).command))
+
+
+def _replace_with_reports(found: Finding, evidence: Evidence) -> Finding:
+    """Keep the cause of a finding, but take the text and the command from the state of the pods."""
+    pods = evidence.pods
+    waiting = _silent_with_waiting_pods(evidence)
+    absent = waiting or found.servers
+    outdated = [name for name in waiting if pods[name].is_outdated and not pods[name].lacks_node]
+    are_starting = all(_is_pod_new(evidence, name) and not pods[name].has_failed for name in absent)
+
+    reports = _pod_reports(evidence)
+    if outdated:
+        parts = [*reports, advice.PODS_OUTDATED.found(evidence.site, outdated)]
+    elif are_starting:
+        how = "stopped, and will be started again" if waiting else "started"
+        started = advice.PODS_STARTED.found(servers=absent, how=how)
+        command_only = _see_events(evidence)._replace(problem="")
+        parts = [started, *reports, command_only]
+    else:
+        parts = [*reports, _see_events(evidence)]
+
+    headline, *details = parts
+    replacement = reduce(Finding.then, [headline, _service(evidence), *details])
+    return replacement._replace(
+        cause=found.cause, servers=tuple(absent), is_urgent=bool(waiting) or found.is_urgent
+    )
+
+
+def _pod_reports(evidence: Evidence) -> list[Finding]:
+    """Return a report for each reason that Kubernetes gives, the worst first. If a process has
+    failed, a last report says how to read its log.
+    """
+    pods = evidence.pods
+    names = _pods_worst_first(evidence)
     by_reason: dict[str, list[str]] = {}
     for name in names:
         by_reason.setdefault(pods[name].why, []).append(name)
 
     reports = [advice.POD_REPORT.found(servers=alike, why=why) for why, alike in by_reason.items()]
     if failed := [name for name in names if pods[name].has_failed]:
-        logs = kubectl_command(site.places.namespace, "logs", failed[0], "--previous")
+        logs = kubectl_command(evidence.places.namespace, "logs", failed[0], "--previous")
         reports.append(advice.POD_LOG.found(command=logs))
+    return reports
 
-    case = advice.POD_NOT_CREATED if pods[names[0]].found is None else advice.POD_EVENTS
-    last = case.found(site, names)
-    service = _service(evidence)
 
-    # Waiting pods may have data, so no advice that gives it up may remain.
-    waiting = [name for name in evidence.silent if name in pods and pods[name].is_waiting]
-    if not waiting and not _pods_explain(found, evidence):
-        if found.cause not in (advice.WORKS.cause, advice.MEMBER_DOWN.cause) and not found.is_loss:
-            if service.problem != found.problem:
-                reports.insert(0, service)
-        reports.append(advice.POD_DETAILS.found(command=last.command))
-        return reduce(Finding.then, reports, found)
+def _see_events(evidence: Evidence) -> Finding:
+    """Advise reading the events of the worst pod, or of the StatefulSet if that pod is missing."""
+    names = _pods_worst_first(evidence)
+    worst = evidence.pods[names[0]]
+    if worst.found is None:
+        return advice.POD_NOT_CREATED.found(evidence.site, names)
+    return advice.POD_EVENTS.found(evidence.site, names)
 
-    absent = waiting or found.servers
-    if outdated := [n for n in waiting if pods[n].is_outdated and not pods[n].lacks_node]:
-        last = advice.PODS_OUTDATED.found(site, outdated)
-    elif all(_is_pod_new(evidence, name) and name not in failed for name in absent):
-        how = "stopped, and will be started again" if waiting else "started"
-        reports.insert(0, advice.PODS_STARTED.found(servers=absent, how=how))
-        last = last._replace(problem="")
 
-    told = reduce(Finding.then, [reports[0], service, *reports[1:], last])
-    return told._replace(
-        cause=found.cause, servers=tuple(absent), is_urgent=bool(waiting) or found.is_urgent
-    )
+def _pods_worst_first(evidence: Evidence) -> list[str]:
+    def severity(name: str) -> tuple[bool, bool, bool]:
+        pod = evidence.pods[name]
+        is_silent = name not in evidence.answers
+        return is_silent, pod.is_waiting, pod.has_failed
+
+    return sorted(evidence.pods, key=severity, reverse=True)
+
+
+def _silent_with_waiting_pods(evidence: Evidence) -> list[str]:
+    pods = evidence.pods
+    return [name for name in evidence.silent if name in pods and pods[name].is_waiting]
 
 
 def _pods_explain(found: Finding, evidence: Evidence) -> bool:

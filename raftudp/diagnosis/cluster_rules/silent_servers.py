@@ -35,6 +35,7 @@ def about_silent(case: Case, evidence: Evidence, silent: Sequence[str], **facts:
 
     start = _start(evidence, names)
     if start and case is advice.ONLY_COPY:
+        # The text of that case already says to start the servers.
         start = start._replace(problem="")
     return found.then(start)
 
@@ -58,37 +59,48 @@ def _start(evidence: Evidence, silent: Sequence[str]) -> Finding | None:
 
 
 def _start_by_hand(evidence: Evidence, silent: Sequence[str], stopped: list[str]) -> Finding | None:
-    """Advise how to start or check silent servers outside `raftudp up` and Kubernetes.
+    """Advise how to start or check silent servers outside `raftudp up` and Kubernetes."""
+    unknown = [name for name in silent if evidence.runs(name) is None]
+    if stopped:
+        names = stopped + unknown
+        check = at_addresses(advice.IF_ELSEWHERE, evidence, names)
+        return _add_how_to_start(check, evidence, names)
+
+    if unknown:
+        check = at_addresses(advice.IF_RUNNING, evidence, unknown)
+        check = check.then(advice.PING.found(evidence.site, unknown))
+        is_network_suspected = not evidence.answers or evidence.is_heard(unknown[0])
+        if is_network_suspected:
+            return check
+        return _add_how_to_start(check, evidence, unknown)
+
+    # All of the servers run, so there is nothing to start.
+    if unreached := [name for name in silent if name in evidence.unreached]:
+        return at_addresses(advice.IF_RUNNING, evidence, unreached)
+    return None
+
+
+def _add_how_to_start(check: Finding, evidence: Evidence, names: Sequence[str]) -> Finding:
+    """Combine the advice in `check` with the advice to start the servers in `names`.
 
     A `raftudp serve` command is offered only if the server's data is not needed. The data directory
     is unknown, so the command would start the server empty.
     """
     site = evidence.site
-    names = stopped + [name for name in silent if evidence.runs(name) is None]
-    if not names:
-        heard = [name for name in silent if name in evidence.unreached]
-        if heard:
-            return at_addresses(advice.IF_RUNNING, evidence, heard)
-        return None
-
-    check = at_addresses(advice.IF_ELSEWHERE if stopped else advice.IF_RUNNING, evidence, names)
-    if not stopped:
-        check = check.then(advice.PING.found(site, names))
-        if not evidence.answers or evidence.is_heard(names[0]):
-            return check
-
-    is_replaceable = evidence.is_new_cluster or (
-        evidence.leader and Voters(evidence).have_majority()
-    )
     if any(answer.durability == "disk" for answer in evidence.answers.values()):
-        case = advice.START_WITH_DISK
-    elif is_replaceable and len(site.servers) == len(evidence.addresses):
+        return advice.START_WITH_DISK.found(site, names).then(check)
+
+    works_without_them = evidence.leader is not None and Voters(evidence).have_majority()
+    may_start_empty = evidence.is_new_cluster or works_without_them
+    are_all_names_known = len(site.servers) == len(evidence.addresses)
+    if may_start_empty and are_all_names_known:
         # The replica must listen where the members expect it. This client may use another name.
         servers = [(name, evidence.members.get(name, at)) for name, at in site.servers]
         return check.then(advice.START_EMPTY.found(site._replace(servers=servers), names))
-    else:
-        case = advice.START_IN_MEMORY if evidence.newest else advice.START_AS_BEFORE
-    return case.found(site, names).then(check)
+
+    if evidence.newest:
+        return advice.START_IN_MEMORY.found(site, names).then(check)
+    return advice.START_AS_BEFORE.found(site, names).then(check)
 
 
 def at_addresses(case: Case, evidence: Evidence, names: Sequence[str]) -> Finding:

@@ -54,7 +54,9 @@ def _findings(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding | No
     yield from _outdated_members(evidence, leader)
     yield full_store(evidence, leader.name)
     yield waiting_writes(evidence, leader.name)
-    yield from _absent_members(evidence, leader)
+    yield from _silent_members(evidence)
+    yield _too_few_copies(evidence, leader)
+    yield from _followers_apart(evidence, leader)
     if expired := [each for each in evidence.certificates if each.has_expired]:
         yield expiring_certificate(expired)
 
@@ -103,35 +105,57 @@ def _outdated_members(evidence: Evidence, leader: StatusAnswer) -> Iterator[Find
             yield advice.MEMBER_OUTDATED.found(servers=[name], version=version, newer=newer)
 
 
-def _absent_members(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding | None]:
-    """The findings about servers that this client or the leader does not hear."""
-    answers = evidence.answers
-    members = Names(evidence.members)
+def _silent_members(evidence: Evidence) -> Iterator[Finding]:
+    """Yield the findings about members that are silent, which means that they don't answer this
+    client. Those that still answer the leader are only unreached. The others count as down.
+    """
+    members = evidence.members
 
     # A member that receives nothing still asks for votes. It works only if it answers the leader.
     unreached = [n for n in members if n in evidence.unreached and evidence.is_heard(n)]
-    if missing := [name for name in evidence.silent if name in members and name not in unreached]:
+    down = [name for name in evidence.silent if name in members and name not in unreached]
+
+    if down:
         case = case_by_tolerance(
             evidence,
             none=advice.MEMBER_DOWN,
             until_stops=advice.SPARE_STOPPING,
             lasting=advice.SPARE_DOWN,
         )
-        yield about_silent(case, evidence, missing)
+        yield about_silent(case, evidence, down)
     if unreached:
         yield at_addresses(advice.MEMBER_UNREACHED, evidence, unreached)
 
-    outside = [name for name in evidence.silent if name not in leader.membership.dismissed]
-    if outside and len(members) < SAFE_MEMBERS:
-        yield about_silent(advice.ONLY_COPY, evidence, outside, members=members, leader=leader.name)
 
-    if apart := [n for n in evidence.heard_us if n in answers and not evidence.is_heard(n)]:
-        yield versions.ignored_members(leader, [answers[name] for name in apart])
-        if evidence.figure(DISK_WAIT).keys() >= set(apart):
-            yield disks_behind(evidence)  # a follower stops answering if its disk hangs for long
-        unexplained = [name for name in apart if not _has_just_started(evidence, name)]
-        case = advice.MEMBER_APART if unexplained else advice.JUST_STARTED
-        yield case.found(servers=unexplained or apart, leader=leader.name)
+def _too_few_copies(evidence: Evidence, leader: StatusAnswer) -> Finding | None:
+    """Return a finding if the cluster has too few members to tolerate a failure, and servers that
+    no administrator has removed are silent.
+    """
+    members = Names(evidence.members)
+    expected = [name for name in evidence.silent if name not in leader.membership.dismissed]
+    if not expected or len(members) >= SAFE_MEMBERS:
+        return None
+    return about_silent(advice.ONLY_COPY, evidence, expected, members=members, leader=leader.name)
+
+
+def _followers_apart(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding | None]:
+    """Yield the findings about followers that answer this client, but not the leader."""
+    answers = evidence.answers
+    apart = [name for name in evidence.heard_us if name in answers and not evidence.is_heard(name)]
+    if not apart:
+        return
+
+    yield versions.ignored_members(leader, [answers[name] for name in apart])
+
+    disk_waits = evidence.figure(DISK_WAIT)
+    if all(name in disk_waits for name in apart):
+        yield disks_behind(evidence)  # a follower stops answering if its disk hangs for long
+
+    unexplained = [name for name in apart if not _has_just_started(evidence, name)]
+    if unexplained:
+        yield advice.MEMBER_APART.found(servers=unexplained, leader=leader.name)
+    else:
+        yield advice.JUST_STARTED.found(servers=apart, leader=leader.name)
 
 
 def _has_just_started(evidence: Evidence, name: str) -> bool:
@@ -170,12 +194,17 @@ def expiring_certificate(reports: Sequence[CertificateReport]) -> Finding:
     Gateway certificates take precedence over those of certificate authorities, which may be unused.
     """
     first = min(reports, key=lambda each: (each.is_authority, each.expires))
-    servers = [each.server for each in reports if each._replace(server=first.server) == first]
+    servers = [each.server for each in reports if _is_same_certificate(each, first)]
     if first.is_authority:
         case = advice.AUTHORITY_EXPIRED if first.has_expired else advice.AUTHORITY_EXPIRING
     else:
         case = advice.CERTIFICATE_EXPIRED if first.has_expired else advice.CERTIFICATE_EXPIRING
     return case.found(servers=servers, it=first)
+
+
+def _is_same_certificate(one: CertificateReport, other: CertificateReport) -> bool:
+    """Whether two reports are equal in everything but the gateway that wrote them."""
+    return one._replace(server="") == other._replace(server="")
 
 
 def _add_refused_files(found: Finding, evidence: Evidence) -> Finding:
@@ -193,7 +222,8 @@ def _refused_files(evidence: Evidence) -> Iterator[Finding]:
     """Yield findings about files that gateways or replicas can't use. Servers that have the same
     problem share a finding.
     """
-    for (file, error), reports in groupby(evidence.refused_files, lambda each: each[:2]):
+    by_problem = groupby(evidence.refused_files, lambda each: (each.file, each.error))
+    for (file, error), reports in by_problem:
         servers = [each.server for each in reports]
         name = file.replace("_", " ")
         yield advice.FILE_REFUSED.found(servers=servers, file=name, error=error)

@@ -32,28 +32,40 @@ def diagnose(evidence: Evidence) -> Finding:
         return about_silent(advice.NOT_ALL_STARTED, evidence, silent)
 
     found = about_silent(advice.DATA_SILENT, evidence, silent)
-    if evidence.states != {"total-loss"} or evidence.processes or evidence.still_heard(silent):
+    if not _may_give_up(evidence, silent):
         return found
-    last = replace_without(site, silent, evidence.earlier_cluster)
-    return found._replace(footnote=str(last))
+    last_resort = replace_without(site, silent, evidence.earlier_cluster)
+    return found._replace(footnote=str(last_resort))
+
+
+def _may_give_up(evidence: Evidence, silent: Sequence[str]) -> bool:
+    """Whether the advice may offer to replace the cluster without the `silent` servers."""
+    if evidence.processes:
+        return False  # `raftudp up` can bring its servers back
+    if evidence.still_heard(silent):
+        return False
+    return evidence.states == {"total-loss"}
 
 
 def _nobody_answers(evidence: Evidence) -> Finding:
     silent = evidence.silent
-    runs = {evidence.runs(name) for name in silent}
     unresolved = [r.server for r in evidence.reports if r.cause == advice.UNRESOLVED.cause]
     if unresolved:
         found = advice.UNRESOLVED.found(evidence.site, [evidence.names[at] for at in unresolved])
         return found.then(on_kubernetes(advice.NAMES_OF_PODS, evidence))
 
-    if (send_errors := send_errors_of(evidence.reports)) and len(send_errors) == len(silent):
+    send_errors = send_errors_of(evidence.reports)
+    if send_errors and len(send_errors) == len(silent):
         return advice.CANT_SEND.found(servers=silent, unsent=with_errors(send_errors))
 
-    if runs == {False}:
+    are_all_stopped = all(evidence.runs(name) is False for name in silent)
+    if silent and are_all_stopped:
         case = advice.ALL_STOPPED if evidence.processes else advice.NOT_RUNNING
         return about_silent(case, evidence, silent)
 
-    case = advice.WRONG_KEY if True in runs else advice.NO_ANSWER
+    case = advice.NO_ANSWER
+    if any(evidence.runs(name) for name in silent):
+        case = advice.WRONG_KEY
     hint = on_kubernetes(advice.READY_PODS, evidence)
     return about_silent(case, evidence, silent).then(hint)
 

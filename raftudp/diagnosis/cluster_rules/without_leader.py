@@ -30,6 +30,7 @@ def interrupted_recovery(evidence: Evidence) -> Finding | None:
             found = advice.RECOVERY_INTERRUPTED.found(evidence.site, survivor=survivor, epoch=epoch)
             if evidence.leader:
                 return found
+            # The recovery has not produced a leader yet, so the quorum still counts as lost.
             return found._replace(cause="quorum-lost")
     return None
 
@@ -80,15 +81,16 @@ def blocking_recovery(evidence: Evidence) -> list[str]:
         latest_served = marker.cluster.epoch
         if marker.state is MarkerState.RECOVERING:
             latest_served -= 1
-        if log_position(evidence.newest[0])[0] < latest_served:
+        newest_epoch, _term, _index = log_position(evidence.newest[0])
+        if newest_epoch < latest_served:
             return evidence.may_have_data  # the members of the later epoch are not known
     return [] if voters.is_quorum_lost() else voters.silent
 
 
 def no_majority(evidence: Evidence, voters: Voters) -> Finding | None:
     """Return a finding if the voters that answer this client or the leader are no majority."""
-    hidden = [name for name in voters.silent if evidence.runs(name) is not False]
-    heard = [name for name in hidden if evidence.is_heard(name)]
+    possibly_running = [name for name in voters.silent if evidence.runs(name) is not False]
+    heard = [name for name in possibly_running if evidence.is_heard(name)]
     if len(voters.answering) + len(heard) >= voters.needed:
         return None
 
@@ -97,7 +99,7 @@ def no_majority(evidence: Evidence, voters: Voters) -> Finding | None:
 
     # The silent members may be a majority that works, behind a firewall or in another site.
     is_local = evidence.processes or evidence.is_beside_up
-    may_work = not is_local and len(hidden) >= voters.needed
+    may_work = not is_local and len(possibly_running) >= voters.needed
     found = about_silent(
         advice.NO_MAJORITY_REACHED if may_work else advice.NO_MAJORITY,
         evidence,
@@ -136,6 +138,7 @@ def diagnose(evidence: Evidence, voters: Voters) -> Finding:
         found = at_addresses(advice.LEADER_SILENT, evidence, [evidence.silent_leader])
         if evidence.has_waited:
             return found
+        # The others may soon elect a new leader. This cause makes `explain` wait and ask again.
         return found._replace(cause=advice.ELECTION.cause)
 
     # Present silence outranks an earlier pause.
@@ -158,13 +161,13 @@ def _leader_twice(evidence: Evidence, voters: Voters) -> Finding | None:
     leaders = {evidence.answers[name].leader for name in voters.answering}
     if len(leaders) != 1:
         return None
-    name, member = leaders.pop()
+    name, leader_address = leaders.pop()
     if name not in evidence.answers or name in voters.answering:
         return None
     if evidence.answers[name].uptime_s * 1_000 <= 2 * ADVISED_MS_MAXIMUM:
         return None  # followers name a crashed leader until their election timeout
 
-    other = evidence.addresses[name]
-    if is_same_server(other, member):
+    asked_address = evidence.addresses[name]
+    if is_same_server(asked_address, leader_address):
         return None
-    return advice.RUNS_TWICE.found(servers=[name], member=member, other=other)
+    return advice.RUNS_TWICE.found(servers=[name], member=leader_address, other=asked_address)
