@@ -11,6 +11,7 @@ from rich.cells import cell_len
 from raftudp.common.durations import duration_text
 from raftudp.core.store.keys.items import Item
 from raftudp.diagnosis.evidence import Evidence
+from raftudp.formats.wire.client_messages import Follower
 from raftudp_shell.parsing import command_table
 from raftudp_shell.parsing.arguments import ShellCommand
 from raftudp_shell.parsing.texts import VALUE_CHARACTERS_SHOWN
@@ -39,6 +40,21 @@ def test_status_in_80_columns(capsys: Captured) -> None:
 
         ss-2: 127.0.0.1:6002 did not answer within 10 s
     """)
+
+
+@pytest.mark.parametrize(("leader", "deposed"), [("ss-0", "ss-1"), ("ss-1", "ss-0")])
+def test_the_lag_comes_from_the_leader_with_the_higher_term(
+    capsys: Captured, leader: str, deposed: str
+) -> None:
+    follower = Follower("ss-2", 4, 0, 250, 12_500)
+    current = {"term": 2, "followers": [follower._replace(lag_entries=3)]}
+    outdated = {"term": 1, "role": "leader", "followers": [follower._replace(lag_entries=70)]}
+    cluster = FakeCluster(leader, answers={leader: current, deposed: outdated})
+
+    lines = printed(capsys, cluster, "status").splitlines()
+
+    row = dict(zip(lines[0].split(), lines[3].split(), strict=True))
+    assert (row["NAME"], row["LAG"]) == ("ss-2", "3")
 
 
 def test_status_of_one_server(capsys: Captured) -> None:

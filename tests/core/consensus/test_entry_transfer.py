@@ -184,3 +184,22 @@ def test_an_unanswered_log_probe_is_repeated_once_at_each_heartbeat() -> None:
         assert not one.sent(AppendEntries, "b")
         one.time_out()
         assert [again.entries for again in one.sent(AppendEntries, "b")] == [probe.entries]
+
+
+@pytest.mark.parametrize("is_late", [False, True])
+def test_a_message_to_a_late_follower_causes_no_early_heartbeat(is_late: bool) -> None:
+    """b answers the first of two messages. The second has a timer only if b was not late then."""
+    one = Leading("ab")
+    one.state.configuration = one.state.configuration._replace(has_early_heartbeats=True)
+    one.propose(b"first")
+    first_answer = one.answer()
+    if is_late:
+        one.now_us = one.server.next_deadline()
+    one.propose(b"second")
+    one.receive("b", first_answer)
+
+    one.now_us = one.state.as_leader.heartbeat_deadline_us - 1
+    one.give()
+
+    early_heartbeats = one.sent(AppendEntries, "b")
+    assert bool(early_heartbeats) is not is_late

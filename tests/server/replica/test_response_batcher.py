@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from raftudp.core.store.commands import Outcome
+from raftudp.core.store.keys.records import NUMBERS
 from raftudp.formats.wire.client_messages import (
     GetResult,
     LeaderHint,
+    LongGetResult,
     ReadAnswer,
     RefusalReason,
     RequestRefused,
@@ -41,6 +43,18 @@ def test_answers_fit_into_datagrams() -> None:
     kept = [n for one in answers if isinstance(one, WriteRefused) for n in one.sequences]
     refused = [n for one in answers if isinstance(one, RequestRefused) for n in one.requests]
     assert written == gotten == kept == refused == list(numbers)
+
+
+def test_answers_with_long_get_results_fit_into_datagrams() -> None:
+    responses = ResponseBatcher(lambda _: BODY_BYTES)
+    result = LongGetResult(INTEGER_MAXIMUM, b"v" * 20, INTEGER_MAXIMUM, bytes(NUMBERS.size))
+    for _ in range(50):
+        responses.add_value(ONE, INTEGER_MAXIMUM, result)
+
+    answers = [answer for _, answer in responses.take_answers(LEADER)]
+
+    assert max(len(encode_answer(answer)) for answer in answers) <= BODY_BYTES
+    assert sum(len(one.results) for one in answers if isinstance(one, ReadAnswer)) == 50
 
 
 def test_answers_have_a_limited_number_of_results() -> None:
