@@ -7,8 +7,8 @@ leader knows which of its messages was answered.
 UDP loses datagrams, and no layer below Raft repeats them. This happens after a lost AppendEntries:
 
 1. The leader sends a later AppendEntries, because it advances `next_index` without waiting for
-   answers. If it has no further entries, that is a heartbeat. It usually comes early, as soon as
-   the follower's answer is late (`_find_losses`).
+   answers. If it has no further entries, that is a heartbeat. The heartbeat usually comes early, as
+   soon as the follower's answer is late (`_find_losses`).
 2. The follower rejects that message, because its log lacks the previous entry. It keeps the
    message's entries in a buffer (`handle_append_entries`).
 3. The rejection tells the leader that the later message has overtaken the earlier one

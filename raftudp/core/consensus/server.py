@@ -1089,12 +1089,12 @@ class Server:
                 return
             replication.append(state, [Entry(state.current_term, EntryKind.LEVEL, level)])
 
-        self._answer(token, Refusal.NOT_READY)  # the client asks again until it is committed
+        self._answer(token, Refusal.NOT_READY)  # the client asks until the entry is committed
 
     def _level_refusal(self) -> Refusal | None:
         """The refusal that any command would get, but a recovered cluster need not be open."""
         state = self._state
-        refusal = self._commands_refusal([b""])
+        refusal = self._commands_refusal([b""])  # an empty command is never too large
         is_recovered = state.cluster is not None and state.cluster.epoch > FIRST_EPOCH
         if refusal is not Refusal.NOT_OPEN or not is_recovered:
             return refusal
@@ -1127,7 +1127,7 @@ class Server:
 
     def _skip_on_request(self, token: Hashable, index: Index) -> None:
         state = self._state
-        refusal: Refusal | None = Refusal.NOT_READY  # the client asks again until it is committed
+        refusal: Refusal | None = Refusal.NOT_READY  # the client asks until SKIP is committed
         if state.role is not Role.LEADER:
             refusal = self._not_leader_refusal()
         elif skipping.is_committed(state, index):

@@ -386,7 +386,10 @@ class Replica:
     # ---- outputs, in order
 
     def _process_outputs(self, outputs: Outputs) -> bool:
-        """Process the outputs of a Raft step. Returns whether another step must run at once."""
+        """Process the outputs of a Raft step. Returns whether another step must run at once.
+
+        The order matters, because a crash between two steps can leave a different durable state.
+        """
         for event in outputs.trace:  # before another server can log what it causes
             self._note(event)
         if outputs.instance_ended:

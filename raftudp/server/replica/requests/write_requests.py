@@ -248,7 +248,7 @@ class WriteRequests:
 
         for received in requests:
             origin, write, named_cluster = received
-            must_wait = bool(behind) and origin in behind  # an empty set needs no hash
+            must_wait = bool(behind) and origin in behind  # the usual case hashes no `origin`
             if (
                 type(write) is Write
                 and work < allowance
