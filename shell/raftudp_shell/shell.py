@@ -775,11 +775,15 @@ class Shell(cmd.Cmd):
         is_typed: bool,
         stop_on_error: bool,
     ) -> None:
+        """Run each line and those that it queues, and report a script that ends unfinished."""
+        ends_at_failure = stop_on_error and not is_typed
         number = 0
         rest = iter(lines)
+
         try:
             if self._run_queued():
                 return
+
             for number, given in enumerate(rest, start=1):
                 line = script_line(given, _numbered(place, number))
                 stop = self._run_line(line)
@@ -787,7 +791,7 @@ class Shell(cmd.Cmd):
                     break
                 if self._run_queued():
                     break
-                if stop_on_error and not is_typed and self.exit_status is not ExitStatus.DONE:
+                if ends_at_failure and self.exit_status is not ExitStatus.DONE:
                     self._report_early_end(rest, place, number)
                     return
             else:
@@ -797,12 +801,21 @@ class Shell(cmd.Cmd):
             seems_done = self._runner.was_interrupted and self.exit_status is ExitStatus.DONE
             is_unfinished = seems_done and not is_typed and self._has_work(rest)
         except (KeyboardInterrupt, Ended):
-            # A signal is the normal end of an `up` that waits for further lines of a pipe.
-            may_wait = self._runner.context.processes is not None and not self.stdin.seekable()
-            is_unfinished = not is_typed and (not may_wait or self._has_work(rest))
+            is_unfinished = not is_typed and not self._is_signal_normal_end(rest)
 
         if is_unfinished:
             self._runner.end_unfinished(_numbered(place, number + 1))
+
+    def _is_signal_normal_end(self, rest: Iterator[str | Words | Undecodable]) -> bool:
+        """Whether this is the shell of `up`, and it only waits for further lines of a pipe.
+        A signal is the usual way to end it. This consumes lines.
+        """
+        is_shell_of_up = self._runner.context.processes is not None
+        if not is_shell_of_up:
+            return False
+        if self.stdin.seekable():  # a file makes no reader wait
+            return False
+        return not self._has_work(rest)
 
     def _report_early_end(
         self, rest: Iterator[str | Words | Undecodable], place: str, failed_number: int

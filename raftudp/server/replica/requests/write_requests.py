@@ -249,19 +249,17 @@ class WriteRequests:
         for received in requests:
             origin, write, named_cluster = received
             must_wait = bool(behind) and origin in behind  # the usual case hashes no `origin`
-            if (
-                type(write) is Write
-                and work < allowance
-                and named_cluster == cluster
-                and write.process == self._process
-                and not isinstance(origin, UnversionedOrigin)
-                and not origin.is_application
-                and not must_wait
-            ):
-                if needed := self._accept_if_small(origin, write, allowance - work, now_us):
-                    work += needed
-                    continue
-                work += len(write.commands) // 2  # the failed check was work too
+            has_turn = work < allowance and not must_wait
+
+            if type(write) is Write and has_turn:
+                is_for_this_process = named_cluster == cluster and write.process == self._process
+                needs_checks = isinstance(origin, UnversionedOrigin) or origin.is_application
+                if is_for_this_process and not needs_checks:
+                    needed = self._accept_if_small(origin, write, allowance - work, now_us)
+                    if needed:
+                        work += needed
+                        continue
+                    work += len(write.commands) // 2  # the failed check was work too
 
             others.append(received)
             behind.add(origin)
