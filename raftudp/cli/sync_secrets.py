@@ -9,7 +9,7 @@ import click
 
 from raftudp.common.program import examples
 from raftudp.errors import ConfigurationError
-from raftudp.server.runtime.log.telemetry import configure_logging
+from raftudp.server.runtime.log.loggers import configure_logging
 from raftudp.system.kubernetes.api import KubernetesApi
 from raftudp.system.kubernetes.secret_fields import SecretName
 from raftudp.system.kubernetes.secret_sync import SecretSync

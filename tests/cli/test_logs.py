@@ -21,7 +21,7 @@ import pytest
 from raftudp.cli import log_places
 from raftudp.cli.main import main
 from raftudp.common.connection import recorded
-from raftudp.server.runtime.log.telemetry import new_logger
+from raftudp.server.runtime.log.loggers import new_logger
 from tests.command_runner import CommandRunner
 from tests.timeline.example_logs import line
 

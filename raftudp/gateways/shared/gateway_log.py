@@ -14,7 +14,7 @@ from typing import Final
 from raftudp.client.inspection.json_fields import text_or_base64
 from raftudp.gateways.shared.log_backlog import LogBacklog
 from raftudp.limits import KIB
-from raftudp.server.runtime.log.telemetry import is_console, new_logger, standard_output
+from raftudp.server.runtime.log.loggers import is_console, new_logger, standard_output
 
 OTHER_BYTES_MAXIMUM: Final = 128 * KIB
 """Size of the unwritten log output at or above which new lines are dropped, except for audit

@@ -46,12 +46,9 @@ from raftudp.server.runtime.configuration import Configuration
 from raftudp.server.runtime.disk_storage import DiskStorage, open_disk
 from raftudp.server.runtime.file_worker import FileWorker
 from raftudp.server.runtime.key_files.replica_keys import ReplicaKeys
+from raftudp.server.runtime.log.loggers import LOG_LINES_WAITING_MAXIMUM, configure_logging
 from raftudp.server.runtime.log.silent_members import SILENT_US
-from raftudp.server.runtime.log.telemetry import (
-    LOG_LINES_WAITING_MAXIMUM,
-    Telemetry,
-    configure_logging,
-)
+from raftudp.server.runtime.log.telemetry import Telemetry
 from raftudp.server.runtime.loop import Loop
 from raftudp.server.runtime.marker_file.marker_updater import MarkerUpdater
 from raftudp.server.runtime.marker_file.marker_watch import MarkerWatch

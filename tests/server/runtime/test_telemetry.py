@@ -16,16 +16,9 @@ from raftudp.core.consensus.vocabulary import Member, Membership, Role, ServerId
 from raftudp.formats.wire.recent_figures import RECENT_US
 from raftudp.server.replica.received import Origin, RequestReport
 from raftudp.server.runtime.log.log_messages import message_of
+from raftudp.server.runtime.log.loggers import LogOutput, configure_logging, new_logger
 from raftudp.server.runtime.log.silent_members import SILENT_US
-from raftudp.server.runtime.log.telemetry import (
-    LEVELS,
-    LINES_PER_SECOND,
-    LogOutput,
-    Telemetry,
-    configure_logging,
-    new_logger,
-    request_id,
-)
+from raftudp.server.runtime.log.telemetry import LEVELS, LINES_PER_SECOND, Telemetry, request_id
 from raftudp.server.runtime.status import health
 from raftudp.system.network.paths import PathChange
 from raftudp.system.network.udp import GsoRefusal

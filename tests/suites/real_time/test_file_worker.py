@@ -10,7 +10,7 @@ from unittest.mock import Mock
 import pytest
 
 from raftudp.server.runtime.file_worker import FileWorker
-from raftudp.server.runtime.log.telemetry import LOG_LINES_WAITING_MAXIMUM, LogOutput
+from raftudp.server.runtime.log.loggers import LOG_LINES_WAITING_MAXIMUM, LogOutput
 
 WAIT_S = 60
 

@@ -12,7 +12,8 @@ import click
 from raftudp.common.program import variable
 from raftudp.errors import MachineError, RaftudpError, StorageError
 from raftudp.server.runtime.configuration import LOG_FORMATS
-from raftudp.server.runtime.log.telemetry import Telemetry, configure_logging
+from raftudp.server.runtime.log.loggers import configure_logging
+from raftudp.server.runtime.log.telemetry import Telemetry
 
 
 def report(
