@@ -813,7 +813,7 @@ class Shell(cmd.Cmd):
         is_shell_of_up = self._runner.context.processes is not None
         if not is_shell_of_up:
             return False
-        if self.stdin.seekable():  # a file makes no reader wait
+        if self.stdin.seekable():  # the input is a file, so no further lines will come
             return False
         return not self._has_work(rest)
 

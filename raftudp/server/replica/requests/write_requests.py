@@ -249,12 +249,11 @@ class WriteRequests:
         for received in requests:
             origin, write, named_cluster = received
             must_wait = bool(behind) and origin in behind  # the usual case hashes no `origin`
-            has_turn = work < allowance and not must_wait
 
-            if type(write) is Write and has_turn:
+            if type(write) is Write and work < allowance and not must_wait:
                 is_for_this_process = named_cluster == cluster and write.process == self._process
-                needs_checks = isinstance(origin, UnversionedOrigin) or origin.is_application
-                if is_for_this_process and not needs_checks:
+                is_old_client = isinstance(origin, UnversionedOrigin)
+                if is_for_this_process and not is_old_client and not origin.is_application:
                     needed = self._accept_if_small(origin, write, allowance - work, now_us)
                     if needed:
                         work += needed
