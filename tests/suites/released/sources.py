@@ -24,6 +24,7 @@ COMMITS = {
     "0.11.4": "1c190fd0",
     "0.11.5": "eee5c7bd",
     "0.11.6": "fe5c14f7",
+    "0.11.7": "eb1c4c36",
 }
 RELEASES = tuple(COMMITS)
 PREVIOUS = "0.10.0"
