@@ -9,6 +9,7 @@ import threading
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, TypeVar
 
+from raftudp.client.function_task import FunctionTask, cancellation_count
 from raftudp.client.locks.async_lock import AsyncLock
 from raftudp.client.locks.held_lock import AsyncHeld
 from raftudp.client.locks.leader_loop import Candidate, WrongFunction, check_function
@@ -41,37 +42,14 @@ async def run_as_leader_async(
                 "the function has run, but it is no `async def` function; make it one, or use"
                 " `Client.run_as_leader`"
             )
-        task = asyncio.ensure_future(started)
-        await run_until_lost(task, held.lost)
-        return None if task.cancelled() and held.lost.is_set() else task.result()
+
+        call = FunctionTask(started)
+        await call.wait(until=held.lost.wait())
+        if call.task.cancelled() and held.lost.is_set():
+            return None
+        return call.task.result()
 
     return await until_terminated(lambda: _AsyncCandidate(lock).lead(work))
-
-
-async def run_until_lost(work: asyncio.Future[Any], is_lost: asyncio.Event) -> None:
-    """Wait until `work` ends, cancelling it if `is_lost` is set or the calling task is cancelled.
-    Even cancelled work is awaited, because the caller releases its lock or job next.
-    """
-    lost = asyncio.ensure_future(is_lost.wait())
-    try:
-        await asyncio.wait([work, lost], return_when=asyncio.FIRST_COMPLETED)
-    finally:
-        lost.cancel()
-        await cancel_and_wait(work)
-
-
-async def cancel_and_wait(work: asyncio.Future[Any]) -> None:
-    """Cancel the work, and wait for its end. A cancellation of this task is raised after that."""
-    if not (isinstance(work, asyncio.Task) and work.cancelling()):
-        work.cancel()
-    cancellation = None
-    while not work.done():
-        try:
-            await asyncio.wait([work])
-        except asyncio.CancelledError as error:
-            cancellation = error
-    if cancellation is not None:
-        raise cancellation
 
 
 class _AsyncTermination(SigtermHandler):
@@ -137,14 +115,14 @@ async def until_terminated(
 
     task = asyncio.create_task(start())
     termination.tasks[task] = stop or task.cancel
+    cancellations = cancellation_count()
     try:
         try:
             result = await task
             if stop is None or not termination.is_requested:
                 return result
         except asyncio.CancelledError:
-            caller = asyncio.current_task()
-            if not termination.is_requested or (caller is not None and caller.cancelling()):
+            if not termination.is_requested or cancellation_count() > cancellations:
                 raise
         await termination.passed_on.wait()
         return None

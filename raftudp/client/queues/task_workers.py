@@ -9,8 +9,9 @@ from contextlib import suppress
 from contextvars import ContextVar, copy_context
 from typing import Any, Final, Generic, TypeVar
 
+from raftudp.client.function_task import FunctionTask, wait_for_end
 from raftudp.client.keys.leases import AsyncLease
-from raftudp.client.locks.async_leader import cancel_and_wait, run_until_lost, until_terminated
+from raftudp.client.locks.async_leader import until_terminated
 from raftudp.client.locks.leader_loop import WrongFunction
 from raftudp.client.queues.job_search import JobSearch
 from raftudp.client.queues.job_state import JobState
@@ -101,7 +102,9 @@ class AsyncWork(Generic[T]):
             try:
                 await self._cancel_workers()
             finally:  # a second cancellation waits for no request
-                await cancel_and_wait(asyncio.gather(*self._workers, return_exceptions=True))
+                workers = asyncio.gather(*self._workers, return_exceptions=True)
+                workers.cancel()
+                await wait_for_end(workers)
             raise
 
         errors = [task.exception() for task in self._workers if not task.cancelled()]
@@ -115,13 +118,6 @@ class AsyncWork(Generic[T]):
                 if not task.cancelling() and self._workers[task].can_be_cancelled:
                     task.cancel()
             await asyncio.wait(running, timeout=CANCEL_POLL_S)
-
-
-def _has_returned(task: asyncio.Future[object]) -> bool:
-    """Whether a task has ended without an error, and was never asked to end."""
-    if not isinstance(task, asyncio.Task) or task.cancelling() or task.cancelled():
-        return False
-    return task.done() and task.exception() is None
 
 
 class _Worker(QueueWorker[AsyncLease, T]):
@@ -141,12 +137,14 @@ class _Worker(QueueWorker[AsyncLease, T]):
         return not self._task.done()
 
     def _is_stop(self, error: BaseException, /) -> bool:
+        return isinstance(error, asyncio.CancelledError) and not self._is_exit(error)
+
+    def _is_exit(self, error: BaseException, /) -> bool:
         # `sys.exit` in the function ends the event loop, and `asyncio.run` then cancels the worker.
         task = self._task
         if task is not None and task.done() and not task.cancelled():
-            if isinstance(task.exception(), SystemExit):
-                return False
-        return isinstance(error, asyncio.CancelledError)
+            return isinstance(task.exception(), SystemExit)
+        return super()._is_exit(error)
 
     async def _rest(self) -> None:
         await self._call.woken.get()
@@ -176,17 +174,14 @@ class _Worker(QueueWorker[AsyncLease, T]):
                     " use `Client`"
                 )
 
-            task = self._task = asyncio.ensure_future(started)
-            is_lost = asyncio.Event()
-            guard = asyncio.create_task(self._guard(job, task, is_lost))
+            running = FunctionTask(started)
+            task = self._task = running.task
             try:
-                await run_until_lost(task, is_lost)
+                await running.wait(until=self._wait_for_loss(job, task))
             except asyncio.CancelledError:
                 # The function can return just before the cancellation arrives. Then it is done.
-                if not (self._is_stopping and _has_returned(task)):
+                if not (self._is_stopping and running.has_succeeded):
                     raise
-            finally:
-                guard.cancel()
 
             try:
                 task.result()
@@ -196,10 +191,10 @@ class _Worker(QueueWorker[AsyncLease, T]):
 
         return job, call
 
-    async def _guard(
-        self, job: JobState[AsyncLease, T], task: asyncio.Future[object], is_lost: asyncio.Event
+    async def _wait_for_loss(
+        self, job: JobState[AsyncLease, T], task: asyncio.Future[object]
     ) -> None:
-        """Set `is_lost` when the user's job function must be cancelled.
+        """Return when the user's job function must be cancelled.
 
         A lost lease alone is not enough, because the function may have caused the loss by blocking
         the event loop or holding the GIL. The function may continue until another worker claims the
@@ -211,4 +206,3 @@ class _Worker(QueueWorker[AsyncLease, T]):
                 await asyncio.wait([task], timeout=EXPIRED_POLL_S)
         if not task.done():
             job._was_told_of_loss = True
-            is_lost.set()

@@ -28,6 +28,7 @@ _REFUSALS: Final = (LeaseNotFound, StoreFull)
 """The errors after which a worker does not retry a request, because the request would fail in the
 same way.
 """
+_EXITED: Final = "the worker ends, because `sys.exit` was called during %s"
 _LOG: Final = logging.getLogger(__name__)
 
 T = TypeVar("T")
@@ -63,6 +64,10 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
     @abstractmethod
     def _is_stop(self, error: BaseException, /) -> bool:
         """Whether this error has interrupted the function because the worker was told to stop."""
+
+    def _is_exit(self, error: BaseException, /) -> bool:
+        """Whether this error means that `sys.exit` was called while the function ran."""
+        return isinstance(error, SystemExit)
 
     @abstractmethod
     async def _rest(self) -> None:
@@ -205,6 +210,8 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
             # A stop is not the job's fault. But a job that calls `sys.exit` must not run for ever.
             if isinstance(error, WrongFunction | KeyboardInterrupt) or self._is_stop(error):
                 await self._give_back(claim, lease)
+            elif self._is_exit(error) and not self._group.is_forked:
+                _LOG.warning(_EXITED, self._describe_attempt(claim))
             raise
 
         if job._was_finish_called and not job._is_finished:

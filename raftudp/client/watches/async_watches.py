@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-from collections.abc import Awaitable, Callable, Generator
+from collections.abc import Awaitable, Callable, Generator, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass
 from typing import Any, Final, Self
 
 from raftudp.client import calls
+from raftudp.client.function_task import FunctionTask, cancellation_count
 from raftudp.client.keys.watches import WatchProgress, WatchStep
 from raftudp.client.results import Change, Value
 from raftudp.client.watches.mirror import MirrorState, OnChange
@@ -19,6 +23,17 @@ RESTARTING: Final = (
     "this mirror was started before the process was forked, or in another event loop, and has no"
     " current contents yet. Call `await mirror` here before you read it"
 )
+_CALLBACK_OF: Final[ContextVar[object]] = ContextVar("mirror", default=None)
+"""The mirror whose `on_change` runs in the current task, or has created that task."""
+
+
+@contextmanager
+def _cancellation_as_error() -> Iterator[None]:
+    """Turn a CancelledError from `on_change` into an ordinary error, which the mirror logs."""
+    try:
+        yield
+    except asyncio.CancelledError as error:
+        raise RuntimeError("the function was cancelled, or awaited a cancelled task") from error
 
 
 def _is_in_loop() -> bool:
@@ -40,8 +55,8 @@ class AsyncWatch(WatchState):
     ) -> None:
         super().__init__(progress, timeout_s)
         self._result_of = ask
-        self._asked: asyncio.Future[Value | ClientError] | None = None
-        """The future of the pending request, which `close` cancels. None between requests."""
+        self._asked: list[asyncio.Future[Value | ClientError]] = []
+        """The futures of the pending requests, one for each caller. `close` cancels them."""
 
     async def __aenter__(self) -> Self:
         await self._begin()
@@ -53,8 +68,8 @@ class AsyncWatch(WatchState):
     async def close(self) -> None:
         """End the iteration, even if another task is waiting for the next change."""
         self._key.is_closed = True
-        if self._asked is not None:
-            self._asked.cancel()
+        for asked in self._asked:
+            asked.cancel()
 
     def __aiter__(self) -> AsyncWatch:
         return self
@@ -69,15 +84,28 @@ class AsyncWatch(WatchState):
         await self._read()
 
     async def _ask(self, operation: WatchStep) -> Value | ClientError:
-        asked = self._asked = asyncio.ensure_future(self._result_of(operation, self._timeout_s))
+        if self._key.is_closed:
+            return ClientError(calls.CLOSED)
+
+        asked = asyncio.ensure_future(self._result_of(operation, self._timeout_s))
+        self._asked.append(asked)
+        cancellations = cancellation_count()
         try:
             return await asked
         except asyncio.CancelledError:
-            if not self._key.is_closed:
+            if not self._key.is_closed or cancellation_count() > cancellations:
                 raise
             return ClientError(calls.CLOSED)
         finally:
-            self._asked = None
+            self._asked.remove(asked)
+
+
+@dataclass
+class _Start:
+    """The loading of a mirror's first contents, which all callers of `await mirror` share."""
+
+    task: asyncio.Task[None]
+    waiters: int = 0
 
 
 class TaskMirror(MirrorState[AsyncWatch, K, V]):
@@ -93,6 +121,9 @@ class TaskMirror(MirrorState[AsyncWatch, K, V]):
     ) -> None:
         super().__init__(form, start_watch, on_change, wait=wait)
         self._task: asyncio.Task[None] | None = None
+        """The task that loads the first contents, and then the one that reads the changes. None if
+        the mirror is not started.
+        """
 
     @property
     def _is_abandoned(self) -> bool:
@@ -113,32 +144,75 @@ class TaskMirror(MirrorState[AsyncWatch, K, V]):
         self._is_restarting = True
         self._failure = None
         self._reset()
+
+        has_tried = self._has_tried
         self._task = asyncio.create_task(self._follow())
-        self._task.add_done_callback(lambda _: self._has_tried.set())
+        self._task.add_done_callback(lambda _: has_tried.set())
 
     def _reset(self) -> None:
         self._has_tried: asyncio.Event = asyncio.Event()
+        self._start: _Start | None = None
+        """The loading of the first contents, while callers wait for it."""
+        self._stopped: asyncio.Task[None] | None = None
+        """The task that `_stop` has cancelled last. It runs until `on_change` has ended."""
         super()._reset()
+
+    @property
+    def _is_in_callback(self) -> bool:
+        """Whether the caller is a running `on_change`, or a task that it has created. Such a caller
+        must not wait for the mirror's task, which may be waiting for it.
+        """
+        return self._notifier is not None and _CALLBACK_OF.get() is self
 
     async def __aenter__(self) -> Self:
         if self._is_abandoned:
             self._restart()
+        if self._is_in_callback:
+            return self
 
-        if self._task is not None:
-            if self._is_restarting and self._waits:
-                await self._has_tried.wait()
-                self._require_contents()
-            self._is_restarting = False
-        else:
-            if self._is_forked:
-                self._reset()
-            if self._is_closed.is_set():  # it is used again
-                self._watch = self._start_watch()
-                self._is_closed.clear()
-            if self._waits:
-                await self._read_contents()
-            self._task = asyncio.create_task(self._follow())
+        await self._wait_until_stopped()
+        if self._task is None:
+            self._begin()
+
+        if self._start is not None:
+            await self._wait_for_start(self._start)
+        elif self._is_restarting and self._waits:
+            await self._has_tried.wait()
+            self._require_contents()
+        self._is_restarting = False
         return self
+
+    def _begin(self) -> None:
+        """Start a mirror that is new, was closed, or whose last start did not succeed."""
+        if self._is_forked:
+            self._reset()
+        self._watch = self._start_watch()
+        self._is_closed.clear()
+
+        if self._waits:
+            self._task = asyncio.create_task(self._read_contents())
+            self._start = _Start(self._task)
+        else:
+            self._task = asyncio.create_task(self._follow())
+
+    async def _wait_for_start(self, start: _Start) -> None:
+        """Wait for the first contents. The first caller that gets them starts the updates."""
+        start.waiters += 1
+        try:
+            await asyncio.wait([start.task])
+            if start.task.cancelled():
+                self._require_contents()
+                return
+            start.task.result()
+
+            if self._start is start:
+                self._start = None
+                self._task = asyncio.create_task(self._follow())
+        finally:
+            start.waiters -= 1
+            # No block was entered, so none would close the mirror.
+            if self._start is start and not start.waiters:
+                await self._stop()
 
     def __await__(self) -> Generator[Any, None, Self]:
         return self.__aenter__().__await__()
@@ -149,31 +223,57 @@ class TaskMirror(MirrorState[AsyncWatch, K, V]):
     def _caller(self) -> object:
         return asyncio.current_task()
 
+    def _require_syncable(self) -> None:
+        super()._require_syncable()
+        if self._task is None or self._is_abandoned:
+            self._restart()
+
     async def sync(self, timeout: float | None = None) -> None:
         """As `Mirror.sync`. It starts a mirror that was not started yet."""
         timeout_s = calls.call_timeout(timeout, self._watch._timeout_s)
         self._require_syncable()
-        if self._task is None or self._is_abandoned:
-            self._restart()
         await self._sync(timeout_s)
 
     async def close(self) -> None:
         """Stop the updates. The contents can still be read."""
-        is_abandoned = self._is_abandoned
-        task = self._task
-        self._task = None
-        if is_abandoned:
+        if self._is_abandoned:
+            self._task = self._start = None
             self._close_copy()
-        elif task is not None:
+        elif self._task is not None:
             self._is_closed.set()
-            watch = self._watch
-            task.cancel()
-            await asyncio.wait([task])
-            await watch.close()
+            await self._stop()
+        else:
+            await self._wait_until_stopped()
+
+    async def _stop(self) -> None:
+        """Cancel the mirror's task, and wait for its end."""
+        assert self._task is not None, "the mirror is started"
+        self._stopped = self._task
+        self._task = self._start = None
+
+        self._stopped.cancel()
+        await self._watch.close()
+        await self._wait_until_stopped()
+
+    async def _wait_until_stopped(self) -> None:
+        while self._stopped is not None and not self._stopped.done() and not self._is_in_callback:
+            if self._stopped.get_loop() is not asyncio.get_running_loop():
+                return
+            await asyncio.wait([self._stopped])
 
     async def _notify(self, on_change: OnChange[K, V]) -> None:
-        if inspect.isawaitable(result := on_change(self.copy())):
-            await result
+        _CALLBACK_OF.set(self)
+        with _cancellation_as_error():
+            result = on_change(self.copy())
+        if not inspect.isawaitable(result):
+            return
+
+        # With a task of its own, the function's cancellations differ from those of the mirror.
+        call = FunctionTask(result)
+        self._notifier = call.task
+        await call.wait()
+        with _cancellation_as_error():
+            call.task.result()
 
     async def _pause(self, seconds: float) -> None:
         await asyncio.sleep(seconds)

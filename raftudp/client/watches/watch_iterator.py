@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import copy
+import threading
 from abc import ABC, abstractmethod
-from typing import Self
+from typing import Final, Self
 
 from raftudp.client import calls
 from raftudp.client.client_base import ClientBase, follow_up
@@ -12,8 +14,13 @@ from raftudp.client.coroutines import run_blocking
 from raftudp.client.keys.watches import WatchProgress, WatchStep
 from raftudp.client.not_copied import NotCopied
 from raftudp.client.results import Change, Value
-from raftudp.errors import ClientError
+from raftudp.errors import ClientError, NoAnswer, NotDone
 from raftudp.formats.wire.forks import fork_count
+
+NOT_BEGUN: Final = (
+    "the watch could not begin with its `with` block, and the next read begins it. When the block"
+    " was entered: "
+)
 
 
 class WatchState(NotCopied, ABC):
@@ -26,6 +33,10 @@ class WatchState(NotCopied, ABC):
         self._fork_count = fork_count()
         self._first_result: Value | ClientError | None = None
         """The result of `_begin`, until the first read takes it."""
+        self._answer_count = 0
+        """How many answers `_progress` has received."""
+        self._lock = threading.RLock()
+        """The lock under which threads change `_progress`. It is never held during a request."""
 
     def _require_process(self) -> None:
         """Raise ClientError in a forked process. Otherwise parent and child would both handle the
@@ -49,29 +60,51 @@ class WatchState(NotCopied, ABC):
 
         try:
             self._require_process()
-            self._first_result = await self._ask(self._progress.next_request(self._timeout_s))
+            result = await self._ask(self._progress.next_request(self._timeout_s))
         except ClientError as error:
-            self._first_result = error
+            result = error
+
+        if isinstance(result, NoAnswer | NotDone):
+            result = _not_begun(result)
+        if self._first_result is None:  # two blocks can begin at once
+            self._first_result = result
 
     async def _read(self) -> None:
         self._require_process()
-        value = self._first_result
-        self._first_result = None
-        if value is None:
+        answer_count = self._answer_count
+        value = None
+        if self._first_result is None:
             value = await self._ask(self._progress.next_request(self._timeout_s))
 
         self._require_process()  # a task or a greenlet can survive a fork
-        if not isinstance(value, ClientError):
+        with self._lock:
+            # Otherwise another reader has got the answer to the same request.
+            if answer_count == self._answer_count:
+                self._receive(value)
+
+    def _receive(self, value: Value | ClientError | None) -> None:
+        """Take in the result of `_begin`, or else the reader's own answer. That result is dropped
+        if another reader has begun the watch meanwhile.
+        """
+        first_result = self._first_result
+        self._first_result = None
+        if first_result is not None and not self._progress.has_begun:
+            value = first_result
+
+        if isinstance(value, ClientError):
+            if not self._key.is_closed:
+                raise value
+        elif value is not None:
             self._progress.receive(value)
-        elif not self._key.is_closed:
-            raise value
+            self._answer_count += 1
 
     def _take(self, end: type[Exception]) -> Change | None:
         """The next change, or None if more must be read. Raises `end` after `close`."""
         if self._key.is_closed:
             raise end
         self._require_process()
-        return self._progress.next_change()
+        with self._lock:
+            return self._progress.next_change()
 
     @property
     def position(self) -> str | None:
@@ -109,7 +142,15 @@ class WatchState(NotCopied, ABC):
         contains only some of the changes of a revision.
         """
         self._require_process()
-        return list(iter(self._progress.next_change, None))
+        with self._lock:
+            return list(iter(self._progress.next_change, None))
+
+
+def _not_begun(cause: ClientError) -> ClientError:
+    """Return an error like `cause`, whose text says that it is from the start of the block."""
+    error = copy.copy(cause)
+    error.args = (NOT_BEGUN,)
+    return error.because(cause)
 
 
 class Watch(WatchState):
@@ -135,8 +176,8 @@ class Watch(WatchState):
         super().__init__(progress, timeout_s)
         self._client = client
         self._thread = thread
-        self._outcome: ResultQueue | None = None
-        """The queue that receives the result of the pending request. None between requests."""
+        self._outcomes: list[ResultQueue] = []
+        """The queues that receive the results of the pending requests, one for each caller."""
 
     def __enter__(self) -> Self:
         run_blocking(self._begin)
@@ -148,8 +189,9 @@ class Watch(WatchState):
     def close(self) -> None:
         """End the iteration, even if another thread is waiting for the next change."""
         self._key.is_closed = True
-        outcome = self._outcome
-        if outcome is not None and self._fork_count == fork_count():
+        if self._fork_count != fork_count():
+            return
+        for outcome in self._outcomes.copy():
             outcome.put(ClientError(calls.CLOSED))
             self._thread.interrupt(outcome)
 
@@ -168,7 +210,7 @@ class Watch(WatchState):
     async def _ask(self, operation: WatchStep) -> Value | ClientError:
         follow_up(self._client)
         outcome: ResultQueue = self._thread.new_queue()
-        self._outcome = outcome
+        self._outcomes.append(outcome)
         try:
             if self._key.is_closed:
                 outcome.put(ClientError(calls.CLOSED))
@@ -181,5 +223,5 @@ class Watch(WatchState):
             self._thread.interrupt(outcome)
             raise
         finally:
-            self._outcome = None
+            self._outcomes.remove(outcome)
         return value

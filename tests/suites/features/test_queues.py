@@ -445,9 +445,15 @@ def test_ctrl_c_shows_no_code_of_an_idle_worker(
     [(Client, SystemExit), (Client, asyncio.CancelledError), (AsyncClient, SystemExit)],
 )
 def test_a_job_that_ends_its_worker_uses_an_attempt(
-    cluster: RealCluster, other: Client, kind: type, error: type[BaseException]
+    cluster: RealCluster,
+    other: Client,
+    caplog: pytest.LogCaptureFixture,
+    kind: type,
+    error: type[BaseException],
 ) -> None:
-    """Otherwise it would stay the first job, and end every worker."""
+    """Otherwise it would stay the first job, and end every worker. `sys.exit` prints nothing, so
+    the log names the job.
+    """
 
     def run(_: object) -> None:
         raise error
@@ -457,10 +463,13 @@ def test_a_job_that_ends_its_worker_uses_an_attempt(
             await drain(client.queue("q/", int, ttl=LONG_S), run)
 
     queue = other.queue("q/", int, ttl=LONG_S)
-    queue.put(1)
+    job_id = queue.put(1)
     with pytest.raises(error):
         drain(queue, run) if kind is Client else asyncio.run(main())
+
     assert queue.counts() == (0, 1, 0)
+    exits = [line for line in caplog.messages if "`sys.exit`" in line and job_id in line]
+    assert len(exits) == (1 if error is SystemExit else 0)
 
 
 @tries("StoreFull")

@@ -90,8 +90,9 @@ def test_the_first_read_raises_the_error_of_the_start(
     finally:
         cluster.resume("ss-0")
 
-    with pytest.raises(NoAnswer):
+    with pytest.raises(NoAnswer, match="could not begin with its `with` block") as raised:
         done(following(watch))
+    assert "the next read begins it" in str(raised.value) and raised.value.reason
 
     for _ in until_timeout():
         with suppress(NoAnswer):  # the timeout is short for a busy machine

@@ -19,7 +19,7 @@ from tests.marks import thorough
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
 PROGRAM = """
-import asyncio, os, signal, threading
+import asyncio, contextlib, os, signal, threading
 from raftudp import AsyncClient, Client
 from raftudp.client.locks import termination
 
@@ -54,6 +54,11 @@ async def work_async(held):
         print("stopped", flush=True)
 
 async def main():
+    # Before Python 3.13, a failed TaskGroup leaves the count of `cancelling()` at 1 too.
+    asyncio.current_task().cancel()
+    with contextlib.suppress(asyncio.CancelledError):
+        await asyncio.sleep(0)
+
     async with AsyncClient({servers!r}, key={key!r}) as client:
         return await client.run_as_leader("n", work_async, ttl=600)
 
