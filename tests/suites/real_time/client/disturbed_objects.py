@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import suppress
 from typing import Any
 
 from raftudp.core.store.commands import Put
-from raftudp.errors import ClientError
+from raftudp.errors import ClientError, LockLost
 from tests.suites.real_time.client.stepped_loop import SteppedLoop
 from tests.suites.real_time.client.user_functions import Call
 
@@ -220,7 +221,8 @@ class AcquiredLock(Lock):
         try:
             await self.call_function()
         finally:
-            await self.lock.release()
+            with suppress(LockLost):  # an error in `finally` would replace the cancellation
+                await self.lock.release()
 
 
 class Leader(Lock):

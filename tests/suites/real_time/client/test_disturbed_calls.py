@@ -2,6 +2,7 @@
 
 A row of `TABLE` has an object, what the user's function does, and events. Each combination runs
 once for each turn of the event loop until the object is steady, with the event after that turn.
+`WHOLE_TABLE` takes minutes, so it belongs to the second tier.
 """
 
 from __future__ import annotations
@@ -12,7 +13,6 @@ from itertools import product
 
 import pytest
 
-from tests.marks import thorough
 from tests.suites.real_time.client import disturbed_objects as objects
 from tests.suites.real_time.client.stepped_loop import SteppedLoop
 from tests.suites.real_time.client.user_functions import (
@@ -58,7 +58,7 @@ TABLE = [
     (objects.Mirror, SELF_CANCELLING, ["close"]),
     (objects.TypedMirror, SLOW, ["start+cancel"]),
 ]
-THOROUGH_TABLE = [
+WHOLE_TABLE = [
     (objects.Leader, FUNCTIONS, OF_HOLDERS),
     (objects.Worker, FUNCTIONS, [*OF_HOLDERS, "stop", "stop+cancel"]),
     (objects.Lock, FUNCTIONS, OF_HOLDERS),
@@ -80,7 +80,11 @@ def combinations(table: list[tuple]) -> Iterator[tuple]:
 
 
 EVERYDAY = list(combinations(TABLE))
-FURTHER = [case for case in combinations(THOROUGH_TABLE) if case not in EVERYDAY]
+FURTHER = [
+    pytest.param(*case, marks=pytest.mark.release)
+    for case in combinations(WHOLE_TABLE)
+    if case not in EVERYDAY
+]
 
 
 def disturb(kind: type[objects.Program], function: objects.Function, event: str, turn: int) -> bool:
@@ -98,7 +102,7 @@ def disturb(kind: type[objects.Program], function: objects.Function, event: str,
         return was_steady
 
 
-@pytest.mark.parametrize(("kind", "function", "event"), [*EVERYDAY, *thorough(*FURTHER)])
+@pytest.mark.parametrize(("kind", "function", "event"), [*EVERYDAY, *FURTHER])
 def test_an_event_after_any_turn_does_no_harm(kind, function, event):
     for turn in range(TURNS_MAXIMUM):
         try:
