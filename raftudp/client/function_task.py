@@ -8,8 +8,17 @@ The task's own `cancelling()` does not show whether the function was told to end
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Awaitable, Coroutine
 from typing import Any, Final, Generic, TypeVar
+
+SLOW_END_S: Final = 10.0
+"""Seconds after which a cancelled function that still runs causes a warning."""
+_STILL_RUNS: Final = (
+    "a function still runs %g s after it was cancelled. It may have swallowed the CancelledError,"
+    " as a failing TaskGroup does before Python 3.13: %r"
+)
+_LOG: Final = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
@@ -48,7 +57,16 @@ class FunctionTask(Generic[T]):
 
             for helper in helpers:
                 helper.cancel()
+            if not self.task.done():
+                await self._wait_after_cancellation()
+
+    async def _wait_after_cancellation(self) -> None:
+        loop = asyncio.get_running_loop()
+        warning = loop.call_later(SLOW_END_S, _LOG.warning, _STILL_RUNS, SLOW_END_S, self.task)
+        try:
             await wait_for_end(self.task)
+        finally:
+            warning.cancel()
 
 
 def _is_cancelling(task: object) -> bool:

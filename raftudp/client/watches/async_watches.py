@@ -159,15 +159,15 @@ class TaskMirror(MirrorState[AsyncWatch, K, V]):
 
     @property
     def _is_in_callback(self) -> bool:
-        """Whether the caller is a running `on_change`, or a task that it has created. Such a caller
-        must not wait for the mirror's task, which may be waiting for it.
+        """Whether the caller is a running `on_change`, or a task that it has created. The mirror's
+        task may be waiting for such a caller.
         """
         return self._notifier is not None and _CALLBACK_OF.get() is self
 
     async def __aenter__(self) -> Self:
         if self._is_abandoned:
             self._restart()
-        if self._is_in_callback:
+        if self._task is not None and self._is_in_callback:
             return self
 
         await self._wait_until_stopped()
@@ -242,7 +242,7 @@ class TaskMirror(MirrorState[AsyncWatch, K, V]):
         elif self._task is not None:
             self._is_closed.set()
             await self._stop()
-        else:
+        elif not self._is_in_callback:
             await self._wait_until_stopped()
 
     async def _stop(self) -> None:
@@ -256,7 +256,9 @@ class TaskMirror(MirrorState[AsyncWatch, K, V]):
         await self._wait_until_stopped()
 
     async def _wait_until_stopped(self) -> None:
-        while self._stopped is not None and not self._stopped.done() and not self._is_in_callback:
+        if self._notifier is self._caller():  # `on_change` can't wait for its own end
+            return
+        while self._stopped is not None and not self._stopped.done():
             if self._stopped.get_loop() is not asyncio.get_running_loop():
                 return
             await asyncio.wait([self._stopped])
