@@ -18,6 +18,7 @@ from raftudp.client.steps import AdminSteps
 from raftudp.common.program import examples
 from raftudp.operations.administration import quorum_recovery as recovery
 from raftudp.operations.administration.administrative_command import CommandSettings
+from raftudp.system.kubernetes.stuck_pods import find_missing_pods
 from raftudp.system.marker.locations import marker_at
 from raftudp.system.network.addresses import parse_named_servers
 from raftudp_shell.printing.output import Output
@@ -70,9 +71,12 @@ def recover(
 ) -> None:
     """Continue a cluster that has lost its quorum, with the data of one server.
 
-    This shows what will be done, and asks for the cluster ID. It refuses if a majority may still
-    have its data, or if another server has more recent data. You can interrupt it at any point and
-    run it again.
+    This shows what will be done, and asks for the cluster ID. It refuses if a majority still has
+    its data, or if another server has more recent data. You can interrupt it at any point and run
+    it again.
+
+    Each known server must answer, or be named by --gone. Known are the servers in --servers, in the
+    marker file, and in the membership of any server that answers.
 
     Each recovery starts a new recovery epoch. This is a number: 1 for a new cluster, 2 after the
     first recovery. Data from an earlier epoch is no longer used.
@@ -86,12 +90,15 @@ def recover(
             )
 
         expected = parse_named_servers(servers)
+        settings = CommandSettings(
+            timeout, output.note, optional_text(key_file), without_pods=find_missing_pods(marker)
+        )
         with client_of(expected, key_file, marker) as client:
             recovered = recovery.recover(
                 expected,
                 marker_at(marker),
                 AdminSteps(client),
-                CommandSettings(timeout, output.note, optional_text(key_file)),
+                settings,
                 survivor=survivor,
                 gone=gone,
                 confirm=confirming(yes, output),

@@ -346,6 +346,11 @@ def answers(outcomes: Mapping[str, Value | ClientError], kind: type[ValueT]) -> 
     return {server: outcome for server, outcome in outcomes.items() if isinstance(outcome, kind)}
 
 
+def status_answers(outcomes: Mapping[str, Reported | ClientError]) -> dict[str, StatusAnswer]:
+    """The answers among the results of `ask_status`, by address."""
+    return {at: each.answer for at, each in outcomes.items() if isinstance(each, Reported)}
+
+
 def reported(outcomes: Mapping[str, Value | ClientError]) -> dict[str, Reported | ClientError]:
     """Convert the outcomes of status requests to the result of `Client.ask_status`."""
     return {

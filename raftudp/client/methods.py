@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from datetime import timedelta
 from functools import partial
 from itertools import islice
@@ -503,27 +504,41 @@ async def explain(client: ClientBase, *, timeout: float | None) -> Explanation:
     while True:
         has_waited = monotonic_s() >= deadline
         reports = await _reports(client, timeout)
-        answering: list[str] = [address_of_sender(report) for report in reports if report.answer]
-        told = (
-            await _answers(client, ask_diagnosis, DiagnosisAnswer, answering),
-            await _answers(client, ask_history, HistoryAnswer, answering),
-        )
         asked = Evidence(
             reports,
             client._places,
-            *told,
             used_cluster=client.cluster_id,
             has_waited=has_waited,
             status_wait_us=int(wait_s * 1_000_000),
         )
-        if asked.is_open:
-            with suppress(ClientError):
-                items = await explanation.list_certificates(partial(list_keys, client))
-                asked = explanation.with_certificates(asked, items)
-        evidence = await client._raftudp_run_slow(partial(explanation.completed, asked))
+        evidence = await _with_details(client, asked)
+
+        known = explanation.known_servers(reports, evidence)
+        while known is not None and (unasked := known.unasked()):
+            outcomes = await ask_status(client, list(unasked), timeout=wait_s)
+            known.add(unasked, calls.status_answers(outcomes))
+        if extended := explanation.with_known_servers(asked, known):
+            evidence = await _with_details(client, extended)
+
         if found := explanation.unless_electing(evidence):
             return found
         await client._raftudp_sleep(explanation.PAUSE_S)
+
+
+async def _with_details(client: ClientBase, asked: Evidence) -> Evidence:
+    """Add to the status of the servers what else they, the marker file and the pods tell."""
+    from raftudp.client.inspection import explanation  # see `explain`
+
+    answering: list[str] = [address_of_sender(report) for report in asked.reports if report.answer]
+    diagnoses = await _answers(client, ask_diagnosis, DiagnosisAnswer, answering)
+    histories = await _answers(client, ask_history, HistoryAnswer, answering)
+    evidence = replace(asked, diagnoses=diagnoses, histories=histories)
+
+    if evidence.is_open:
+        with suppress(ClientError):
+            items = await explanation.list_certificates(partial(list_keys, client))
+            evidence = explanation.with_certificates(evidence, items)
+    return await client._raftudp_run_slow(partial(explanation.completed, evidence))
 
 
 async def feature_level(client: ClientBase, *, timeout: float | None) -> FeatureLevel:

@@ -226,6 +226,15 @@ REMOVED = Case(
     "To finish the removal, stop its process, or remove its service or pod. `member add {servers}`"
     " would undo the removal.",
 )
+FORMER_MEMBERS = Case(
+    "removed",
+    "The cluster works: {leader} leads, and its members are {members}. It needs no recovery. But"
+    " {servers} at {addresses} {servers:is no longer a member, and does|are no longer members, and"
+    " do} not know that.",
+    "Stop {servers:it|them}, and erase {servers:its data directory|their data directories}. Give"
+    " all programs the current list of servers: {current}",
+    is_urgent=True,
+)
 UNDO_REMOVAL = Case(
     "",
     "",
@@ -525,7 +534,7 @@ REMOVE_WITHOUT_POD = Case(
     "",
     "",
     purpose="To remove the member {servers} without starting a pod",
-    command=lambda it: commands.in_shell(*it.site, f"member remove {it.servers[0]}"),
+    command=lambda it: commands.asking(it.site, "member", "remove", it.servers[0]),
 )
 FREE_NAME = UNDO_REMOVAL._replace(purpose="Then, to free its name for a later scale-up")
 
@@ -678,11 +687,6 @@ NEWER_COPY_POSSIBLE = QUORUM_LOST._replace(
     step="{check}{survivor} has a copy of the data " + _UP_TO + ". {silence}, and may have newer"
     " data.",
     command=None,
-)
-START_SILENT_FIRST = Case(
-    "",
-    "But {servers} {servers:does|do} not answer, and may have newer data.",
-    "If you can, start or reach {servers:it|them} first: a recovery may then be unnecessary.",
 )
 SAVE_COPY = Case("", "", "", "To save the data of {survivor} first", commands.member_backup)
 NO_ROLLOUT = Case("", "Do not restart or deploy replicas until the cluster is recovered.")
@@ -843,10 +847,6 @@ RECOVERED_BEFORE = Case(
 )
 MAY_HAVE_QUORUM = MAY_HAVE_DATA._replace(
     problem="Nothing was changed. No majority answers with its data."
-)
-EARLIER_EPOCH = MAY_HAVE_DATA._replace(
-    problem="Nothing was changed. The servers that answer only have data from before the latest"
-    " recovery."
 )
 NEWER_COPY = Case(
     "quorum-lost",

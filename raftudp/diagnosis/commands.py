@@ -108,6 +108,13 @@ def in_shell(servers: NamedAddresses, places: Places, line: str) -> CommandLine:
     return shell_command(servers, places, "-c", line)
 
 
+def asking(site: Site, *words: str) -> CommandLine:
+    """Like `in_shell`, for a command that may ask for confirmation. `-c` never asks."""
+    if site.places.prompt is not Prompt.TERMINAL:
+        return CommandLine(shlex.join(words))
+    return client_command(site, *words)
+
+
 def start_command(names: Iterable[str]) -> CommandLine:
     """The command that starts the named servers in the shell of `raftudp up`."""
     return CommandLine(shlex.join(["start", *names]))

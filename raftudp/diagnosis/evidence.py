@@ -116,6 +116,10 @@ class Evidence:
     """The servers in the client's list that have left the cluster and have no pod. They are omitted
     from `reports`.
     """
+    silent_namesakes: Sequence[str] = ()
+    """The addresses of silent servers whose name answers at another address. They are omitted from
+    `reports`, and their address serves as their name.
+    """
     declared_gone: Collection[str] = ()
     """Silent servers whose data the administrator has declared permanently lost."""
     has_waited: bool = False
@@ -210,9 +214,18 @@ class Evidence:
         return {s.name: s.address for best in self.newest[:1] for s in best.membership.members}
 
     @cached_property
+    def possible_members(self) -> set[str]:
+        """The names that the marker file, or any replica that answers, calls a member."""
+        names = {name for name, _ in self.marker.servers} if self.marker else set()
+        for answer in filter(None, (report.answer for report in self.reports)):
+            names.update(member.name for member in answer.membership.members)
+        return names
+
+    @cached_property
     def names(self) -> dict[str, str]:
         """The name of each server that was asked, by address; the address if none is known."""
-        known = {address: name for name, address in self.members.items()}
+        known = {address: name for name, address in self.places.known_in_pod or ()}
+        known |= {address: name for name, address in self.members.items()}
         known |= {r.server: r.name for r in self.reports if r.name and r.name != r.server}
         return {report.server: known.get(report.server, report.server) for report in self.reports}
 
@@ -223,7 +236,8 @@ class Evidence:
         asked |= {r.name: r.server for r in self.reports if r.name and r.name != r.server}
         answered = {report.answer.name: report.server for report in self.reports if report.answer}
         unasked = {name: address for name, address in self.members.items() if name not in asked}
-        return asked | answered | unasked
+        namesakes = {address: address for address in self.silent_namesakes}
+        return asked | answered | unasked | namesakes
 
     @cached_property
     def site(self) -> Site:

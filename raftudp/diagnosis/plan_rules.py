@@ -9,7 +9,6 @@ from raftudp.common.sentences import Names
 from raftudp.diagnosis import advice, plans, versions
 from raftudp.diagnosis.cluster_rules.silent_servers import at_addresses
 from raftudp.diagnosis.cluster_rules.without_data import data_elsewhere, replace_without, total_loss
-from raftudp.diagnosis.cluster_rules.without_leader import blocking_recovery
 from raftudp.diagnosis.commands import Site, start_command
 from raftudp.diagnosis.evidence import Evidence, has_log, log_end
 from raftudp.diagnosis.finding import Finding
@@ -124,8 +123,8 @@ def _unchanged(found: Finding | None) -> Finding | None:
 
 
 def _recover(evidence: Evidence, survivor: str) -> Finding | None:
-    """Return the objection to a recovery from `survivor`, or None. The quorum must be lost, and no
-    server that answers may have newer data than `survivor`.
+    """Return the objection to a recovery from `survivor`, or None. The quorum must be lost, each
+    known server must answer or be gone, and none may have newer data than `survivor`.
     """
     site = evidence.site
     marker = evidence.marker
@@ -152,7 +151,8 @@ def _recover(evidence: Evidence, survivor: str) -> Finding | None:
         return case.found(site, gone, survivor=earlier)
 
     newest = [answer.name for answer in evidence.newest]
-    if silent := blocking_recovery(evidence):
+    # The newest membership may be out of date, so a count of its silent voters proves nothing.
+    if silent := evidence.may_have_data:
         advised = survivor if survivor in newest else best.name
         return _silent_may_have_data(evidence, silent, advised)
 
@@ -181,10 +181,9 @@ def _silent_may_have_data(evidence: Evidence, silent: Sequence[str], survivor: s
     """Return the objection to a recovery that the `silent` servers prevent."""
     if heard := evidence.still_heard(silent):
         return at_addresses(advice.STILL_HEARD, evidence, heard)
-    case = advice.EARLIER_EPOCH if Voters(evidence).is_quorum_lost() else advice.MAY_HAVE_QUORUM
     gone = sorted({*evidence.gone, *silent})
     last = advice.RECOVER_WITHOUT.found(evidence.site, gone, survivor=survivor)
-    return case.found(servers=silent)._replace(footnote=str(last))
+    return advice.MAY_HAVE_QUORUM.found(servers=silent)._replace(footnote=str(last))
 
 
 def _finish_recovery(evidence: Evidence, survivor: str) -> Finding | None:

@@ -8,23 +8,20 @@ from dataclasses import replace
 from raftudp.diagnosis import advice
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.reports import failure_report
+from raftudp.diagnosis.voters import Voters
 from raftudp.system.marker.content import MarkerState
 
 
 def with_missing_pods(evidence: Evidence, without_pod: Collection[str]) -> Evidence:
     """Return a copy of the evidence that records that the servers in `without_pod` have no pod.
 
-    A member without a pod is reported as failed, and waiting will not bring it back. A non-member
-    without a pod has left the cluster, and appears only in an outdated list of servers.
+    A member without a pod is reported as failed, and waiting will not bring it back. A server
+    without a pod has left the cluster if neither the marker file nor a replica calls it a member.
+    It appears only in an outdated list of servers.
     """
-    marker = evidence.marker
-    members = evidence.members
-    is_recorded = marker is not None and marker.state is not MarkerState.RECOVERING
-    if not members:
-        members = dict(marker.servers) if marker and is_recorded else evidence.addresses
-
+    members = _members(evidence)
     missing = [name for name in without_pod if name in members]
-    left = [] if evidence.newest else [name for name in without_pod if name not in members]
+    left = [name for name in without_pod if name not in members]
     reports = [
         failure_report(report.server, name, advice.HINT_NO_POD, advice.MEMBERS_WITHOUT_PODS.cause)
         if name in missing
@@ -33,7 +30,19 @@ def with_missing_pods(evidence: Evidence, without_pod: Collection[str]) -> Evide
         if (name := evidence.names[report.server]) not in left
     ]
 
-    # The pod's settings name servers that have left, so commands must name the servers themselves.
-    is_listed = evidence.places.known_in_pod is not None and left
+    # `init` and `restore` need all listed servers, so they can't use the pod's own list.
+    is_listed = evidence.places.known_in_pod is not None and left and not evidence.newest
     places = evidence.places._replace(known_in_pod=()) if is_listed else evidence.places
     return replace(evidence, reports=reports, places=places, without_pod=missing, left=left)
+
+
+def _members(evidence: Evidence) -> Collection[str]:
+    """Return the names of the servers that may still be members."""
+    if evidence.leader is not None and Voters(evidence).have_majority():
+        return evidence.members  # the marker file and the other replicas can only be behind
+
+    marker = evidence.marker
+    is_recorded = marker is not None and marker.state is not MarkerState.RECOVERING
+    if evidence.newest or is_recorded:
+        return evidence.possible_members
+    return evidence.addresses

@@ -8,8 +8,10 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final, Protocol, TypeVar
 
+from raftudp.client.calls import STATUS_TIMEOUT_S, status_answers
 from raftudp.client.connection.listening import listening
 from raftudp.client.inspection.directory import address_of_sender
+from raftudp.client.results import Reported
 from raftudp.common.clock import monotonic_s
 from raftudp.core.store.keys.items import Item
 from raftudp.diagnosis.advice import ELECTION
@@ -19,6 +21,7 @@ from raftudp.diagnosis.cluster_rules.order import diagnose_cluster
 from raftudp.diagnosis.environment import is_started_by_up
 from raftudp.diagnosis.evidence import Evidence, LocalProcesses
 from raftudp.diagnosis.finding import Finding
+from raftudp.diagnosis.known_servers import KnownServers
 from raftudp.diagnosis.places import Places
 from raftudp.diagnosis.reports import Explanation, ServerReport
 from raftudp.diagnosis.scaled_down import with_missing_pods
@@ -49,6 +52,11 @@ class DiagnosedCluster(Protocol):
     @property
     def cluster_id(self) -> bytes | None:
         """The ID of the cluster that the client has used."""
+
+    def ask_status(
+        self, servers: Sequence[str], *, timeout: float
+    ) -> Mapping[str, Reported | ClientError]:
+        """The status of these servers, or an error for each."""
 
     def ask_diagnosis(self, servers: Iterable[str]) -> Mapping[str, DiagnosisAnswer]:
         """What these servers know about their machines and connections."""
@@ -98,14 +106,48 @@ def gather(
 
     With `votes`, also collect refused votes and the reports of gateways, which only `why` shows.
     """
-    answering = [address_of_sender(report) for report in reports if report.answer is not None]
+    asked = Evidence(reports, places, used_cluster=client.cluster_id, processes=processes)
+    evidence = _with_details(client, asked, votes=votes)
+
+    known = known_servers(reports, evidence)
+    while known is not None and (unasked := known.unasked()):
+        outcomes = client.ask_status(list(unasked), timeout=STATUS_TIMEOUT_S)
+        known.add(unasked, status_answers(outcomes))
+
+    if extended := with_known_servers(asked, known):
+        return _with_details(client, extended, votes=votes)
+    return evidence
+
+
+def _with_details(client: DiagnosedCluster, asked: Evidence, *, votes: bool) -> Evidence:
+    """Add to the status of the servers what else they, the marker file and the pods tell."""
+    answering = [address_of_sender(report) for report in asked.reports if report.answer is not None]
     diagnoses = client.ask_diagnosis(answering)
     histories = client.ask_history(answering) if votes else {}
 
-    asked = Evidence(
-        reports, places, diagnoses, histories, used_cluster=client.cluster_id, processes=processes
-    )
-    return completed(with_reports(client, asked) if votes else asked)
+    evidence = replace(asked, diagnoses=diagnoses, histories=histories)
+    return completed(with_reports(client, evidence) if votes else evidence)
+
+
+def known_servers(reports: Sequence[ServerReport], evidence: Evidence) -> KnownServers | None:
+    """Return the known servers, if the diagnosis of `reports` must ask those of the marker file
+    too. Servers that answer, but know no working leader, may be the remains of a cluster that has
+    moved.
+    """
+    if evidence.marker is None or evidence.processes or evidence.is_open or not evidence.answers:
+        return None
+    return KnownServers(reports, evidence.marker.servers)
+
+
+def with_known_servers(asked: Evidence, known: KnownServers | None) -> Evidence | None:
+    """Return `asked` with the reports of all known servers, or None if these add nothing."""
+    if known is None:
+        return None
+
+    extended = replace(asked, reports=known.reports, silent_namesakes=known.silent_namesakes)
+    is_news = known.reports != list(asked.reports) or extended.silent_namesakes
+    # If no server has data, the advice itself names the servers that the user's list lacks.
+    return extended if is_news and extended.newest else None
 
 
 def with_reports(client: DiagnosedCluster, evidence: Evidence) -> Evidence:

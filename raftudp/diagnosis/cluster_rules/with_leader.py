@@ -36,6 +36,7 @@ from raftudp.diagnosis.wait_figures import DISK_WAIT, STOP_LEFT
 from raftudp.formats.wire import replica_states
 from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.system.marker.content import MarkerState
+from raftudp.system.network.addresses import is_same_server
 from raftudp.version import parse_reported_version
 
 
@@ -49,6 +50,7 @@ def _findings(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding | No
     """The findings about a cluster with a leader and a majority, the most important first."""
     if not leader.is_open:
         yield _not_open(evidence, leader)
+    yield _former_members(evidence, leader)
     yield reported_restore(evidence)
     yield differing_machines(evidence)
     yield from _outdated_members(evidence, leader)
@@ -97,6 +99,39 @@ def _not_open(evidence: Evidence, leader: StatusAnswer) -> Finding:
     return advice.EPOCH_NOT_OPEN.found(evidence.site, survivor=survivor, epoch=epoch)
 
 
+def _former_members(evidence: Evidence, leader: StatusAnswer) -> Finding | None:
+    """Return a finding if servers have missed their removal or replacement. They can't find the
+    leader, so their logs and their clients may advise a recovery.
+    """
+    former = {
+        report.server: report.answer.name
+        for report in evidence.reports
+        if report.answer is not None and _is_former_member(report.server, report.answer, leader)
+    }
+    if not former:
+        return None
+
+    members = evidence.members
+    return advice.FORMER_MEMBERS.found(
+        servers=former.values(),
+        addresses=Names(former),
+        leader=leader.name,
+        members=Names(members),
+        current=",".join(f"{name}={address}" for name, address in members.items()),
+    )
+
+
+def _is_former_member(address: str, answer: StatusAnswer, leader: StatusAnswer) -> bool:
+    identity = ServerId(answer.name, answer.instance_id)
+    if answer.leader.name or answer.is_dismissed or leader.membership.is_filled_by(identity):
+        return False
+
+    member = leader.membership.member(answer.name)
+    if member is not None and is_same_server(member.address, address):
+        return False  # the leader will refill it
+    return answer.state in ("quorum-lost", "total-loss") or answer.membership.is_filled_by(identity)
+
+
 def _outdated_members(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding]:
     newer, _ = parse_reported_version(leader.version)
     for name, answer in evidence.answers.items():
@@ -129,8 +164,12 @@ def _silent_members(evidence: Evidence) -> Iterator[Finding]:
 
 def _too_few_copies(evidence: Evidence, leader: StatusAnswer) -> Finding | None:
     """Return a finding if the cluster has too few members to tolerate a failure, and servers that
-    no administrator has removed are silent.
+    no administrator has removed are silent. A removed server that still runs comes first, because
+    its removal may be a mistake.
     """
+    if any(answer.is_dismissed for answer in evidence.answers.values()):
+        return None
+
     members = Names(evidence.members)
     expected = [name for name in evidence.silent if name not in leader.membership.dismissed]
     if not expected or len(members) >= SAFE_MEMBERS:

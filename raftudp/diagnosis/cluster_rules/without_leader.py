@@ -10,7 +10,7 @@ from raftudp.diagnosis.cluster_rules.silence_reasons import reason_for_silence
 from raftudp.diagnosis.cluster_rules.silent_servers import about_silent, at_addresses
 from raftudp.diagnosis.commands import Site
 from raftudp.diagnosis.election_timeouts import ADVISED_MS_MAXIMUM
-from raftudp.diagnosis.evidence import Evidence, log_position
+from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.voters import Voters
 from raftudp.system.marker.content import MarkerState
@@ -52,16 +52,13 @@ def quorum_lost(evidence: Evidence, voters: Voters) -> Finding | None:
 
     best = evidence.newest[0]
     site = evidence.site
-    silent = blocking_recovery(evidence)
+    silent = evidence.may_have_data
     check = advice.other_directory_note(site.places) if best.durability == "disk" else ""
     if silent:
         found = about_silent(advice.NEWER_COPY_POSSIBLE, evidence, silent, log=best, check=check)
         found = _or_recover(found, evidence)
     else:
         found = advice.QUORUM_LOST.found(site, survivor=best.name, log=best, check=check)
-        # The survivor may have missed removals, and so count members that no longer exist.
-        if voters.silent:
-            found = found.then(advice.START_SILENT_FIRST.found(servers=voters.silent))
     return add_rollout_warning(found._replace(advises_recovery=True), site)
 
 
@@ -71,20 +68,6 @@ def add_rollout_warning(found: Finding, site: Site) -> Finding:
     if site.places.known_in_pod is None:
         return found
     return found.then(advice.NO_ROLLOUT.found())
-
-
-def blocking_recovery(evidence: Evidence) -> list[str]:
-    """The silent servers that must start, or be declared gone, before a recovery is allowed."""
-    marker = evidence.marker
-    voters = Voters(evidence)
-    if marker is not None:
-        latest_served = marker.cluster.epoch
-        if marker.state is MarkerState.RECOVERING:
-            latest_served -= 1
-        newest_epoch, _term, _index = log_position(evidence.newest[0])
-        if newest_epoch < latest_served:
-            return evidence.may_have_data  # the members of the later epoch are not known
-    return [] if voters.is_quorum_lost() else voters.silent
 
 
 def no_majority(evidence: Evidence, voters: Voters) -> Finding | None:
@@ -118,7 +101,7 @@ def no_majority(evidence: Evidence, voters: Voters) -> Finding | None:
 
 
 def _or_recover(found: Finding, evidence: Evidence) -> Finding:
-    silent = blocking_recovery(evidence)
+    silent = evidence.may_have_data
     if evidence.still_heard(silent):
         return found
     last = advice.RECOVER_WITHOUT.found(evidence.site, silent, survivor=evidence.newest[0].name)

@@ -89,6 +89,11 @@ def replace_nothing(_names: Collection[str]) -> Sequence[str]:
     return ()
 
 
+def all_have_pods(_names: Collection[str]) -> Sequence[str]:
+    """The default for `CommandSettings.without_pods`, which names no server."""
+    return ()
+
+
 class CommandSettings(NamedTuple):
     """Settings of an administrative command. Tests and the simulator replace its clock and its
     source of randomness.
@@ -116,6 +121,10 @@ class CommandSettings(NamedTuple):
     """
     opener: Opener | None = None
     """The object that opens the cluster to clients. If None, `Replicas.open_cluster` does that."""
+    without_pods: Callable[[Collection[str]], Sequence[str]] = all_have_pods
+    """Called with the names of the servers that do not answer. On Kubernetes, it returns those that
+    have no pod, because their StatefulSet was scaled down.
+    """
 
 
 DEFAULT_SETTINGS: Final = CommandSettings()
@@ -225,10 +234,18 @@ class AdministrativeCommand:
         others: Iterable[tuple[str, str]] = (),
     ) -> Evidence:
         """Build the evidence for a diagnosis from the answers of the expected servers and
-        `others`. If some are silent, the rest are asked whether they hear those.
+        `others`.
         """
         servers = (*self._expected, *others)
         reports = [ServerReport(at, name, answers.get(name), None) for name, at in servers]
+        return self._evidence_of(reports, marker)
+
+    def _evidence_of(
+        self, reports: Sequence[ServerReport], marker: MarkerContent | None
+    ) -> Evidence:
+        """Build the evidence for a diagnosis from the reports of servers. If some are silent, the
+        rest are asked whether they hear those.
+        """
         answering = [report.server for report in reports if report.answer is not None]
         diagnoses: Mapping[str, DiagnosisAnswer] = {}
         if 0 < len(answering) < len(reports):

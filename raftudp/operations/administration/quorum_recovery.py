@@ -17,15 +17,20 @@ server is lost too, another recovery with a higher epoch replaces this one.
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from dataclasses import replace
 from typing import Final, NamedTuple
 
+from raftudp.client.calls import status_answers
 from raftudp.client.same_replica import ReplicaAddress
 from raftudp.core.consensus.vocabulary import Cluster, Member, Membership
 from raftudp.diagnosis import advice
 from raftudp.diagnosis.evidence import Evidence, log_end
+from raftudp.diagnosis.known_servers import KnownServers
 from raftudp.diagnosis.places import Prompt
 from raftudp.diagnosis.plan_rules import find_objection
 from raftudp.diagnosis.plans import FinishRecovery, Recover
+from raftudp.diagnosis.reports import ServerReport
+from raftudp.diagnosis.scaled_down import with_missing_pods
 from raftudp.diagnosis.voters import Voters
 from raftudp.errors import ClientError, RecoveryError
 from raftudp.limits import IDENTIFIER_BYTES
@@ -78,7 +83,8 @@ def recover(
 
     `expected` has the name and `host:port` of every server. `gone` names the servers that do not
     answer and whose data the administrator declares permanently lost. That declaration is needed
-    because an unreachable server may still have its data. `confirm` is called before anything is
+    for each known server (`KnownServers`), because it may still have its data.
+    `confirm` is called before anything is
     changed.
 
     It is safe to run this again, or twice at the same time. Raises RecoveryError, whose text says
@@ -91,6 +97,8 @@ class _Recovery(AdministrativeCommand):
     """One run of `recover`."""
 
     _error = RecoveryError
+    _left: Collection[str] = ()
+    """The listed servers that have left the cluster, according to the latest survey."""
 
     def run(self, survivor: str, confirm: Confirm) -> Recovered:
         """Start, resume or finish the recovery from `survivor`, depending on the marker file."""
@@ -135,32 +143,37 @@ class _Recovery(AdministrativeCommand):
     # -- the survey -------------------------------------------------------------------------------
 
     def _survey(self, seen: MarkerContent) -> Evidence:
-        """Collect the status of the expected servers, and of any further members that they
-        report.
-        """
-        answers = self._ask(self._expected, SURVEY_TIMEOUT_S)
+        """Collect the status of all known servers, except for those that have left Kubernetes."""
+        known = self._ask_known(seen)
+        for _, _, answer, _ in known.reports:
+            if answer is not None:
+                self._check_cluster(seen, answer.name, answer.cluster)
 
-        known = dict(self._expected)
-        if self._is_resumed(seen):
-            known.setdefault(self._survivor, seen.survivor.address)
-        for answer in answers.values():
-            for member in answer.membership.members:
-                known.setdefault(member.name, member.address)
-        further = list(known.items())[len(self._expected) :]
-        if further:
-            answers |= self._ask(further, SURVEY_TIMEOUT_S)
-
-        for name, answer in answers.items():
-            self._check_cluster(seen, name, answer.cluster)
-
-        evidence = self._evidence(answers, seen, further)
+        evidence = self._evidence_of(known.reports, seen)
+        evidence = replace(evidence, silent_namesakes=known.silent_namesakes)
         unknown = sorted(self._gone - evidence.addresses.keys())
         if unknown:
             raise RecoveryError(
                 f"--gone {', '.join(unknown)}: there is no such server. Known are"
-                f" {', '.join(known)}."
+                f" {', '.join(evidence.addresses)}."
             )
+
+        evidence = with_missing_pods(evidence, self._settings.without_pods(evidence.silent))
+        self._left = evidence.left
         return evidence
+
+    def _ask_known(self, seen: MarkerContent) -> KnownServers:
+        answers = self._ask(self._expected, SURVEY_TIMEOUT_S)
+        listed = [ServerReport(at, name, answers.get(name), None) for name, at in self._expected]
+        recorded = seen.servers
+        if self._is_resumed(seen):
+            recorded.append((self._survivor, seen.survivor.address))
+
+        known = KnownServers(listed, recorded)
+        while unasked := known.unasked():
+            outcomes = self._replicas.ask_status(list(unasked), timeout=SURVEY_TIMEOUT_S)
+            known.add(unasked, status_answers(outcomes))
+        return known
 
     def _check_cluster(self, seen: MarkerContent, name: str, cluster: Cluster | None) -> None:
         if cluster is None or cluster == seen.cluster:
@@ -193,7 +206,8 @@ class _Recovery(AdministrativeCommand):
             return False
 
         best = evidence.newest
-        if not is_adopted and (answer not in best or not Voters(evidence).is_quorum_lost()):
+        is_lost = Voters(evidence).is_quorum_lost() and not evidence.may_have_data
+        if not is_adopted and (answer not in best or not is_lost):
             self._say(f"an earlier recovery from {member.name} was interrupted before it began")
             return False
 
@@ -223,7 +237,11 @@ class _Recovery(AdministrativeCommand):
         """
         name = self._survivor
         self._check(evidence, Recover(name))
-        return Member(name, dict(self._expected)[name], evidence.answers[name].instance_id)
+
+        # An old and a new machine can both answer under this name.
+        answer = evidence.answers[name]
+        address = next(report.server for report in evidence.reports if report.answer is answer)
+        return Member(name, address, answer.instance_id)
 
     # -- texts ------------------------------------------------------------------------------------
 
@@ -322,9 +340,11 @@ class _Recovery(AdministrativeCommand):
         """
         if self._places.prompt is Prompt.SHELL_OF_UP:
             return ()
-        others = [server for server in self._expected if server[0] != survivor]
+        omitted = {survivor, *self._left}
+        others = [server for server in self._expected if server[0] not in omitted]
         answers = self._ask(others)
-        warnings = self._stay_off(sorted({*dict(others), *self._gone} - answers.keys()))
+        silent = {*dict(others), *self._gone} - answers.keys() - omitted
+        warnings = self._stay_off(sorted(silent))
         if answers or not others:
             return warnings
         return (*warnings, str(advice.RECOVERED_ALONE.found(servers=dict(others), leader=survivor)))
