@@ -37,8 +37,10 @@ advise_on_memory() { # advise_on_memory PODS
   local pod
   while IFS='|' read -r pod _; do
     has_too_little_memory "$1" "$pod" || continue
-    say "$pod has too little memory for the store. Choose a SIZE with raftudp/docs/reference/limits.md#how-much-data-fits, and run:
-  kubectl set resources$in_namespace statefulset/ss deployment/raftudp-http --limits=memory=SIZE"
+    say "$pod has too little memory for the store. Choose a SIZE with raftudp/docs/reference/limits.md#how-much-data-fits, and run this at once:
+  kubectl set resources$in_namespace statefulset/ss deployment/raftudp-http --limits=memory=SIZE
+If $pod stays after that, as on Kubernetes 1.35.0 to 1.35.3, delete only that pod:
+  kubectl delete pod$in_namespace $pod"
     return 0
   done <<<"$1"
 }

@@ -8,6 +8,7 @@ from dataclasses import replace
 from raftudp.core.consensus.vocabulary import Member, Membership
 from raftudp.diagnosis.cluster_rules.order import diagnose_cluster
 from raftudp.diagnosis.evidence import Evidence
+from raftudp.diagnosis.places import Places
 from raftudp.diagnosis.reports import ServerReport
 from raftudp.diagnosis.scaled_down import with_missing_pods
 from raftudp.diagnosis.wait_figures import STOP_LEFT
@@ -116,4 +117,48 @@ def test_a_survivor_that_missed_the_scale_down_names_the_silent_member() -> None
     found = diagnose_cluster(Evidence(reports))
 
     assert found.cause == "quorum-lost"
-    assert "But ss-0 does not answer, and may have newer data" in found.text
+    assert "ss-0 does not answer, and may have newer data" in found.text
+    assert "recover" not in (found.command or "")
+    assert "--gone ss-0" in found.footnote
+
+
+def in_old_client_pod(line: str) -> Evidence:
+    """The evidence of three servers, in a pod whose list also has ss-3 and ss-4."""
+    situation = Situation(line)
+    listed = tuple((member.name, member.address) for member in MEMBERS)
+    reports = [
+        ServerReport(address, name, situation.answer(name) if number < 3 else None, None)
+        for number, (name, address) in enumerate(listed)
+    ]
+    evidence = Evidence(reports, Places("configmap:default/raftudp-marker", known_in_pod=listed))
+    return with_missing_pods(evidence, ["ss-3", "ss-4"])
+
+
+def test_servers_that_have_left_change_no_command_of_a_recovery() -> None:
+    evidence = in_old_client_pod("data=quorum-lost empty=quorum-lost empty=quorum-lost")
+
+    found = diagnose_cluster(evidence)
+
+    assert found.command == "kubectl exec -ti c1 -- raftudp recover --from ss-0 --accept-data-loss"
+    assert evidence.silent == []
+
+
+def test_servers_that_have_left_are_dropped_from_a_cluster_that_works() -> None:
+    evidence = in_old_client_pod("leader data data")
+
+    assert [report.name for report in evidence.reports] == ["ss-0", "ss-1", "ss-2"]
+    assert diagnose_cluster(evidence).cause == "none"
+
+
+def test_a_removal_is_named_although_the_list_has_silent_servers() -> None:
+    situation = Situation("leader data data,removed | members=2")
+    reports = [
+        ServerReport(member.address, member.name, situation.answer(member.name), None)
+        for member in MEMBERS[:3]
+    ]
+    reports += [ServerReport(one.address, one.name, None, "no answer") for one in MEMBERS[3:]]
+
+    found = diagnose_cluster(Evidence(reports))
+
+    assert (found.cause, found.servers) == ("removed", ("ss-2",))
+    assert "member add ss-2" in found.footnote

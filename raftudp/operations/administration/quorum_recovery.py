@@ -286,7 +286,7 @@ class _Recovery(AdministrativeCommand):
             f"Writes that {mine.name} does not have are lost, acknowledged writes too. The outcome"
             " of writes that are still waiting for an answer is unknown."
         )
-        lines.append(str(advice.SAVE_COPY.found(self._site, survivor=mine.name)))
+        lines.append(str(advice.SAVE_COPY.found(evidence.site, survivor=mine.name)))
         return [*lines, *self._stay_off(evidence.silent)]
 
     def _stay_off(self, silent: Collection[str]) -> tuple[str, ...]:

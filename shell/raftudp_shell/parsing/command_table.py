@@ -84,7 +84,7 @@ _RECOVER = ShellCommand(
     options=(
         CommandOption(
             "--gone",
-            "a stopped server whose data is lost forever; can be repeated",
+            "a stopped server whose data is lost forever; needed for each one with a disk",
             "NAME",
             is_in_usage=False,
             is_repeated=True,

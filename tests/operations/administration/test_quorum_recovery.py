@@ -154,7 +154,7 @@ def test_a_recovery_that_was_superseded_while_it_stalled_is_never_opened(tmp_pat
     def die_and_be_superseded() -> None:
         operator["ss-0"].is_up = False
         if not other.told:
-            assert other.recover("ss-1").cluster.epoch == 3
+            assert other.recover("ss-1", gone=["ss-0"]).cluster.epoch == 3
         operator["ss-0"].is_up = True
 
     operator.on_told = die_and_be_superseded
@@ -171,7 +171,7 @@ def test_a_server_is_not_recovered_after_another_one_was_chosen(tmp_path: Path) 
     operator, other = two_operators(tmp_path)
 
     def be_superseded_and_wake() -> None:
-        assert other.recover("ss-1").cluster.epoch == 3
+        assert other.recover("ss-1", gone=["ss-0"]).cluster.epoch == 3
         operator["ss-0"].is_up = True
 
     operator.marker.before_replace = operator["ss-0"].stop
@@ -221,7 +221,16 @@ def test_an_interrupted_recovery_from_a_silent_server_can_be_replaced(tmp_path: 
     operator = Operator(tmp_path / "marker", 4, empty=["ss-2", "ss-3"])
     interrupted(operator, "ss-0")
     operator["ss-0"].is_up = False
-    assert operator.recover("ss-1").cluster.epoch == 3
+    assert operator.recover("ss-1", gone=["ss-0"]).cluster.epoch == 3
+
+
+def test_a_recovery_that_never_began_is_not_finished_beside_a_silent_server(tmp_path: Path) -> None:
+    operator = Operator(tmp_path / "marker", 5, empty=["ss-2", "ss-3", "ss-4"])
+    interrupted(operator, "ss-0")
+    operator["ss-1"].stop()
+
+    with pytest.raises(RecoveryError, match="ss-1 does not answer"):
+        operator.recover("ss-0")
 
 
 def interrupted(operator: Operator, survivor: str, gone: Sequence[str] = ()) -> None:
@@ -484,7 +493,7 @@ def test_servers_of_an_older_epoch_are_not_recovered_from(lost: Operator) -> Non
     vacant = lost["ss-2"].member._replace(instance_id=None)
     straggler.membership = Membership((lost["ss-0"].member, straggler.member, vacant))
     lost["ss-0"].is_up = lost["ss-2"].is_up = False
-    with pytest.raises(RecoveryError, match=r"before the latest recovery. ss-2 does not"):
+    with pytest.raises(RecoveryError, match="ss-2 does not answer"):
         lost.recover("ss-1", gone=["ss-0"])
     assert lost.recover("ss-1", gone=["ss-0", "ss-2"]).cluster.epoch == 3
 

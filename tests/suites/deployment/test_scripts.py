@@ -576,6 +576,7 @@ def test_a_rollout_that_stops_for_memory_names_the_command(cluster: StandIns) ->
     assert done.returncode == 1
     assert "ss-2 has too little memory" in done.stderr
     assert "kubectl set resources statefulset/ss" in done.stderr
+    assert "kubectl delete pod ss-2" in done.stderr
 
 
 @pytest.mark.parametrize(
