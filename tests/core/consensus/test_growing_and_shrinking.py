@@ -149,6 +149,29 @@ def test_the_removal_of_a_working_member_needs_every_other_member(trouble: str) 
     assert Action.REMOVE not in one.actions, "it was refused"
 
 
+@pytest.mark.parametrize("delay_ms", [400, 700])
+def test_a_member_behind_a_slow_link_does_not_count_as_down(delay_ms: int) -> None:
+    """The slow member works, so it is not removed while another member is down."""
+    one = Leading("abcde")
+    one.falls_silent("c", "d")
+    rounds: list[int] = []
+
+    def beat_with_late_answers(duration_ms: int) -> None:
+        for _ in range(duration_ms // HEARTBEAT_MS):
+            one.beat()
+            rounds.append(one.state.replication.round)
+            if len(rounds) > delay_ms // HEARTBEAT_MS:
+                one.acknowledge("c", round_=rounds.pop(0))
+
+    beat_with_late_answers(2_000)
+    one.give(MemberRemovalRequested("out", "c"))
+    beat_with_late_answers(2_000)
+    assert changes(one) == []
+
+    one.until(Action.REMOVE)
+    assert changes(one) == ["a b d e !c"], "without its answers, c is down"
+
+
 def test_a_silent_member_can_be_removed() -> None:
     """Only the *other* members must be running."""
     one = Leading()
