@@ -13,6 +13,7 @@ from raftudp.simulation.network.transport import ENVELOPE_BYTES
 from raftudp.simulation.servers import process
 
 QUICK = {
+    "test_cautious_recovery.py",
     "test_determinism.py",
     "test_command.py",
     "test_exactly_once.py",

@@ -111,6 +111,10 @@ class Checks:
         """The record of this cluster and recovery epoch, or None if there is no such record."""
         return None if cluster is None else self._epoch_records.get(cluster)
 
+    def is_durable(self, identity: ServerId, index: Index, term: Term) -> bool:
+        """Whether the instance has made the entry with this index and term durable."""
+        return self._instances[identity].holds(index, term)
+
     # ---- events of a run
 
     def watch(self, identity: ServerId, state: State) -> None:

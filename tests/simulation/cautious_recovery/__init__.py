@@ -1,0 +1,3 @@
+"""Runs with an operator who never declares a server gone. See
+tests/simulation/cautious_recovery/README.md.
+"""
