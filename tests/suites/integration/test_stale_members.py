@@ -1,0 +1,234 @@
+"""A replica was down while the members changed, and so reports a quorum as lost that is not.
+
+`raftudp recover` must refuse, because the present members may still work.
+"""
+
+from __future__ import annotations
+
+import re
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from tests.suites.integration.cluster_status import wait_for, wait_for_voters
+from tests.suites.integration.commands import raftudp, shell
+from tests.suites.integration.replicas import (
+    LONG_S,
+    TIMEOUT_S,
+    RealCluster,
+    id_of,
+    wait_for_state,
+    wait_until,
+)
+
+pytestmark = pytest.mark.timeout(300)
+LEAVING = ("--stop-timeout", str(LONG_S), "--on-stop", "leave")
+STALE = "ss-2"
+THREE = ("ss-0", "ss-1", STALE)
+
+
+def disks_in(directory: Path, count: int = 7) -> dict[str, Path]:
+    return {f"ss-{number}": directory / f"data-{number}" for number in range(count)}
+
+
+@contextmanager
+def without_stale(directory: Path, count: int) -> Iterator[RealCluster]:
+    """A cluster with disks, in which `STALE` has just been killed."""
+    with RealCluster(directory, count, options=LEAVING, disks=disks_in(directory)) as cluster:
+        with cluster.client(timeout=TIMEOUT_S) as client:
+            wait_for_voters(client, *cluster.names)
+            revision = client.put("k", "early").revision
+            wait_for(
+                client,
+                "the write on all disks",
+                lambda seen: STALE in seen and seen[STALE].last_applied >= revision,
+            )
+
+        cluster.kill(STALE)
+        yield cluster
+
+
+def leave(cluster: RealCluster, *names: str) -> None:
+    for name in names:
+        cluster.terminate(name)
+        assert cluster.wait_until_ended(name) == 0
+
+
+def wait_for_marker(cluster: RealCluster, members: dict[str, str]) -> None:
+    wait_until(lambda: dict(cluster.marker.read().servers) == members)
+
+
+def shrink_to_three(cluster: RealCluster) -> list[str]:
+    """Returns those that have left. The others acknowledge a write afterwards."""
+    left = [name for name in cluster.names if name not in THREE]
+    leave(cluster, *left)
+    wait_for_marker(cluster, {name: cluster.addresses[name] for name in THREE})
+
+    with cluster.client(timeout=TIMEOUT_S) as client:
+        client.put("k", "late")
+    return left
+
+
+def refused_recovery(cluster: RealCluster) -> str:
+    """Confirm a recovery from `STALE`, which must change nothing. Returns the error."""
+    before = cluster.marker.read()
+
+    words = ("--from", STALE, "--accept-data-loss", "--yes", id_of(cluster))
+    done = raftudp(cluster, "recover", *words)
+    print(done.stdout, done.stderr)
+
+    assert done.returncode == 1
+    assert "Nothing was changed" in done.stderr
+    assert cluster.marker.read() == before
+    return " ".join(done.stderr.split())
+
+
+def check_nothing_lost(cluster: RealCluster) -> None:
+    with cluster.client(timeout=TIMEOUT_S) as client:
+        assert client.get("k").value == b"late"
+        assert client.epoch == 1
+
+
+def test_a_silent_member_completes_the_quorum_of_a_smaller_cluster(tmp_path: Path) -> None:
+    """Five have shrunk to three. Only the disk of the silent member has the last write."""
+    with without_stale(tmp_path, 5) as cluster:
+        left = shrink_to_three(cluster)
+
+        cluster.kill("ss-0")
+        cluster.kill("ss-1")
+        shutil.rmtree(disks_in(tmp_path)["ss-0"])
+        for name in ("ss-0", STALE, *left):
+            cluster.start(name)
+        wait_for_state(cluster, STALE, "quorum-lost")
+
+        error = refused_recovery(cluster)
+        assert "ss-1 does not answer" in error
+        assert error.endswith("--accept-data-loss --gone ss-1")
+
+        cluster.start("ss-1")
+        wait_for_state(cluster, STALE, "ready")
+        check_nothing_lost(cluster)
+
+
+def test_the_majority_of_a_smaller_cluster_is_at_another_site(tmp_path: Path) -> None:
+    """Seven have shrunk to three. To this site, a paused replica looks like a failed link."""
+    other_site = ("ss-0", "ss-1")
+    with without_stale(tmp_path, 7) as cluster:
+        left = shrink_to_three(cluster)
+
+        for name in other_site:
+            cluster.pause(name)
+        for name in (STALE, *left):
+            cluster.start(name)
+        wait_for_state(cluster, STALE, "quorum-lost")
+
+        error = refused_recovery(cluster)
+        assert "ss-0 and ss-1 do not answer" in error
+        assert error.endswith("--accept-data-loss --gone ss-0 --gone ss-1")
+
+        for name in other_site:
+            cluster.resume(name)
+        wait_for_state(cluster, STALE, "ready")
+        check_nothing_lost(cluster)
+
+
+def restart(cluster: RealCluster) -> None:
+    for name in cluster.names:
+        cluster.kill(name)
+    for name in cluster.names:
+        cluster.start(name)
+
+    with cluster.client(timeout=TIMEOUT_S) as client:
+        wait_for_voters(client, *cluster.names)
+
+
+@contextmanager
+def moved(old: RealCluster, names: tuple[str, ...]) -> Iterator[RealCluster]:
+    """Move the cluster to new addresses and disks. The key and the marker file stay."""
+    directory = old.directory / "new"
+    directory.mkdir()
+    addresses = dict(zip(names, RealCluster(directory, 3).addresses.values(), strict=True))
+    new = RealCluster(directory, addresses, disks=disks_in(directory))
+    new.key_file = old.key_file
+    new.marker_file.symlink_to(old.marker_file)
+
+    try:
+        if STALE not in names:
+            assert shell(old, f"member remove {STALE} --yes").returncode == 0
+
+        members = {name: old.addresses[name] for name in old.running()}
+        for before, name in zip(reversed(THREE), reversed(names), strict=True):
+            if before != STALE:
+                leave(old, before)
+                del members[before]
+
+            members[name] = addresses[name]
+            new.start(name, ",".join(f"{one}={at}" for one, at in members.items()))
+            wait_for_state(new, name, "ready")
+            wait_for_marker(old, members)
+
+        restart(new)  # with the new list, so that nobody contacts the old machines
+        yield new
+    finally:
+        new.end()
+
+
+@contextmanager
+def booted(old: RealCluster, marker: Path) -> Iterator[RealCluster]:
+    """The old machines run again, and read this marker file."""
+    directory = old.directory / "booted"
+    directory.mkdir()
+    again = RealCluster(directory, old.addresses, disks=disks_in(old.directory))
+    again.key_file = old.key_file
+    again.marker_file.symlink_to(marker)
+
+    try:
+        for name in THREE:
+            again.start(name)
+        yield again
+    finally:
+        again.end()
+
+
+@pytest.mark.parametrize(
+    ("names", "marker"),
+    [
+        pytest.param(("ss-3", "ss-4", "ss-5"), "old-marker", id="new names"),
+        pytest.param(THREE, "old-marker", id="same names"),
+        pytest.param(THREE, "marker", id="same names, one marker", marks=pytest.mark.release),
+    ],
+)
+def test_old_machines_boot_after_a_move(
+    tmp_path: Path, names: tuple[str, ...], marker: str
+) -> None:
+    """The administrator uses the old list of servers, and the latest marker file.
+
+    With new names, the old machines need an old copy of that file. Otherwise they join the cluster.
+    """
+    with without_stale(tmp_path, 3) as old:
+        shutil.copy(old.marker_file, tmp_path / "old-marker")
+
+        with moved(old, names) as new, booted(old, tmp_path / marker) as again:
+            with new.client(timeout=TIMEOUT_S) as client:
+                client.put("k", "late")
+            wait_for_state(again, STALE, "quorum-lost")
+
+            refused_recovery(old)
+
+            why = raftudp(old, "why").stdout
+            print(why)
+            assert "raftudp recover" not in why
+            assert "Quorum lost" not in why
+            assert "The cluster works" in why
+            assert all(f"{name}={address}" in why for name, address in new.addresses.items())
+
+            # A replica reads the marker file when it starts.
+            restart(new)
+            check_nothing_lost(new)
+
+            status = raftudp(old, "status").stdout
+            print(status)
+            assert not re.search(r"runs twice, at (\S+) and at \1:", status)
