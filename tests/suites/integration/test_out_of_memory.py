@@ -9,11 +9,13 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import pexpect
 import pytest
 
 from raftudp import Client, NotDone
 from raftudp.diagnosis.stopped_machine import stopped_machine
 from raftudp.testing import LocalCluster
+from tests.suites.terminal_process import TerminalProcess
 
 pytestmark = pytest.mark.usefixtures("real_commands")
 
@@ -110,7 +112,19 @@ def test_a_replica_that_alone_lacks_memory_waits() -> None:
         assert cluster.processes.failures() == {}
 
 
-def test_an_administrator_skips_a_command_of_an_earlier_term() -> None:
+def confirm_at_terminal(command: list[str], cluster_id: str) -> None:
+    """Run an advised command, which must ask for the cluster ID and succeed."""
+    with TerminalProcess(
+        sys.executable, ["-m", *command], encoding="utf-8", timeout=60
+    ) as terminal:
+        terminal.expect("type the cluster ID")
+        terminal.sendline(cluster_id)
+        terminal.expect(pexpect.EOF)
+        assert terminal.wait() == 0, terminal.before
+
+
+@pytest.mark.parametrize("at_terminal", [False, pytest.param(True, marks=pytest.mark.release)])
+def test_an_administrator_skips_a_command_of_an_earlier_term(*, at_terminal: bool) -> None:
     """The keys stay. A replica that has executed the command gets the data again."""
     with LocalCluster(machine="pad:Pad", has_disks=True) as cluster:
         client = cluster.client(timeout=30)
@@ -133,9 +147,13 @@ def test_an_administrator_skips_a_command_of_an_earlier_term() -> None:
         assert asked.returncode == 2 and "all later calls are lost" in " ".join(
             asked.stderr.split()
         )
-        pasted = [*client.explain().command.split(), *asked.stderr.split()[-2:]]
-        done = subprocess.run([sys.executable, "-m", *pasted], capture_output=True, check=False)
-        assert done.returncode == 0, done.stderr
+        advised = client.explain().command.split()
+        if at_terminal:
+            confirm_at_terminal(advised, client.cluster_id.hex())
+        else:
+            pasted = [*advised, *asked.stderr.split()[-2:]]
+            done = subprocess.run([sys.executable, "-m", *pasted], capture_output=True, check=False)
+            assert done.returncode == 0, done.stderr
         assert client.ask("0") == b"1"
         assert client.compare_and_set("key", "kept", "new")
         cluster.resume("ss-2")
