@@ -228,11 +228,11 @@ REMOVED = Case(
 )
 FORMER_MEMBERS = Case(
     "removed",
-    "The cluster works: {leader} leads, and its members are {members}. It needs no recovery. But"
-    " {servers} at {addresses} {servers:is no longer a member, and does|are no longer members, and"
-    " do} not know that.",
-    "Stop {servers:it|them}, and erase {servers:its data directory|their data directories}. Give"
-    " all programs the current list of servers: {current}",
+    "The cluster works: {leader} leads, and no recovery is needed. But the"
+    " {addresses:server|servers} at {addresses}"
+    " {addresses:is no longer a member, and does|are no longer members, and do} not know that.",
+    "Stop {addresses:it|them}, and erase {addresses:its data directory|their data directories}."
+    " Give all programs the current list of servers: {current}",
     is_urgent=True,
 )
 UNDO_REMOVAL = Case(
@@ -848,6 +848,9 @@ RECOVERED_BEFORE = Case(
 MAY_HAVE_QUORUM = MAY_HAVE_DATA._replace(
     problem="Nothing was changed. No majority answers with its data."
 )
+REMOVED_IS_SILENT = Case(
+    "", "{servers} {servers:was|were} removed: if {servers:it stays|they stay} off, use --gone."
+)
 NEWER_COPY = Case(
     "quorum-lost",
     "Nothing was changed: {chosen}, and {newest} has more recent data, {end}.",
@@ -1029,6 +1032,7 @@ HINT_APPLYING = "is a member, and applies what was committed while it was away"
 has just received the data that it lacked.
 """
 HINT_REMOVED = "was removed: stop its process. It can't join again before 'member add {name}'"
+HINT_FORMER = "at {address} is no longer a member"
 HINT_TWICE = "runs twice, at {member} and at {other}: stop one of them"
 HINT_STOPPED = "{how}; 'start {name}' starts it again"
 HINT_PAUSED = "is paused; 'resume {name}' lets it continue"

@@ -8,6 +8,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from raftudp.core.consensus.trace import Action
+from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.diagnosis.backup_reports import BackupReport
 from raftudp.diagnosis.certificate_reports import CertificateReport, RefusedFile
 from raftudp.diagnosis.commands import Site
@@ -18,6 +19,7 @@ from raftudp.formats.wire.admin_messages import DiagnosisAnswer, HistoryAnswer
 from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.system.kubernetes.config_map_names import namespace_of
 from raftudp.system.marker.content import MarkerContent, MarkerState
+from raftudp.system.network.addresses import is_same_server
 
 if TYPE_CHECKING:  # these imports would delay the first error of a client
     from raftudp.core.consensus.outputs import ServerStatus
@@ -116,9 +118,9 @@ class Evidence:
     """The servers in the client's list that have left the cluster and have no pod. They are omitted
     from `reports`.
     """
-    silent_namesakes: Sequence[str] = ()
-    """The addresses of silent servers whose name answers at another address. They are omitted from
-    `reports`, and their address serves as their name.
+    further_silent: Sequence[str] = ()
+    """The silent servers that have no report, because another process answers under their name or
+    at their address. See `KnownServers.further_silent`.
     """
     declared_gone: Collection[str] = ()
     """Silent servers whose data the administrator has declared permanently lost."""
@@ -209,6 +211,23 @@ class Evidence:
         return found
 
     @cached_property
+    def former_members(self) -> dict[str, str]:
+        """The name of each server that has missed its removal or replacement, by address."""
+        leader = self.leader
+        if leader is None or not leader.is_open:
+            return {}
+
+        former = {
+            server: answer
+            for server, _, answer, _ in self.reports
+            if answer is not None and _is_former_member(server, answer, leader)
+        }
+        # After a recovery, the empty servers are no members either, but they are needed.
+        if not any(map(has_log, former.values())):
+            return {}
+        return {server: answer.name for server, answer in former.items()}
+
+    @cached_property
     def members(self) -> dict[str, str]:
         """The address of each member by name, according to the most recent log."""
         return {s.name: s.address for best in self.newest[:1] for s in best.membership.members}
@@ -236,8 +255,8 @@ class Evidence:
         asked |= {r.name: r.server for r in self.reports if r.name and r.name != r.server}
         answered = {report.answer.name: report.server for report in self.reports if report.answer}
         unasked = {name: address for name, address in self.members.items() if name not in asked}
-        namesakes = {address: address for address in self.silent_namesakes}
-        return asked | answered | unasked | namesakes
+        known = asked | answered | unasked
+        return known | {name: name for name in self.further_silent if name not in known}
 
     @cached_property
     def site(self) -> Site:
@@ -360,6 +379,17 @@ class Evidence:
             for event in events
             if event.action == Action.REFUSE_VOTE and event.ago_us < RECENT_REFUSAL_US
         ]
+
+
+def _is_former_member(address: str, answer: StatusAnswer, leader: StatusAnswer) -> bool:
+    identity = ServerId(answer.name, answer.instance_id)
+    if answer.leader.name or answer.is_dismissed or leader.membership.is_filled_by(identity):
+        return False
+
+    member = leader.membership.member(answer.name)
+    if member is not None and is_same_server(member.address, address):
+        return False  # the leader will refill it
+    return answer.state in ("quorum-lost", "total-loss") or answer.membership.is_filled_by(identity)
 
 
 def has_log(answer: StatusAnswer) -> bool:

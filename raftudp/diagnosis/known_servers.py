@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 
 from raftudp.diagnosis.reports import ServerReport, failure_report
 from raftudp.formats.wire.client_messages import StatusAnswer
-from raftudp.system.network.addresses import is_same_server
+from raftudp.system.network.addresses import is_short_form
 
 
 class KnownServers:
@@ -20,66 +20,73 @@ class KnownServers:
 
     def __init__(self, listed: Iterable[ServerReport], recorded: Iterable[tuple[str, str]]) -> None:
         """Begin with the reports of the user's list, and the servers of the marker file."""
-        self.reports = list(listed)
+        self._asked = list(listed)
+        """One report for each address that was asked."""
         self._recorded = list(recorded)
-        self._asked = [report.server for report in self.reports]
-        self._silent_elsewhere: dict[str, str] = {}
-        """The name of each server that is known at another address too, by its silent address."""
 
     def unasked(self) -> dict[str, str]:
         """The name of each known server that was not asked yet, by address."""
         found: dict[str, str] = {}
-        for name, address in (*self._recorded, *self._members()):
-            is_asked = any(is_same_server(address, other) for other in (*self._asked, *found))
-            if not is_asked and not self._has_answered(name, address):
-                found[address] = name
+        for name, address in self._named():
+            if not self._is_asked(address) and not self._has_answered(name, address):
+                found.setdefault(address, name)
         return found
 
     def add(self, asked: Mapping[str, str], answers: Mapping[str, StatusAnswer]) -> None:
         """Record the answers, by address, of the servers that `unasked` has returned."""
-        self._asked += asked
-
-        for address, answer in answers.items():
-            instances = [(each.name, each.instance_id) for each in self._answers()]
-            if (answer.name, answer.instance_id) in instances:  # two addresses of one replica
-                continue
-            self.reports = [r for r in self.reports if r.answer or r.name != answer.name]
-            self.reports.append(ServerReport(address, answer.name, answer, None))
-
         for address, name in asked.items():
-            if address in answers:
-                continue
-            if any(report.name == name for report in self.reports):
-                self._silent_elsewhere[address] = name
+            if answer := answers.get(address):
+                self._asked.append(ServerReport(address, answer.name, answer, None))
             else:
-                self.reports.append(failure_report(address, name, f"{address} did not answer"))
+                self._asked.append(failure_report(address, name, f"{address} did not answer"))
 
     @property
-    def silent_namesakes(self) -> list[str]:
-        """The silent addresses of members that have moved, and whose name answers elsewhere.
+    def reports(self) -> list[ServerReport]:
+        """One report for each replica that answers, and one for each name that never does."""
+        answering = {answer.name for answer in self._answers()}
+        found: dict[object, ServerReport] = {}
+        for report in self._asked:
+            if answer := report.answer:
+                found.setdefault((answer.name, answer.instance_id, answer.cluster), report)
+            elif report.name not in answering:
+                found.setdefault(report.name or report.server, report)
+        return list(found.values())
 
-        The server that answers may be the old machine. A name that no membership has at a second
-        address has not moved: the user only reaches it by another address.
+    @property
+    def further_silent(self) -> list[str]:
+        """The silent servers that `reports` can't show.
+
+        If another process answers under a server's name, that server is given by its address: its
+        old or new machine may have data. If another name answers at its address, it is given by
+        its name.
         """
         answering = {answer.name for answer in self._answers()}
-        return [
+        addresses = [
             address
-            for address, name in self._silent_elsewhere.items()
-            if name in answering and self._has_other_address(name, address)
+            for address, name, answer, _ in self._asked
+            if answer is None and name in answering and not self._has_answered(name, address)
         ]
 
-    def _answers(self) -> list[StatusAnswer]:
-        return [report.answer for report in self.reports if report.answer is not None]
+        reported = {report.name for report in self._asked} | answering
+        names = [name for name, _ in self._named() if name not in reported]
+        return list(dict.fromkeys([*addresses, *names]))
 
-    def _members(self) -> list[tuple[str, str]]:
+    def _answers(self) -> list[StatusAnswer]:
+        return [report.answer for report in self._asked if report.answer is not None]
+
+    def _named(self) -> list[tuple[str, str]]:
+        """The names and addresses in the marker file and in all memberships."""
         members = (member for answer in self._answers() for member in answer.membership.members)
-        return [(member.name, member.address) for member in members]
+        return [*self._recorded, *((member.name, member.address) for member in members)]
+
+    def _is_asked(self, address: str) -> bool:
+        # A short host name that answers may lead to another machine than the full name.
+        return any(
+            is_short_form(address, asked) or (answer is None and is_short_form(asked, address))
+            for asked, _, answer, _ in self._asked
+        )
 
     def _has_answered(self, name: str, address: str) -> bool:
         """Whether a replica has answered that knows itself by this name and address."""
         own = (each.membership.member(name) for each in self._answers() if each.name == name)
-        return any(member and is_same_server(member.address, address) for member in own)
-
-    def _has_other_address(self, name: str, address: str) -> bool:
-        addresses = (at for member, at in self._members() if member == name)
-        return any(not is_same_server(at, address) for at in addresses)
+        return any(member and is_short_form(address, member.address) for member in own)

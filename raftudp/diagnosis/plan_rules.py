@@ -183,14 +183,20 @@ def _silent_may_have_data(evidence: Evidence, silent: Sequence[str], survivor: s
         return at_addresses(advice.STILL_HEARD, evidence, heard)
     gone = sorted({*evidence.gone, *silent})
     last = advice.RECOVER_WITHOUT.found(evidence.site, gone, survivor=survivor)
-    return advice.MAY_HAVE_QUORUM.found(servers=silent)._replace(footnote=str(last))
+    found = advice.MAY_HAVE_QUORUM.found(servers=silent)
+
+    dismissed = {name for answer in evidence.newest for name in answer.membership.dismissed}
+    if removed := [name for name in silent if name in dismissed]:
+        found = found.then(advice.REMOVED_IS_SILENT.found(servers=removed))
+    return found._replace(footnote=str(last))
 
 
 def _finish_recovery(evidence: Evidence, survivor: str) -> Finding | None:
     """Return the objection to finishing an interrupted recovery, or None.
 
     `survivor` must match the marker file, and no majority may have come back to serve clients in
-    the previous epoch. The new epoch is not open yet, so it has no writes to lose.
+    the previous epoch. Silent servers might be such a majority, so they must be gone.
+    The new epoch is not open yet, so it has no writes to lose.
     """
     marker = evidence.marker
     assert marker is not None, "the marker file names the recovery"
@@ -201,6 +207,8 @@ def _finish_recovery(evidence: Evidence, survivor: str) -> Finding | None:
         return advice.QUORUM_CAME_BACK.found(servers=old.answers, survivor=chosen)
     if survivor != chosen:
         return advice.OTHER_RECOVERY.found(evidence.site, sorted(evidence.gone), survivor=chosen)
+    if silent := evidence.may_have_data:
+        return _silent_may_have_data(evidence, silent, chosen)
     return None
 
 

@@ -60,13 +60,16 @@ def _line(evidence: Evidence, report: ServerReport) -> str:
         return "is paused"
     if report.answer is None:
         return _silence(evidence, report)
+    if address in evidence.former_members:
+        return f"the server {advice.HINT_FORMER.format(address=address)}"
     if name in versions.left_behind(evidence):
         return f"gets no data, because it runs version {report.answer.version}"
 
     parts = [_role(evidence, report.answer)]
     # A leader's line says already whom it hears, and its followers do not hear one another.
     if address in evidence.diagnoses and not report.answer.leader.name:
-        heard = [other for other in evidence.diagnoses[address].heard if other.name != name]
+        omitted = {name, *evidence.left}
+        heard = [other for other in evidence.diagnoses[address].heard if other.name not in omitted]
         unheard = [f"{o.name} for {o.ago_us / 1e6:.0f} s" for o in heard if o.ago_us > UNHEARD_US]
         if unheard:
             parts.append(f"has not heard {listed(unheard)}")

@@ -7,6 +7,7 @@ from textwrap import dedent
 
 import pytest
 from rich.cells import cell_len
+from rich.console import Console
 
 from raftudp.common.durations import duration_text
 from raftudp.core.store.keys.items import Item
@@ -18,7 +19,7 @@ from raftudp_shell.parsing.texts import VALUE_CHARACTERS_SHOWN
 from raftudp_shell.printing.command_results import TableLayout
 from raftudp_shell.printing.long_results import item_texts
 from raftudp_shell.printing.output import Output
-from raftudp_shell.printing.rendering import console, rendered
+from raftudp_shell.printing.rendering import console, print_text, rendered
 from tests.diagnosis.situation import Situation
 from tests.shell.fakes import (
     Captured,
@@ -360,3 +361,12 @@ def test_status_suspects_a_missing_pod_only_if_the_addresses_are_right(
     monkeypatch.setattr("raftudp_shell.running.commands.status.evidence_of", lambda _: evidence)
     text = printed(capsys, cluster, "status", fails=not evidence.answers)
     assert ("ss-2: has no address now: its pod may be missing" in text) is blames_pod
+
+
+def test_a_guarded_backup_command_is_not_wrapped() -> None:
+    command = f"(umask 077; set -C; kubectl exec c1 -- raftudp backup --from ss-0 - > {'x' * 40})"
+    output = io.StringIO()
+
+    print_text(f"To save it:\n{command}", Console(file=output, width=80))
+
+    assert command in output.getvalue().splitlines()

@@ -144,8 +144,8 @@ def with_known_servers(asked: Evidence, known: KnownServers | None) -> Evidence 
     if known is None:
         return None
 
-    extended = replace(asked, reports=known.reports, silent_namesakes=known.silent_namesakes)
-    is_news = known.reports != list(asked.reports) or extended.silent_namesakes
+    extended = replace(asked, reports=known.reports, further_silent=known.further_silent)
+    is_news = known.reports != list(asked.reports) or extended.further_silent
     # If no server has data, the advice itself names the servers that the user's list lacks.
     return extended if is_news and extended.newest else None
 

@@ -36,7 +36,6 @@ from raftudp.diagnosis.wait_figures import DISK_WAIT, STOP_LEFT
 from raftudp.formats.wire import replica_states
 from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.system.marker.content import MarkerState
-from raftudp.system.network.addresses import is_same_server
 from raftudp.version import parse_reported_version
 
 
@@ -103,33 +102,17 @@ def _former_members(evidence: Evidence, leader: StatusAnswer) -> Finding | None:
     """Return a finding if servers have missed their removal or replacement. They can't find the
     leader, so their logs and their clients may advise a recovery.
     """
-    former = {
-        report.server: report.answer.name
-        for report in evidence.reports
-        if report.answer is not None and _is_former_member(report.server, report.answer, leader)
-    }
-    if not former:
+    if not evidence.former_members:
         return None
 
-    members = evidence.members
+    # The text names them by address, because current members may have the same names.
+    members = sorted(evidence.members.items())
     return advice.FORMER_MEMBERS.found(
-        servers=former.values(),
-        addresses=Names(former),
+        servers=evidence.former_members.values(),
+        addresses=Names(evidence.former_members),
         leader=leader.name,
-        members=Names(members),
-        current=",".join(f"{name}={address}" for name, address in members.items()),
+        current=",".join(f"{name}={address}" for name, address in members),
     )
-
-
-def _is_former_member(address: str, answer: StatusAnswer, leader: StatusAnswer) -> bool:
-    identity = ServerId(answer.name, answer.instance_id)
-    if answer.leader.name or answer.is_dismissed or leader.membership.is_filled_by(identity):
-        return False
-
-    member = leader.membership.member(answer.name)
-    if member is not None and is_same_server(member.address, address):
-        return False  # the leader will refill it
-    return answer.state in ("quorum-lost", "total-loss") or answer.membership.is_filled_by(identity)
 
 
 def _outdated_members(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding]:

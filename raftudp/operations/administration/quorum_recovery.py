@@ -150,8 +150,9 @@ class _Recovery(AdministrativeCommand):
                 self._check_cluster(seen, answer.name, answer.cluster)
 
         evidence = self._evidence_of(known.reports, seen)
-        evidence = replace(evidence, silent_namesakes=known.silent_namesakes)
-        unknown = sorted(self._gone - evidence.addresses.keys())
+        evidence = replace(evidence, further_silent=known.further_silent)
+        # The command of `why` has the address of a server without a known name only in --gone.
+        unknown = sorted(name for name in self._gone - evidence.addresses.keys() if ":" not in name)
         if unknown:
             raise RecoveryError(
                 f"--gone {', '.join(unknown)}: there is no such server. Known are"
@@ -206,8 +207,7 @@ class _Recovery(AdministrativeCommand):
             return False
 
         best = evidence.newest
-        is_lost = Voters(evidence).is_quorum_lost() and not evidence.may_have_data
-        if not is_adopted and (answer not in best or not is_lost):
+        if not is_adopted and (answer not in best or not Voters(evidence).is_quorum_lost()):
             self._say(f"an earlier recovery from {member.name} was interrupted before it began")
             return False
 

@@ -25,6 +25,7 @@ _TRAILING_SPACES = re.compile(r" (?: |\x1b\[[\d;]*m)*$", re.MULTILINE)
 """Matches the spaces at the end of a line, and the escape sequences for styles among them."""
 _COMMAND = re.compile(
     r"^(kubectl \w+|(\S*/|'.*/)?raftudp'? [\w-]+) .*[^.:]$|"
+    r"^\(umask .*\)$|"
     r"(?<![`'])(kubectl exec (-n \S+ )?-ti \S+ -- )?"
     r"\S*(?<![\w`'-])(raftudp (recover|restore|init|serve)|raftudp-shell) --.*$"
 )

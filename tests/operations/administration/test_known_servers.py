@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Sequence
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 
+from raftudp import Client
+from raftudp.cli import recover as command
 from raftudp.client.inspection import explanation
 from raftudp.core.consensus.vocabulary import Membership
 from raftudp.diagnosis.cluster_rules.order import diagnose_cluster
@@ -15,6 +20,7 @@ from raftudp.diagnosis.places import Places
 from raftudp.diagnosis.reports import ServerReport
 from raftudp.errors import RecoveryError
 from raftudp.formats.wire.client_messages import Follower, LeaderHint
+from raftudp.system.kubernetes import stuck_pods
 from tests.operations.administration.fake_servers import Server
 from tests.operations.administration.recovery_operator import FIRST, Operator
 
@@ -53,9 +59,9 @@ def set_members(operator: Operator, names: Sequence[str]) -> None:
     operator.mark(current_members=tuple((one.name, one.address) for one in members))
 
 
-def move(operator: Operator, names: Sequence[str]) -> list[Working]:
+def move(operator: Operator, names: Sequence[str], address: str = "new-{}:1") -> list[Working]:
     """Start the cluster on new machines, which only the marker file names."""
-    servers = [Working(name, f"new-{name}:1") for name in names]
+    servers = [Working(name, address.format(name)) for name in names]
     for server in servers:
         server.life = 9
     for server in servers:
@@ -122,13 +128,48 @@ def test_the_newer_of_two_namesakes_is_recovered(old: Diagnosed) -> None:
     assert survivor.cluster == recovered.cluster and old["ss-2"].cluster == FIRST
 
 
-def test_an_empty_replacement_at_a_new_address_needs_no_declaration(old: Diagnosed) -> None:
+def test_an_empty_replacement_does_not_hide_the_old_machine(old: Diagnosed) -> None:
     old["ss-0"].stop()
     replacement = Server("ss-0", "elsewhere:1")
     replacement.lose_memory()
     old.servers["ss-0"] = old.by_address[replacement.address] = replacement
 
+    with pytest.raises(RecoveryError, match=r"--gone host-ss-0:1$"):
+        old.recover("ss-2")
+    assert old.recover("ss-2", ["host-ss-0:1"]).is_new
+
+
+def test_an_empty_replica_that_answers_at_two_addresses_counts_once(old: Diagnosed) -> None:
+    alias = copy.copy(old["ss-0"])
+    alias.address = "alias:1"
+    old.servers["ss-0"] = old.by_address[alias.address] = alias
+
     assert old.recover("ss-2").is_new
+    assert str(old.shown).count("ss-0 is empty") == 1
+
+
+def test_a_listed_server_counts_although_its_old_machine_answers(old: Diagnosed) -> None:
+    for server in move(old, ["ss-0", "ss-1"]):
+        old.servers[server.name] = server
+        server.stop()
+
+    with pytest.raises(RecoveryError, match=r"--gone new-ss-0:1 --gone new-ss-1:1$"):
+        old.recover("ss-2")
+
+
+def test_a_short_host_name_does_not_hide_another_site(old: Diagnosed) -> None:
+    move(old, THREE, address="host-{}.site-b:1")
+
+    with pytest.raises(RecoveryError, match="does not need a recovery"):
+        old.recover("ss-2")
+
+
+def test_a_member_counts_although_another_name_answers_at_its_address(old: Diagnosed) -> None:
+    old.mark(current_members=(("ss-3", old["ss-0"].address),))
+
+    with pytest.raises(RecoveryError, match=r"--gone ss-3$"):
+        old.recover("ss-2")
+    assert old.recover("ss-2", ["ss-3"]).is_new
 
 
 def test_the_members_of_a_replica_that_was_not_listed_are_asked_too(tmp_path: Path) -> None:
@@ -176,3 +217,61 @@ def test_a_server_without_a_pod_counts_while_it_is_called_a_member(
 
     with pytest.raises(RecoveryError, match=r"--accept-data-loss --gone ss-3$"):
         scaled_down.recover("ss-0")
+
+
+def test_the_refusal_says_that_a_silent_server_was_removed(tmp_path: Path) -> None:
+    operator = Operator(tmp_path / "marker", 3, empty=["ss-1"])
+    set_members(operator, ["ss-0", "ss-1"])
+    operator["ss-0"].membership = Membership(operator.membership.members[:2], ("ss-2",))
+    operator["ss-2"].stop()
+
+    with pytest.raises(RecoveryError, match="ss-2 was removed: if it stays off, use --gone"):
+        operator.recover("ss-0")
+    assert operator.recover("ss-0", ["ss-2", "unnamed:1"]).is_new
+
+
+def test_empty_servers_are_not_sent_away_after_a_recovery(old: Diagnosed) -> None:
+    move(old, ["ss-3", "ss-4"])
+    old.wipe("ss-2")
+    for name in THREE:
+        old[name].state = "quorum-lost"
+
+    assert old.why().cause == "catching-up"
+
+
+def test_explain_asks_the_members_of_the_marker_file(
+    old: Diagnosed, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    move(old, ["ss-3", "ss-4"])
+
+    async def ask_servers(questions):
+        servers = (old.by_address[str(question.server)] for question, _ in questions)
+        return {server.address: server.status() for server in servers}
+
+    listed = [old[name].address for name in THREE]
+    with Client(listed, key=bytes(32), marker=str(old.path)) as client:
+        monkeypatch.setattr(client, "_ask_servers", ask_servers)
+        monkeypatch.setattr(explanation, "list_certificates", no_reports)
+
+        assert "The cluster works: ss-3 leads" in client.explain().text
+
+
+async def no_reports(_list_keys: object) -> list[object]:
+    return []
+
+
+def test_the_command_asks_kubernetes_for_missing_pods(
+    scaled_down: Operator, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(stuck_pods.KubernetesApi, "of_this_pod", object)
+    monkeypatch.setattr(stuck_pods, "without_pods", lambda _api, _namespace, names: list(names))
+    monkeypatch.setattr(command, "marker_at", lambda _: scaled_down.marker)
+    monkeypatch.setattr(command, "client_of", lambda *_: nullcontext(scaled_down))
+    monkeypatch.setattr(command, "AdminSteps", lambda client: client)
+    servers = ",".join(f"{one.name}={one.address}" for one in scaled_down.servers.values())
+    options = ["--servers", servers, "--marker", "configmap:default/raftudp-marker"]
+    options += ["--from", "ss-0", "--accept-data-loss", "--yes", FIRST.cluster_id.hex()]
+
+    result = CliRunner().invoke(command.recover, options)
+
+    assert result.exit_code == 0, result.output

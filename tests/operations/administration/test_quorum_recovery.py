@@ -316,7 +316,9 @@ def test_a_quorum_that_came_back_is_not_discarded(tmp_path: Path) -> None:
     assert operator.told == [] and operator.opened == []
     for name in ("ss-1", "ss-2", "ss-3"):
         operator[name].is_up = False
-    assert operator.recover("ss-0").cluster.epoch == 2
+    with pytest.raises(RecoveryError, match="ss-1, ss-2 and ss-3 do not answer"):
+        operator.recover("ss-0")
+    assert operator.recover("ss-0", gone=["ss-1", "ss-2", "ss-3"]).cluster.epoch == 2
 
 
 def test_what_is_discarded_is_shown_before_a_recovery_is_finished(tmp_path: Path) -> None:

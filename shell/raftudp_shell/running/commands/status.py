@@ -15,6 +15,7 @@ from raftudp.client.inspection.status_fields import milliseconds, status_fields
 from raftudp.client.results import ServerReport
 from raftudp.common.durations import duration_text
 from raftudp.common.sentences import Names
+from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.diagnosis import advice, versions
 from raftudp.diagnosis.cluster_rules.order import diagnose_cluster
 from raftudp.diagnosis.cluster_rules.side_notes import side_notes
@@ -259,7 +260,12 @@ def _server_note(report: ServerReport, evidence: Evidence, found: Finding) -> st
         return visible(named_error(report))
 
     name = _name(report)
-    if member := evidence.running_twice.get(answer.name):
+    if report.server in evidence.former_members:
+        return f"{name} {advice.HINT_FORMER.format(address=report.server)}"
+
+    member = evidence.running_twice.get(answer.name)
+    is_member = answer.membership.is_filled_by(ServerId(answer.name, answer.instance_id))
+    if member and not (is_member and answer.leader.name):
         return f"{name} {advice.HINT_TWICE.format(member=member, other=report.server)}"
     if evidence.processes and answer.name in evidence.processes.cut_off:
         return f"{name} {advice.HINT_CUT_OFF.format(name=name)}"
