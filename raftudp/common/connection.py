@@ -71,6 +71,14 @@ def up_at(servers: str) -> ConnectionSettings | None:
     return next((up for up in running if _addresses(up.servers) & _addresses(servers)), None)
 
 
+def is_up_running() -> bool:
+    """Whether commands without options would use the cluster of a running `raftudp up`."""
+    try:
+        return up_at(find_connection().servers) is not None
+    except ConfigurationError:  # none runs, or several do
+        return bool(_running_clusters())
+
+
 def is_found_up(connection: ConnectionSettings) -> bool:
     """Whether `connection` has the settings of the only running `raftudp up`, and no environment
     variable names servers, a key file or a marker file.

@@ -90,10 +90,33 @@ def test_store_with_only_a_prefix_shows_the_form_that_works(capsys: Captured) ->
     assert "my app/colour" in printed(capsys, cluster, advised)
 
 
-def test_logs_at_the_prompt_names_the_command_for_all_replicas(capsys: Captured) -> None:
-    run(FakeCluster(), "logs")
+@pytest.mark.parametrize(
+    ("place", "advice"),
+    [
+        ("shell of up", "'raftudp logs' alone shows all replicas"),
+        ("beside up", "'raftudp logs' alone shows all replicas"),
+        ("pod", "or 'kubectl logs ss-1'?"),
+        ("host", "or 'raftudp logs FILE...'?"),
+    ],
+)
+def test_logs_at_the_prompt_names_the_command_of_this_place(
+    capsys: Captured, monkeypatch: pytest.MonkeyPatch, place: str, advice: str
+) -> None:
+    monkeypatch.setattr("raftudp.common.connection.is_up_running", lambda: place == "beside up")
+    if place == "pod":
+        monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "kubernetes.invalid")
+    processes = FakeProcessManager() if place == "shell of up" else None
 
-    assert "'raftudp logs' alone shows all replicas" in capsys.readouterr().err
+    run(FakeCluster(), "logs ss-1", processes=processes)
+
+    told = capsys.readouterr().err
+    assert advice in told and "Did you mean 'log ss-1'" in told
+    assert ("'up'" in told) is place.endswith("up")
+
+
+@pytest.mark.parametrize("line", ["help", "help store"])
+def test_help_shows_store_dump(capsys: Captured, line: str) -> None:
+    assert "store dump [NAME]" in printed(capsys, FakeCluster(), line)
 
 
 @pytest.mark.parametrize("code", [errno.EROFS, errno.EACCES])

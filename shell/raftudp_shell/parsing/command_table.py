@@ -343,8 +343,12 @@ _CLEAR = ShellCommand(("clear",), (), "clear the screen, like Ctrl-L")
 _REST = (
     ShellCommand(
         ("store",),
-        (_NAME._replace(optional=True), _PREFIX),
-        "each server's own data; PREFIX needs NAME",
+        (
+            _NAME._replace(optional=True),
+            _PREFIX._replace(help="only keys that begin with this; it needs NAME"),
+        ),
+        # `dump` can't be a subcommand: a command with subcommands takes no arguments.
+        "each server's data; also: store dump [NAME]",
     ),
     ShellCommand(
         ("log",),

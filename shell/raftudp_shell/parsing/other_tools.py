@@ -5,6 +5,7 @@ An equivalent is only suggested in an error message. It is never run, because th
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Container, Sequence
 from itertools import dropwhile
@@ -94,19 +95,33 @@ def about_other_tool(texts: Sequence[str], known: Container[str]) -> str | None:
             if words[:1] == [first] and set(others) <= set(words[1:]):
                 found = [typed[words.index(word)] for word in (first, *others)]
                 rest = [text for text in typed if text not in found and not text.startswith("-")]
-                meant = (f"'{_filled(one, rest)}'" for one in ours.split("|"))
                 problem = f"'{' '.join(found)}' is unknown"
                 if first in known:
                     problem = f"'{found[-1]}' is unknown after '{' '.join(found[:-1])}'"
+
+                commands = ours
                 if first == "logs":
-                    problem += (
-                        ". In another terminal, 'raftudp logs' alone shows all replicas of 'up'"
-                    )
+                    note, commands = _about_logs(ours, known)
+                    problem += note
+                meant = (f"'{_filled(one, rest)}'" for one in commands.split("|"))
                 return f"{problem}. Did you mean {listed(meant, 'or')}?"
 
     if typed and len(typed) < len(texts):
         return f"'{texts[0]}' is unknown. Did you mean '{' '.join(map(quoted, typed))}'?"
     return None
+
+
+def _about_logs(usual: str, known: Container[str]) -> tuple[str, str]:
+    """Return a note and the suggestions for `logs`, which depend on where the servers run."""
+    from raftudp.common.connection import is_up_running
+    from raftudp.system.kubernetes.api import HOST_VARIABLE
+
+    is_shell_of_up = "start" in known
+    if is_shell_of_up or is_up_running():
+        return ". In another terminal, 'raftudp logs' alone shows all replicas of 'up'", usual
+    if HOST_VARIABLE in os.environ:
+        return ". A replica's messages are read outside the pod", "log {NAME}|kubectl logs {NAME}"
+    return "", usual
 
 
 def _filled(command: str, arguments: Sequence[str]) -> str:

@@ -50,6 +50,13 @@ def drop_input(terminal: IO[str]) -> bool:
     return was_waiting
 
 
+def drop_all_input(terminal: IO[str]) -> None:
+    """Like `drop_input`, but also drop a last line that has no line end yet."""
+    drop_input(terminal)
+    with suppress(termios.error):  # the terminal is closed
+        termios.tcflush(terminal, termios.TCIFLUSH)
+
+
 def _waiting_line(terminal: IO[str]) -> str:
     # A line that was pasted at the prompt of bash ends with CR, and `readline` would wait for LF.
     line = bytearray()

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from raftudp.client.blocking_client import Client
 from raftudp.client.calls import TIMEOUT_S
@@ -33,6 +33,9 @@ from raftudp_shell.shell import Shell
 if TYPE_CHECKING:
     from raftudp.operations.local.controls import Controls
     from raftudp.operations.local.process_manager import ProcessManager
+
+TERMINAL_LINE_BYTES: Final = 4_095
+"""The length at which Linux cuts a line of a terminal, unless a line editor reads it."""
 
 
 def connect(connection: ConnectionSettings, timeout_s: float) -> Client:
@@ -93,7 +96,7 @@ def run_shell(
     `named` maps known server names to addresses. `encoding` is the encoding of standard input, and
     is not needed for UTF-8, or UTF-16 with a byte-order mark. `processes` and `controls` enable the
     commands of `raftudp up`. `places` and `program` determine how advised commands are written.
-    With `stop_on_error`, a script ends at its first failure.
+    With `stop_on_error`, the first failure ends the shell, also at a terminal.
     """
     start_collecting()
     if processes is not None:
@@ -118,7 +121,7 @@ def run_shell(
     )
     shell = Shell.with_context(context, output)
 
-    if has_screen and not commands:
+    if has_screen and not commands and not stop_on_error:
         with suppress(Ended):
             names = ", ".join(context.lookups.names())
             where = f" on {names}" if names else ""
@@ -132,13 +135,46 @@ def run_shell(
         shell.run_all(commands, place, stop_on_error=stop_on_error)
         return shell.exit_status
 
+    if stop_on_error and sys.stdin.isatty():
+        if has_screen:
+            output.note("Enter commands. The first failure ends the shell, and so does 'exit'.")
+        return _run_terminal_as_script(shell, output, encoding)
+
+    lines = read_lines(cast("Chunks", sys.stdin.buffer), encoding)
+    if processes is None and not sys.stdin.isatty():  # `raftudp up` has a note of its own
+        lines = _with_note_if_empty(lines, output)
+    return _run_input(shell, output, lines, stop_on_error=stop_on_error)
+
+
+def _run_terminal_as_script(shell: Shell, output: Output, encoding: str | None) -> ExitStatus:
+    """Run the lines of a terminal until the first failure, and then drop those that wait.
+
+    The line editor is not used, because typed lines can't be told from those of a script.
+    """
+    from raftudp_shell.printing.answers import drop_all_input
+
+    lines = read_lines(cast("Chunks", sys.stdin.buffer), encoding)
+    status = _run_input(shell, output, _refusing_cut_lines(lines), stop_on_error=True)
+
+    if status is not ExitStatus.DONE:
+        drop_all_input(sys.stdin)  # the user's own shell would run them
+    return status
+
+
+def _run_input(
+    shell: Shell, output: Output, lines: Iterator[str | Undecodable], *, stop_on_error: bool
+) -> ExitStatus:
+    """Run the `lines` of standard input without the line editor, and return the exit status."""
+    is_typed = sys.stdin.isatty() and not stop_on_error
+
     try:
-        lines = read_lines(cast("Chunks", sys.stdin.buffer), encoding)
-        if processes is None and not sys.stdin.isatty():  # `raftudp up` has a note of its own
-            lines = _with_note_if_empty(lines, output)
-        shell.run_all(
-            joined_lines(lines), "line", is_typed=sys.stdin.isatty(), stop_on_error=stop_on_error
+        shell.run_all(joined_lines(lines), "line", is_typed=is_typed, stop_on_error=stop_on_error)
+    except _CutLine:
+        output.error(
+            f"a line was not run, because the terminal cuts lines at {TERMINAL_LINE_BYTES:,} bytes."
+            " Give long values with --file, or the commands through a pipe"
         )
+        return max(shell.exit_status, ExitStatus.WRONG_USAGE)
     except TextError as error:
         output.error(f"standard input can't be read ({error}); {ENCODING_ADVICE}")
         return max(shell.exit_status, ExitStatus.WRONG_USAGE)
@@ -147,6 +183,19 @@ def run_shell(
         output.error(f"standard input can't be read ({why})")
         return max(shell.exit_status, ExitStatus.FAILED)
     return shell.exit_status
+
+
+class _CutLine(Exception):
+    """The terminal may have dropped the end of a line."""
+
+
+def _refusing_cut_lines(lines: Iterator[str | Undecodable]) -> Iterator[str | Undecodable]:
+    """Yield the lines of a terminal, and raise `_CutLine` at one that fills its buffer."""
+    for line in lines:
+        text = line.text if isinstance(line, Undecodable) else line
+        if len(text.encode(errors="surrogateescape")) >= TERMINAL_LINE_BYTES:
+            raise _CutLine
+        yield line
 
 
 def _with_note_if_empty(

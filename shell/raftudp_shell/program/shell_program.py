@@ -57,7 +57,8 @@ _EXAMPLES = examples(
 @click.option(
     "--stop-on-error",
     is_flag=True,
-    help="End at the first command from -c, a file or a pipe that fails, with its exit status.",
+    help="End at the first command that fails, with its exit status. A terminal then has no prompt"
+    " and no line editor.",
 )
 @click.argument("words", nargs=-1, metavar="[COMMAND]...")
 def main(

@@ -307,3 +307,53 @@ def test_an_input_that_ended_before_the_question_declines(
         terminal.expect_exact("nothing was changed")
 
     assert other.get("app/old")
+
+
+@pytest.mark.parametrize("waiting", ["del --prefix app/ --yes\nget a\nhalf", "half"])
+def test_stop_on_error_at_a_terminal_drops_the_later_lines(
+    other: Client, settings: dict[str, str], waiting: str
+) -> None:
+    """The user's own shell gets none of them, not even a line without its end."""
+    other.put("app/a", "1")
+    script = '"$@"; echo "status $?"; read -r line; echo "next: [$line]"'
+    command = ["-c", script, "sh", sys.executable, "-m", "raftudp", "shell", "--stop-on-error"]
+
+    with TerminalProcess("sh", command, env=settings, timeout=4 * TIMEOUT_S) as terminal:
+        terminal.send(f"export app/ --file /absent/keys\n{waiting}")
+        terminal.expect_exact("status 1")
+        terminal.sendline("later")
+        terminal.expect_exact("next: [later]")
+
+    assert other.get("app/a")
+
+
+def test_stop_on_error_at_a_terminal_still_asks(other: Client, settings: dict[str, str]) -> None:
+    other.put("app/a", "1")
+
+    with terminal_with(settings, "shell", "--stop-on-error") as terminal:
+        terminal.sendline("del --prefix app/")
+        terminal.expect_exact("type yes")
+        assert other.get("app/a")
+
+        terminal.sendline("yes\nput b 2\nexit")
+        terminal.expect(pexpect.EOF)
+        assert terminal.wait() == 0
+
+    assert other.get("app/a") is None and other.get("b")
+
+
+@pytest.mark.parametrize(("line_bytes", "status"), [(4_094, 0), (5_000, 2)])
+def test_stop_on_error_stores_no_value_that_the_terminal_has_cut(
+    other: Client, settings: dict[str, str], line_bytes: int, status: int
+) -> None:
+    value = "x" * (line_bytes - len("put a "))
+
+    with terminal_with(settings, "shell", "--stop-on-error") as terminal:
+        terminal.expect_exact("Enter commands")
+        terminal.setecho(False)
+        terminal.sendline(f"put a {value}\nexit")
+        terminal.expect(pexpect.EOF)
+        assert terminal.wait() == status
+
+    stored = [item.value for item in other.list("a")]
+    assert stored == ([] if status else [value.encode()])

@@ -118,6 +118,11 @@ _UP_TO_0_11_1 = {
     ),
 }
 EXCEPTIONS: dict[str, dict[str, str]] = {
+    "0.11.7": {
+        "shell/test_help.py::test_logs_at_the_prompt_names_the_command_for_all_replicas": (
+            "expects advice for `raftudp up` where none runs"
+        ),
+    },
     "0.11.5": {
         "suites/features/test_shell_scripts.py::test_pasted_commands_wait_for_the_answer": (
             "expects that a question is asked again after a command"
