@@ -12,7 +12,7 @@ from typing import Final
 
 import click
 
-from raftudp.common.connection import find_connection, running_gateways, up_at
+from raftudp.common.connection import find_connection, is_up_running, running_gateways, up_at
 from raftudp.errors import ConfigurationError
 
 SILENCE_S: Final = 1.0
@@ -24,7 +24,7 @@ def default_source(command: str, if_none: str) -> str:
     """
     if _has_input():
         # Under cron, a slow pipe is normal, and any output on standard error causes a mail.
-        if not select.select([0], [], [], SILENCE_S)[0] and (os.isatty(2) or _is_up_running()):
+        if not select.select([0], [], [], SILENCE_S)[0] and (os.isatty(2) or is_up_running()):
             notes = ["Waiting for log lines on standard input.", *hints_for_up(command)]
             click.echo(" ".join(notes), err=True)
         return "-"
@@ -53,28 +53,35 @@ def _has_input() -> bool:
     return _is_input_readable() and not os.path.samestat(os.fstat(0), Path(os.devnull).stat())
 
 
-def _is_up_running() -> bool:
-    try:
-        return up_at(find_connection().servers) is not None
-    except ConfigurationError:  # none runs, or several do
-        return bool(running_gateways())
-
-
 def directory_of_up() -> str | None:
     """Return the directory of the running `raftudp up`, and name it on standard error. Returns None
     if none is found, and raises UsageError if several are running.
     """
     try:
-        up = up_at(find_connection().servers)
+        directory = _running_directory()
     except ConfigurationError as error:
         if running_gateways():
             raise click.UsageError(str(error)) from None
         return None
+
+    if directory is not None:
+        click.echo(f"Reading the logs of `raftudp up` in {directory}", err=True)
+    return directory
+
+
+def has_up_moved(directory: str) -> bool:
+    """Whether `raftudp up` now runs with another directory than this one."""
+    try:
+        return _running_directory() not in (None, directory)
+    except ConfigurationError:  # none runs, or several do
+        return False
+
+
+def _running_directory() -> str | None:
+    up = up_at(find_connection().servers)
     if up is None or not up.key_file:
         return None
-    directory = str(Path(up.key_file).parent)
-    click.echo(f"Reading the logs of `raftudp up` in {directory}", err=True)
-    return directory
+    return str(Path(up.key_file).parent)
 
 
 def files_in(names: Iterable[str]) -> list[str]:

@@ -8,6 +8,7 @@ import os
 import re
 import sys
 import time
+from collections.abc import Sequence
 from contextlib import ExitStack, closing, suppress
 from datetime import UTC, datetime, timedelta
 from functools import partial
@@ -16,16 +17,18 @@ from typing import Final, assert_never
 
 import click
 
-from raftudp.cli.log_places import default_source, files_in, hints_for_up
+from raftudp.cli.log_places import default_source, files_in, has_up_moved, hints_for_up
+from raftudp.common.connection import is_up_running
 from raftudp.common.durations import parse_duration
 from raftudp.common.program import examples
+from raftudp.system.kubernetes.api import HOST_VARIABLE
 from raftudp.timeline.log_files import time_of
 from raftudp.timeline.merged_logs import pod_logs
 from raftudp.timeline.merged_logs.files import is_regular, read_files
 from raftudp.timeline.merged_logs.kubectl import Kubectl, KubectlError
 from raftudp.timeline.merged_logs.lines import LEVELS, NO_TIME, MergedLine, Selection
 from raftudp.timeline.merged_logs.merger import NEW_WAIT_S, LogMerger
-from raftudp.timeline.merged_logs.sources import AllEnded, PastExpected, Problem, Sources
+from raftudp.timeline.merged_logs.sources import AllEnded, Notice, PastExpected, Problem, Sources
 from raftudp_shell.running.signals import Ended, ending_by_signals
 
 RIGHTS: Final = "You need the rights to list and watch `pods`, and to get `pods/log`."
@@ -73,7 +76,8 @@ def _time_meant(text: str, now: datetime) -> datetime | None:
     "-f",
     is_flag=True,
     help="Print new lines until Ctrl-C, also of rotated files, new pods and restarted containers."
-    " It ends with an error if the folder of a file is removed.",
+    " It ends with an error when the folders of all files are removed, or when the `up` that it"
+    " found was restarted in another folder.",
 )
 @click.option(
     "--since",
@@ -139,11 +143,7 @@ def logs(
                 sources.start("the list of pods", pods.read)
                 is_live = follow
             else:
-                names = files_in(files or [default_source("logs", _no_lines_message())])
-                opened = {name: _open(name) for name in names}
-                is_live = follow or not all(map(is_regular, opened.values()))
-                read = partial(read_files, opened, sources, selection, follows=follow)
-                sources.start("the logs", read)
+                is_live = _start_files(files, sources, selection, follows=follow)
             problems, has_lines = _print(sources, merger, is_live=is_live, stops_early=follow)
     except KubectlError as error:
         problems = [str(error)]
@@ -157,6 +157,26 @@ def logs(
         problems.append(RIGHTS)
     if problems or not (has_lines or kubernetes):
         raise click.ClickException("\n".join(problems) or _no_lines_message())
+
+
+def _start_files(
+    files: Sequence[str], sources: Sources, selection: Selection, *, follows: bool
+) -> bool:
+    """Start to read the files, or else the default source. Returns whether lines can still come."""
+    is_abandoned = None
+    if not files:
+        source = default_source("logs", _no_lines_message())
+        files = [source]
+        if source != "-":
+            is_abandoned = partial(has_up_moved, source)
+
+    opened = {name: _open(name) for name in files_in(files)}
+    is_live = follows or not all(map(is_regular, opened.values()))
+    read = partial(
+        read_files, opened, sources, selection, follows=follows, is_abandoned=is_abandoned
+    )
+    sources.start("the logs", read)
+    return is_live
 
 
 def _no_lines_message() -> str:
@@ -183,9 +203,14 @@ def _open(name: str) -> io.FileIO:
     except OSError as error:
         raise click.ClickException(
             f"{name} can't be read ({error.strerror}); give the name of a log file."
-            " `raftudp logs` alone shows all replicas of `raftudp up`. For the entries of a"
-            " server's Raft log, use `raftudp log NAME`"
+            f" {_where_logs_are()} For the entries of a server's Raft log, use `raftudp log NAME`"
         ) from None
+
+
+def _where_logs_are() -> str:
+    if HOST_VARIABLE in os.environ and not is_up_running():
+        return "Outside the pod, `kubectl logs NAME` shows a replica's messages."
+    return "`raftudp logs` alone shows all replicas of `raftudp up`."
 
 
 def _print(
@@ -207,6 +232,8 @@ def _print(
                     has_lines = True
                 case PastExpected():
                     merger.expect_past(time.monotonic())
+                case Notice():
+                    click.echo(arrived.text, err=True)
                 case Problem():
                     problems.append(arrived.text)
                 case AllEnded():

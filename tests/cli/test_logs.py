@@ -11,7 +11,8 @@ import shutil
 import signal
 import sys
 import termios
-from contextlib import ExitStack
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from subprocess import DEVNULL, PIPE, Popen, run
@@ -284,3 +285,77 @@ def test_following_ends_after_the_last_lines_of_a_removed_folder(tmp_path: Path)
     assert process.returncode == 1
     assert "At 2." in output
     assert errors.count(f"the folder {folder} was removed") == 1
+
+
+FUTURE = "2999-01-01T00:00:00Z"
+"""A time at which lines are printed at once."""
+
+
+def folder_with_log(folder: Path) -> Path:
+    folder.mkdir()
+    (folder / "key").touch()
+    (folder / "ss-0.log").write_text(line(1, timestamp=FUTURE) + "\n")
+    return folder
+
+
+@contextmanager
+def following(*names: Path) -> Iterator[Popen[str]]:
+    """Run `raftudp logs --follow`, and wait for its first line."""
+    command = [sys.executable, "-m", "raftudp", "logs", "--follow", *map(str, names)]
+    with Popen(command, stdin=DEVNULL, stdout=PIPE, stderr=PIPE, text=True) as process:
+        try:
+            assert process.stdout and process.stdout.readline()
+            yield process
+        finally:
+            process.kill()
+
+
+def test_following_goes_on_until_all_folders_are_removed(tmp_path: Path) -> None:
+    first = folder_with_log(tmp_path / "first")
+    second = folder_with_log(tmp_path / "second")
+
+    with following(first, second) as process:
+        shutil.rmtree(first)
+        notice = process.stderr.readline()
+        assert f"the folder {first} was removed" in notice and "still followed" in notice
+
+        (second / "ss-0.log").write_text(line(2, server="ss-1", timestamp=FUTURE) + "\n")
+        assert any("At 2." in row for row in process.stdout)
+        shutil.rmtree(second)
+        errors = process.stderr.read()
+
+        assert process.wait(30) == 1
+    assert f"the folder {second} was removed" in errors and str(first) not in errors
+
+
+@pytest.mark.parametrize("is_named", [False, True])
+def test_following_up_ends_when_it_runs_in_another_folder(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_named: bool
+) -> None:
+    """A folder that the user has named is still followed."""
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    old = folder_with_log(tmp_path / "old")
+    new = folder_with_log(tmp_path / "new")
+    names = [old] if is_named else []
+
+    with ExitStack() as stack:
+        with recorded("127.0.0.1:1", old / "key", old / "marker"):
+            process = stack.enter_context(following(*names))
+        stack.enter_context(recorded("127.0.0.1:1", new / "key", new / "marker"))
+        if is_named:
+            (old / "ss-0.log").write_text(line(2, timestamp=FUTURE) + "\n")
+            assert any("At 2." in row for row in process.stdout)
+            shutil.rmtree(old)
+        _, errors = process.communicate(timeout=30)
+
+    assert process.returncode == 1 and errors.endswith("raftudp logs --follow\n")
+    assert ("is no longer used" in errors) is not is_named
+
+
+def test_a_replica_name_in_a_pod_leads_to_kubectl(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "kubernetes.invalid")
+    monkeypatch.setenv("RAFTUDP_SERVERS", "ss-0.invalid:6000")
+
+    told = CommandRunner().invoke(main, ["logs", "ss-0"]).stderr
+
+    assert "kubectl logs NAME" in told and "raftudp up" not in told

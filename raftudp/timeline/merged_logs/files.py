@@ -7,16 +7,16 @@ import os
 import stat
 import time
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from threading import Barrier
+from threading import Lock
 from typing import Any, BinaryIO, Final, cast
 
 from raftudp.timeline.log_files import GZIP, log_lines
 from raftudp.timeline.merged_logs.lines import Selection, parsed
-from raftudp.timeline.merged_logs.sources import Problem, Sources
+from raftudp.timeline.merged_logs.sources import Notice, Problem, Sources
 
 POLL_S: Final = 0.1
 _COMPARED_BYTES: Final = 256
@@ -27,30 +27,76 @@ def is_regular(file: io.FileIO) -> bool:
 
 
 def read_files(
-    files: Mapping[str, io.FileIO], sources: Sources, selection: Selection, *, follows: bool
+    files: Mapping[str, io.FileIO],
+    sources: Sources,
+    selection: Selection,
+    *,
+    follows: bool,
+    is_abandoned: Callable[[], bool] | None = None,
 ) -> None:
-    """Start a thread in `sources` that reads each open file. The name of standard input is `-`."""
-    followed = {
-        name: _folder_of(name) for name, file in files.items() if follows and _can_grow(file)
-    }
-    counts = Counter(followed.values())
-    all_read = {folder: Barrier(count) for folder, count in counts.items()}
+    """Start a thread in `sources` that reads each open file. The name of standard input is `-`.
+
+    `is_abandoned` tells whether the followed files will get no more lines, although they stay.
+    """
+    followed = [name for name, file in files.items() if follows and _can_grow(file)]
+    folders = _FollowedFolders(followed, sources, is_abandoned)
 
     def read(name: str, file: io.FileIO) -> None:
-        with cast("BinaryIO", _FollowedFile(name, file)) if name in followed else file as stream:
+        stream = cast("BinaryIO", file)
+        if name in followed:
+            has_ended = partial(folders.has_ended, name)
+            stream = cast("BinaryIO", _FollowedFile(name, file, has_ended))
+
+        with stream:
             for line in parsed(log_lines(stream, is_limited=False), selection):
                 sources.arrivals.put(line)
-
-        # A problem ends the output, so it waits for the last lines of the folder's other files.
-        if name in followed and all_read[followed[name]].wait() == 0:
-            text = (
-                f"the folder {followed[name]} was removed, so its logs have ended. If"
-                " `raftudp up` was restarted, run:\nraftudp logs --follow"
-            )
-            sources.arrivals.put(Problem(text))
+        if name in followed:
+            folders.note_end(name)
 
     for name, file in files.items():
         sources.start(name, partial(read, name, file))
+
+
+class _FollowedFolders:
+    """The folders of the followed files. It reports each folder whose logs have ended."""
+
+    def __init__(
+        self, names: Sequence[str], sources: Sources, is_abandoned: Callable[[], bool] | None
+    ) -> None:
+        self._sources = sources
+        self._is_abandoned = is_abandoned
+        self._lock = Lock()
+        self._open_files = Counter(map(_folder_of, names))
+        """How many files of each folder are still read."""
+        self._ended: dict[Path | None, str] = {}
+        """What has happened to each folder whose logs have ended."""
+
+    def has_ended(self, name: str) -> bool:
+        """Whether the file's folder gets no more lines."""
+        folder = _folder_of(name)
+        if folder is None:
+            return False
+
+        if not folder.exists():
+            self._ended.setdefault(folder, "was removed")
+        elif self._is_abandoned is not None and self._is_abandoned():
+            self._ended.setdefault(folder, "is no longer used")
+        return folder in self._ended
+
+    def note_end(self, name: str) -> None:
+        """Record that a file was read to its end, and report its folder after the last file."""
+        folder = _folder_of(name)
+        with self._lock:
+            self._open_files[folder] -= 1
+            if self._open_files[folder]:
+                return
+
+            text = f"the folder {folder} {self._ended[folder]}, so its logs have ended"
+            if self._open_files.total():
+                self._sources.arrivals.put(Notice(f"{text}; the others are still followed"))
+            else:
+                advice = "If `raftudp up` was restarted, run:\nraftudp logs --follow"
+                self._sources.arrivals.put(Problem(f"{text}. {advice}"))
 
 
 def _can_grow(file: io.FileIO) -> bool:
@@ -64,11 +110,11 @@ def _folder_of(name: str) -> Path | None:
 
 
 class _FollowedFile(io.RawIOBase):
-    """A file whose reads wait for more, as `tail -F` does. It ends when its folder is removed."""
+    """A file whose reads wait for more, as `tail -F` does. It ends when `has_ended` says so."""
 
-    def __init__(self, name: str, file: io.FileIO) -> None:
+    def __init__(self, name: str, file: io.FileIO, has_ended: Callable[[], bool]) -> None:
         self._name = name
-        self._folder = _folder_of(name)
+        self._has_ended = has_ended
         self._file = file
         self._last = b""
         """The most recently read bytes, up to `_COMPARED_BYTES`. If the file no longer has them
@@ -85,7 +131,7 @@ class _FollowedFile(io.RawIOBase):
     def readinto(self, buffer: Any) -> int:
         while True:
             # This comes before the read, so that the last lines are not lost.
-            has_ended = self._folder is not None and not self._folder.exists()
+            has_ended = self._has_ended()
             data = self._next(len(buffer))
             if data or has_ended:
                 break

@@ -20,6 +20,12 @@ class Problem(NamedTuple):
     text: str
 
 
+class Notice(NamedTuple):
+    """The queue item that says that some logs have ended, while others go on."""
+
+    text: str
+
+
 class PastExpected:
     """The queue item that announces log lines which were written some time ago."""
 
@@ -34,7 +40,7 @@ class Sources:
     """
 
     def __init__(self) -> None:
-        self.arrivals: Queue[MergedLine | Problem | PastExpected | AllEnded]
+        self.arrivals: Queue[MergedLine | Problem | Notice | PastExpected | AllEnded]
         self.arrivals = Queue(LINES_READ_AHEAD)
         self._lock = Lock()
         self._running = 0
