@@ -19,7 +19,7 @@ localhost:$port that the cluster pulls from. What runs already is left as it is.
   --help           this
 
 Example: deploy/kind-with-registry.sh && deploy/deployCluster.sh
-Needs docker, kind and kubectl. To remove all of it: kind delete cluster --name $name; docker rm -f $registry
+Needs docker, kind and kubectl. To remove all of it: kind delete cluster --name $name; docker rm -f -v $registry
 EOF
 }
 
@@ -40,6 +40,7 @@ while (($#)); do
     *) wrong "unknown option $1" ;;
   esac
 done
+[[ $name =~ ^[[:lower:][:digit:].-]+$ ]] || wrong "--name $name: kind allows only lower-case letters, digits, . and -"
 [[ $workers =~ ^[1-9][0-9]?$ ]] || wrong "--workers $workers: a number from 1 to 99"
 [[ $port =~ ^[1-9][0-9]{0,4}$ && $port -le 65535 ]] || wrong "--port $port: a number from 1 to 65535"
 for tool in docker kind kubectl; do
@@ -56,7 +57,7 @@ if [[ -n $state ]]; then
   read -r present_port _ <<<"$ports"
   [[ -z $present_port || " $ports " == *" $port "* ]] \
     || die "the registry $registry exists with the port $present_port, not $port; nothing was changed. Use --port $present_port, or first remove the registry and its images:
-  docker rm -f $registry"
+  docker rm -f -v $registry"
 fi
 case $state in
   true) say "the registry $registry runs already" ;;
@@ -77,8 +78,19 @@ doing='asking kind for its clusters'
 clusters=$(kind get clusters 2>/dev/null)
 if grep -qx -- "$name" <<<"$clusters"; then
   say "the cluster $name is there already"
+  doing='asking whether its nodes run'
+  stopped=''
+  for node in $(kind get nodes --name "$name"); do
+    [[ $(docker inspect --format '{{.State.Running}}' "$node") != false ]] || stopped+=" $node"
+  done
+  [[ -z $stopped ]] || die "its nodes are stopped, as after a restart of Docker. Start them, and run this script again once the API server answers:
+  docker start$stopped
+Or delete the cluster with all its data, and run this script again:
+  kind delete cluster --name $name"
+
   doing="pointing kubectl to kind-$name"
-  kubectl config use-context "kind-$name" >/dev/null
+  # The kubeconfig may lack the cluster. kind adds it, and makes it the current one.
+  kubectl config use-context "kind-$name" >/dev/null 2>&1 || kind export kubeconfig --name "$name"
 else
   doing="creating the cluster $name"
   {
@@ -93,7 +105,7 @@ else
     for ((i = 0; i < workers; i++)); do echo '  - role: worker'; done
   } | kind create cluster --name "$name" ${image:+--image "$image"} --config=- || {
     say "stopped at: $doing (see the error above)"
-    ((workers == 1)) || say "with several nodes, the usual cause is the limit of inotify instances. Use --workers 1, or raise the limit on the machine that runs Docker:
+    ((workers == 1)) || say "if that error says that a node did not start or join, the limit of inotify instances may be too low. Then use --workers 1, or raise the limit on the machine that runs Docker:
   sudo sysctl fs.inotify.max_user_instances=512"
     exit 1
   }

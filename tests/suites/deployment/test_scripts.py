@@ -126,14 +126,42 @@ def test_a_registry_with_another_port_is_refused(kind: StandIns, is_running: str
     kind.answer("docker inspect --format {{range .HostConfig.PortBindings}}", "15002 \n")
     done = kind.run(KIND, "--port", "5002")
     assert done.returncode == 1
-    assert "Use --port 15002," in done.stderr and "docker rm -f kind-registry" in done.stderr
+    assert "Use --port 15002," in done.stderr and "docker rm -f -v kind-registry" in done.stderr
     assert not kind.called("docker start") and not kind.called("kind")
     assert kind.run(KIND, "--port", "15002").returncode == 0
 
 
-def test_a_failure_of_kind_names_the_usual_cause(kind: StandIns) -> None:
+def test_stopped_nodes_get_the_commands_that_help(kind: StandIns) -> None:
+    kind.answer("docker inspect --format {{.State.Running}}", "false")
+    kind.answer("kind get clusters", "raftudp\n")
+
+    done = kind.run(KIND)
+
+    assert done.returncode == 1 and not kind.called("docker exec")
+    assert "docker start node-a node-b\n" in done.stderr
+    assert "kind delete cluster --name raftudp" in done.stderr
+
+
+def test_a_cluster_that_the_kubeconfig_lacks_is_added(kind: StandIns) -> None:
+    kind.answer("docker inspect --format {{.State.Running}}", "true")
+    kind.answer("kind get clusters", "raftudp\n")
+    kind.answer("kubectl config use-context", "no context exists", status=1)
+
+    assert kind.run(KIND).returncode == 0
+    assert kind.called("kind export kubeconfig --name raftudp")
+
+
+def test_a_name_that_kind_refuses_starts_nothing(kind: StandIns) -> None:
+    done = kind.run(KIND, "--name", "My_Cluster")
+
+    assert done.returncode == 2 and kind.calls == []
+    assert "lower-case" in done.stderr and "inotify" not in done.stderr
+
+
+def test_a_failure_of_kind_names_a_possible_cause(kind: StandIns) -> None:
     kind.answer("kind create", "failed to join node\n", status=1)
     told = kind.run(KIND).stderr
+    assert "if that error says that a node did not start" in told
     assert "fs.inotify.max_user_instances" in told and "--workers 1" in told
     assert "--workers 1" not in kind.run(KIND, "--workers", "1").stderr
 
