@@ -90,6 +90,26 @@ def test_a_session_at_a_terminal(cluster: Cluster, program: str) -> None:
         terminal.expect(pexpect.EOF)
 
 
+def test_a_paste_ends_at_its_first_failure(cluster: Cluster) -> None:
+    cluster.shell("put pasted/a kept")
+    words = ["-n", cluster.namespace, "exec", "c1", "-ti", "--", "raftudp-shell", "--stop-on-error"]
+
+    with TerminalProcess("kubectl", words, encoding="utf-8", timeout=TIMEOUT_S) as terminal:
+        terminal.expect("Enter commands")
+        terminal.send("export pasted/ --file /absent/keys\rdel --prefix pasted/ --yes\r")
+        terminal.expect("stopped at the first failure")
+        terminal.expect(pexpect.EOF)
+        assert terminal.wait() == 1
+
+    assert "kept" in cluster.shell("get pasted/a")
+
+
+def test_logs_in_the_client_pod_leads_to_kubectl(cluster: Cluster) -> None:
+    told = cluster.follow("kubectl exec c1 -- raftudp-shell -c 'logs ss-0' 2>&1", check=False)
+
+    assert "'kubectl logs ss-0'" in told
+
+
 def test_the_log_has_json_lines_without_data(cluster: Cluster) -> None:
     """Each line has an event, a level and a time. None has a key or a value."""
     cluster.shell("submit write never-told unspeakable")
