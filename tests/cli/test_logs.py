@@ -352,6 +352,17 @@ def test_following_up_ends_when_it_runs_in_another_folder(
     assert ("is no longer used" in errors) is not is_named
 
 
+@pytest.mark.parametrize("servers", ["", "127.0.0.1:1"])
+def test_an_up_that_has_ended_has_not_moved(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, servers: str
+) -> None:
+    """It may start again with the same data directory."""
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    monkeypatch.setenv("RAFTUDP_SERVERS", servers)
+
+    assert not log_places.has_up_moved(str(tmp_path / "old"))
+
+
 def test_a_replica_name_in_a_pod_leads_to_kubectl(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "kubernetes.invalid")
     monkeypatch.setenv("RAFTUDP_SERVERS", "ss-0.invalid:6000")

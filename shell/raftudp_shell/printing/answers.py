@@ -32,7 +32,7 @@ def read_answer(terminal: IO[str]) -> str | None:
         return line
 
     # The lines are read first, because a flush would also drop the end of the input.
-    while _has_input(terminal, PASTE_PAUSE_S):
+    while has_input(terminal, PASTE_PAUSE_S):
         _waiting_line(terminal)
     with suppress(termios.error):  # the terminal is closed
         termios.tcflush(terminal, termios.TCIFLUSH)
@@ -41,33 +41,26 @@ def read_answer(terminal: IO[str]) -> str | None:
 
 def drop_input(terminal: IO[str]) -> bool:
     """Drop the waiting input and the rest of its paste. Returns whether a line was waiting."""
-    was_waiting = _has_input(terminal, PASTE_PAUSE_S)
+    was_waiting = has_input(terminal, PASTE_PAUSE_S)
     if was_waiting:
         with suppress(termios.error):  # the terminal is closed
             termios.tcflush(terminal, termios.TCIFLUSH)
-            while _has_input(terminal, PASTE_PAUSE_S):
+            while has_input(terminal, PASTE_PAUSE_S):
                 termios.tcflush(terminal, termios.TCIFLUSH)
     return was_waiting
-
-
-def drop_all_input(terminal: IO[str]) -> None:
-    """Like `drop_input`, but also drop a last line that has no line end yet."""
-    drop_input(terminal)
-    with suppress(termios.error):  # the terminal is closed
-        termios.tcflush(terminal, termios.TCIFLUSH)
 
 
 def _waiting_line(terminal: IO[str]) -> str:
     # A line that was pasted at the prompt of bash ends with CR, and `readline` would wait for LF.
     line = bytearray()
-    while not line.endswith((b"\r", b"\n")) and _has_input(terminal, 0):
+    while not line.endswith((b"\r", b"\n")) and has_input(terminal, 0):
         if not (byte := os.read(terminal.fileno(), 1)):
             raise EOFError
         line += byte
     return line.decode(errors="replace")
 
 
-def _has_input(terminal: IO[str], timeout_s: float) -> bool:
+def has_input(terminal: IO[str], timeout_s: float) -> bool:
     """Whether input arrives within `timeout_s`. False if the file is no real terminal."""
     with suppress(AttributeError, OSError, ValueError):
         return terminal.isatty() and bool(select.select([terminal.fileno()], [], [], timeout_s)[0])

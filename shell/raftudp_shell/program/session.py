@@ -8,7 +8,7 @@ import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, cast
 
 from raftudp.client.blocking_client import Client
 from raftudp.client.calls import TIMEOUT_S
@@ -24,7 +24,7 @@ from raftudp_shell.parsing.command_lines import joined_lines
 from raftudp_shell.parsing.words import Words
 from raftudp_shell.printing.command_results import ExitStatus
 from raftudp_shell.printing.output import Output
-from raftudp_shell.running.context import context_of
+from raftudp_shell.running.context import CommandContext, context_of
 from raftudp_shell.running.servers import Servers
 from raftudp_shell.running.signals import Ended, ending_by_signals
 from raftudp_shell.running.value_files import ENCODING_ADVICE, input_once
@@ -33,9 +33,6 @@ from raftudp_shell.shell import Shell
 if TYPE_CHECKING:
     from raftudp.operations.local.controls import Controls
     from raftudp.operations.local.process_manager import ProcessManager
-
-TERMINAL_LINE_BYTES: Final = 4_095
-"""The length at which Linux cuts a line of a terminal, unless a line editor reads it."""
 
 
 def connect(connection: ConnectionSettings, timeout_s: float) -> Client:
@@ -119,9 +116,11 @@ def run_shell(
         timeout_s=timeout_s,
         program=program,
     )
-    shell = Shell.with_context(context, output)
+    if stop_on_error and not commands and sys.stdin.isatty():
+        return _run_terminal_as_script(context, output, encoding)
 
-    if has_screen and not commands and not stop_on_error:
+    shell = Shell.with_context(context, output)
+    if has_screen and not commands:
         with suppress(Ended):
             names = ", ".join(context.lookups.names())
             where = f" on {names}" if names else ""
@@ -135,29 +134,35 @@ def run_shell(
         shell.run_all(commands, place, stop_on_error=stop_on_error)
         return shell.exit_status
 
-    if stop_on_error and sys.stdin.isatty():
-        if has_screen:
-            output.note("Enter commands. The first failure ends the shell, and so does 'exit'.")
-        return _run_terminal_as_script(shell, output, encoding)
-
     lines = read_lines(cast("Chunks", sys.stdin.buffer), encoding)
     if processes is None and not sys.stdin.isatty():  # `raftudp up` has a note of its own
         lines = _with_note_if_empty(lines, output)
     return _run_input(shell, output, lines, stop_on_error=stop_on_error)
 
 
-def _run_terminal_as_script(shell: Shell, output: Output, encoding: str | None) -> ExitStatus:
-    """Run the lines of a terminal until the first failure, and then drop those that wait.
+def _run_terminal_as_script(
+    context: CommandContext, output: Output, encoding: str | None
+) -> ExitStatus:
+    """Run the lines of a terminal until the first failure, and then drop those that wait."""
+    from raftudp_shell.reading.terminal_script import LINE_BYTES_MAXIMUM, CutLine, TerminalScript
 
-    The line editor is not used, because typed lines can't be told from those of a script.
-    """
-    from raftudp_shell.printing.answers import drop_all_input
+    script = TerminalScript(sys.stdin, output)
+    if context.ask is not None:  # otherwise a program reads the output
+        context = context._replace(ask=script.ask)
+        output.note("Enter commands. The first failure ends the shell, and so does 'exit'.")
+    shell = Shell.with_context(context, output)
 
-    lines = read_lines(cast("Chunks", sys.stdin.buffer), encoding)
-    status = _run_input(shell, output, _refusing_cut_lines(lines), stop_on_error=True)
+    try:
+        status = _run_input(shell, output, read_lines(script, encoding), stop_on_error=True)
+    except CutLine:
+        output.error(
+            f"a line was not run, because the terminal cuts lines at {LINE_BYTES_MAXIMUM:,} bytes."
+            " Give long values with --file, or the commands through a pipe"
+        )
+        status = max(shell.exit_status, ExitStatus.WRONG_USAGE)
 
     if status is not ExitStatus.DONE:
-        drop_all_input(sys.stdin)  # the user's own shell would run them
+        script.drop_rest()  # the user's own shell would run them
     return status
 
 
@@ -169,12 +174,6 @@ def _run_input(
 
     try:
         shell.run_all(joined_lines(lines), "line", is_typed=is_typed, stop_on_error=stop_on_error)
-    except _CutLine:
-        output.error(
-            f"a line was not run, because the terminal cuts lines at {TERMINAL_LINE_BYTES:,} bytes."
-            " Give long values with --file, or the commands through a pipe"
-        )
-        return max(shell.exit_status, ExitStatus.WRONG_USAGE)
     except TextError as error:
         output.error(f"standard input can't be read ({error}); {ENCODING_ADVICE}")
         return max(shell.exit_status, ExitStatus.WRONG_USAGE)
@@ -183,19 +182,6 @@ def _run_input(
         output.error(f"standard input can't be read ({why})")
         return max(shell.exit_status, ExitStatus.FAILED)
     return shell.exit_status
-
-
-class _CutLine(Exception):
-    """The terminal may have dropped the end of a line."""
-
-
-def _refusing_cut_lines(lines: Iterator[str | Undecodable]) -> Iterator[str | Undecodable]:
-    """Yield the lines of a terminal, and raise `_CutLine` at one that fills its buffer."""
-    for line in lines:
-        text = line.text if isinstance(line, Undecodable) else line
-        if len(text.encode(errors="surrogateescape")) >= TERMINAL_LINE_BYTES:
-            raise _CutLine
-        yield line
 
 
 def _with_note_if_empty(

@@ -309,7 +309,9 @@ def test_an_input_that_ended_before_the_question_declines(
     assert other.get("app/old")
 
 
-@pytest.mark.parametrize("waiting", ["del --prefix app/ --yes\nget a\nhalf", "half"])
+@pytest.mark.parametrize(
+    "waiting", ["del --prefix app/ --yes\nget a\nhalf", "half", "# a long paste\n" * 400], ids=len
+)
 def test_stop_on_error_at_a_terminal_drops_the_later_lines(
     other: Client, settings: dict[str, str], waiting: str
 ) -> None:
@@ -340,6 +342,26 @@ def test_stop_on_error_at_a_terminal_still_asks(other: Client, settings: dict[st
         assert terminal.wait() == 0
 
     assert other.get("app/a") is None and other.get("b")
+
+
+@pytest.mark.parametrize(
+    ("pasted", "typed", "is_done"),
+    [("", "yes", True), ("", "no", False), ("yes\n", "", True), ("\x04", "", False)],
+)
+def test_stop_on_error_runs_the_rest_of_a_paste_only_after_a_confirmation(
+    other: Client, settings: dict[str, str], pasted: str, typed: str, is_done: bool
+) -> None:
+    other.put("app/a", "1")
+
+    with terminal_with(settings, "shell", "--stop-on-error") as terminal:
+        terminal.send(f"del --prefix app/\n{pasted}put b 2\nexit\n")
+        if typed:
+            terminal.expect_exact("type yes")
+            terminal.sendline(typed)
+        terminal.expect(pexpect.EOF)
+        assert terminal.wait() == (0 if is_done else 1)
+
+    assert [item.key for item in other.list()] == [b"b" if is_done else b"app/a"]
 
 
 @pytest.mark.parametrize(("line_bytes", "status"), [(4_094, 0), (5_000, 2)])

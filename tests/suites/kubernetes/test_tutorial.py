@@ -101,7 +101,8 @@ def test_a_paste_ends_at_its_first_failure(cluster: Cluster) -> None:
         terminal.expect(pexpect.EOF)
         assert terminal.wait() == 1
 
-    assert "kept" in cluster.shell("get pasted/a")
+    (answer,) = cluster.shell("get pasted/a")
+    assert answer["found"]
 
 
 def test_logs_in_the_client_pod_leads_to_kubectl(cluster: Cluster) -> None:

@@ -1,0 +1,69 @@
+"""Reads a terminal like a script, for `--stop-on-error`.
+
+The line editor is not used, because typed lines can't be told from those of a script.
+"""
+
+from __future__ import annotations
+
+import os
+import termios
+from collections import deque
+from contextlib import suppress
+from typing import IO, Final
+
+from raftudp_shell.printing.answers import PASTE_PAUSE_S, drop_input, has_input, is_answer
+from raftudp_shell.printing.output import Output
+from raftudp_shell.printing.questions import Question
+
+LINE_BYTES_MAXIMUM: Final = 4_095
+"""The length at which Linux cuts a line of a terminal, unless a line editor reads it."""
+
+
+class CutLine(Exception):
+    """The terminal may have dropped the end of a line."""
+
+
+class TerminalScript:
+    """The lines of a terminal. Those that wait during a question are kept for later."""
+
+    def __init__(self, terminal: IO[str], output: Output) -> None:
+        self._terminal = terminal
+        self._output = output
+        self._lines: deque[bytes] = deque()
+        """The lines that were read ahead. An empty one is the end of the input."""
+
+    def read1(self, _size: int, /) -> bytes:
+        """Return the next line with its end. Raises `CutLine`."""
+        if not self._lines:
+            self._read()
+
+        line = self._lines.popleft()
+        if len(line.rstrip(b"\r\n")) >= LINE_BYTES_MAXIMUM:
+            raise CutLine
+        return line
+
+    def ask(self, question: Question) -> str:
+        """Return the next line if it is an answer. Otherwise ask the user."""
+        while b"" not in self._lines and has_input(self._terminal, PASTE_PAUSE_S):
+            self._read()
+
+        first = self._lines[0].decode(errors="replace") if self._lines else ""
+        if is_answer(first) and first.endswith(("\r", "\n")):
+            self._lines.popleft()
+            return first.strip()
+        if b"" in self._lines:  # the input has ended, so no answer will come
+            return ""
+        return self._output.ask(self._terminal, question)
+
+    def drop_rest(self) -> None:
+        """Drop the input that waits in the terminal, even a line that has no end yet."""
+        drop_input(self._terminal)
+        with suppress(termios.error):  # the terminal is closed
+            termios.tcflush(self._terminal, termios.TCIFLUSH)
+
+    def _read(self) -> None:
+        # Lines that were pasted at the prompt of bash end with CR, and arrive together.
+        data = b""
+        with suppress(BlockingIOError):  # the caller wants only what has arrived
+            data = os.read(self._terminal.fileno(), 2 * LINE_BYTES_MAXIMUM)
+        self._lines += data.splitlines(keepends=True) or [b""]
