@@ -493,16 +493,12 @@ class UdpSocket:
         """Send one datagram that must not be split into fragments. Returns False if it is too large
         for this machine's network interface.
         """
-        errors = self.errors.copy()
         self._set_fragments(FRAGMENTS_FORBIDDEN)
         try:
-            self._send(data, address)
+            error_number = self._send(data, address, expected=errno.EMSGSIZE)
         finally:
             self._set_fragments(FRAGMENTS_ALLOWED)
-        is_too_large = self.errors["send EMSGSIZE"] > errors["send EMSGSIZE"]
-        if is_too_large:
-            self.errors = errors  # this was only a test, not an error
-        return not is_too_large
+        return error_number != errno.EMSGSIZE
 
     def take_gso_refusals(self) -> list[GsoRefusal]:
         """The peers for which GSO was refused since the last call."""
@@ -519,16 +515,22 @@ class UdpSocket:
             return 1
         return segments_length(datagrams, start)
 
-    def _send(self, data: bytes, address: SocketAddress) -> None:
-        """Send one datagram. If the buffer is full, it is dropped."""
+    def _send(self, data: bytes, address: SocketAddress, expected: int = 0) -> int | None:
+        """Send one datagram. If the buffer is full, it is dropped.
+
+        Returns the number of the error, or None. The error `expected` is not counted.
+        """
         if type(address) is AddressPair:
-            self._send_from(data, address)
-            return
+            return self._send_from(data, address, expected)
+
         try:
             self._socket.sendto(data, address)
         except OSError as error:
-            self._count("send", error)
-            self._note_send_error(address, error)
+            if error.errno != expected:
+                self._count("send", error)
+                self._note_send_error(address, error)
+            return error.errno
+        return None
 
     def _note_send_error(self, address: SocketAddress, error: OSError) -> None:
         if self._is_server or error.errno in ONE_DATAGRAM_ERRORS:
@@ -537,18 +539,21 @@ class UdpSocket:
             self.send_errors.clear()
         self.send_errors[address] = error.strerror or str(error)
 
-    def _send_from(self, data: bytes, address: AddressPair) -> None:
+    def _send_from(self, data: bytes, address: AddressPair, expected: int) -> int | None:
         """Send one datagram from the address to which the peer sent. If this machine no longer has
-        that address, use any other.
+        that address, use any other. See `_send` for `expected` and the result.
         """
         try:
             self._socket.sendmsg(
                 [data], [(*self._packet_info, address.packet_info)], 0, address.peer
             )
         except OSError as error:
-            self._count("send", error)
+            if error.errno != expected:
+                self._count("send", error)
             if error.errno in ADDRESS_GONE_ERRORS:
-                self._send(data, address.peer)
+                return self._send(data, address.peer, expected)
+            return error.errno
+        return None
 
     def _send_segments(self, segments: Sequence[Datagram]) -> None:
         """Send datagrams of one size to one peer in one call; the last may be shorter. If that is
