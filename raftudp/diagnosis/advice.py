@@ -1017,7 +1017,7 @@ WOULD_BE_FEW = Case(
 
 # -- what `status` says about one server, after its name -------------------------------------------
 
-HINTS = {
+HINTS: dict[replica_states.ReplicaState, str] = {
     replica_states.NOT_INITIALISED: "is empty and belongs to no cluster yet",
     replica_states.CATCHING_UP: "is catching up, and can't vote yet",
     "no-quorum": "knows no leader. An election takes about a second",

@@ -17,6 +17,7 @@ from raftudp.diagnosis.reports import ServerReport
 from raftudp.formats.wire import replica_states
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer, HistoryAnswer
 from raftudp.formats.wire.client_messages import StatusAnswer
+from raftudp.formats.wire.replica_states import ReplicaState
 from raftudp.system.kubernetes.config_map_names import namespace_of
 from raftudp.system.marker.content import MarkerContent, MarkerState
 from raftudp.system.network.addresses import is_same_server
@@ -66,7 +67,7 @@ class LocalProcesses(NamedTuple):
 class OwnState(NamedTuple):
     """What a replica knows about itself and its cluster without asking other servers."""
 
-    state: str
+    state: ReplicaState
     status: ServerStatus
     site: Site
     marker: MarkerContent | None
@@ -147,7 +148,7 @@ class Evidence:
         return found
 
     @cached_property
-    def states(self) -> set[str]:
+    def states(self) -> set[ReplicaState]:
         """The states that servers report."""
         return {answer.state for answer in self.answers.values()}
 
@@ -328,9 +329,13 @@ class Evidence:
     @property
     def is_new_cluster(self) -> bool:
         """Whether nothing suggests that a cluster was created."""
-        if self.states != {replica_states.NOT_INITIALISED}:
+        if not self.all_report(replica_states.NOT_INITIALISED):
             return False
         return not (self.earlier_cluster or self.marker_problem or self.unused_marker)
+
+    def all_report(self, state: ReplicaState) -> bool:
+        """Whether servers answer, and all of them report this state."""
+        return self.states == {state}
 
     def is_heard(self, name: str) -> bool:
         """Whether the server has answered the leader recently."""
@@ -389,7 +394,8 @@ def _is_former_member(address: str, answer: StatusAnswer, leader: StatusAnswer) 
     member = leader.membership.member(answer.name)
     if member is not None and is_same_server(member.address, address):
         return False  # the leader will refill it
-    return answer.state in ("quorum-lost", "total-loss") or answer.membership.is_filled_by(identity)
+    reports_loss = answer.state in (replica_states.QUORUM_LOST, replica_states.TOTAL_LOSS)
+    return reports_loss or answer.membership.is_filled_by(identity)
 
 
 def has_log(answer: StatusAnswer) -> bool:

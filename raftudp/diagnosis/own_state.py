@@ -11,6 +11,7 @@ from raftudp.diagnosis.evidence import JUST_STARTED_S, OwnState
 from raftudp.diagnosis.failed_request import LEADER_MISSED_US
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.own_state_rules import explain_own_state
+from raftudp.formats.wire.replica_states import ReplicaState
 from raftudp.system.kubernetes.config_map_names import namespace_of
 from raftudp.system.marker.content import MarkerContent
 
@@ -51,7 +52,7 @@ class OwnStateJudge:
         self._started_us = self._leader_seen_us = clock()
         self._is_pod = namespace_of(site.places.marker) is not None
 
-    def __call__(self, state: str, status: ServerStatus) -> Finding:
+    def __call__(self, state: ReplicaState, status: ServerStatus) -> Finding:
         """Diagnose the replica's current state. The finding has no text if nothing is wrong."""
         if state != "no-quorum":
             self._leader_seen_us = self._clock()

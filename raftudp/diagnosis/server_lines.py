@@ -39,13 +39,13 @@ def hint_of(answer: StatusAnswer, found: Finding, *, has_leader: bool = True) ->
         return advice.HINT_REMOVED.format(name=answer.name)
 
     match answer.state:
-        case "no-quorum" if found.is_urgent:
+        case replica_states.NO_QUORUM if found.is_urgent:
             return None
         case replica_states.CATCHING_UP if is_member:
             return None if found.is_urgent else advice.HINT_APPLYING
         case replica_states.CATCHING_UP if not has_leader:
             return advice.HINT_NO_LEADER
-        case "quorum-lost" if answer.role == "blank":
+        case replica_states.QUORUM_LOST if answer.role == "blank":
             return advice.HINT_NO_RECOVERY
         case state:
             return advice.HINTS.get(state)

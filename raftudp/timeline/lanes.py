@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
+from raftudp.formats.wire.replica_states import READY
 from raftudp.timeline.events import NOTHING, OBSERVED, Event
 
 LEADER: Final = "leader"
@@ -95,7 +96,7 @@ def _after(event: Event, before: Span | None) -> tuple[str, int]:
 
     if event.name == OBSERVED:
         return event.state, event.term
-    if event.name in _SAME_ROLE or (event.name == "state" and event.state != "ready"):
+    if event.name in _SAME_ROLE or (event.name == "state" and event.state != READY):
         return role, term
     if event.name in {"started", "incarnation", "over"}:
         return JOINING, 0

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Final, Literal, NamedTuple, TypeAlias
 
 from raftudp.common.sentences import listed
+from raftudp.formats.wire.replica_states import NO_QUORUM, QUORUM_LOST, TOTAL_LOSS
 from raftudp.timeline.crashes import SILENT_US
 from raftudp.timeline.events import OBSERVED, Event
 from raftudp.timeline.lanes import LEADER
@@ -52,8 +53,8 @@ _FACTS: Final[Mapping[str, tuple[Severity, str]]] = {
     "restore_finished": ("good", "{server} serves the data of a backup"),
 }
 _LOSSES: Final[Mapping[str, str]] = {
-    "quorum-lost": "Quorum lost: a majority of the members lost their data",
-    "total-loss": "Total loss: all servers lost their data",
+    QUORUM_LOST: "Quorum lost: a majority of the members lost their data",
+    TOTAL_LOSS: "Total loss: all servers lost their data",
 }
 FIRST_ELECTION_US: Final = 2_000_000
 """The duration below which an expected period without a leader is not reported as an outage. Such a
@@ -236,7 +237,7 @@ class _Leadership:
                 self._new_leader(leader, event)
         elif event.name == "quorum_lost" or event.state in _LOSSES:
             self._data_lost(event)
-        elif event.name == "pre_campaign" or event.state == "no-quorum":
+        elif event.name == "pre_campaign" or event.state == NO_QUORUM:
             if self._gap is not None or not self._leader:
                 self._begin_gap(event, is_certain=True)
         elif event.name == "timeout" and event.other and event.other == self._leader:
@@ -263,7 +264,7 @@ class _Leadership:
 
     def _data_lost(self, event: Event) -> None:
         self._begin_gap(event, is_certain=True)
-        loss = _LOSSES[event.state or "quorum-lost"]
+        loss = _LOSSES[event.state or QUORUM_LOST]
         if loss != self._loss:
             self._loss = loss
             self._found.sentences.append(Sentence(event.at_us, event.at_us, "error", loss))

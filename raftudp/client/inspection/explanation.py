@@ -193,7 +193,7 @@ def completed(evidence: Evidence) -> Evidence:
         evidence = replace(evidence, is_beside_up=True)
 
     if evidence.is_open and not evidence.silent:
-        is_settled = evidence.states == {"ready"} and all(
+        is_settled = evidence.all_report("ready") and all(
             answer.uptime_s >= RECENT_RESTART_S for answer in evidence.answers.values()
         )
         return evidence if is_settled else _with_pods(evidence)

@@ -232,21 +232,24 @@ class TooOldPeersChanged(NamedTuple):
     names: frozenset[str]
 
 
-RuntimeInput: TypeAlias = (
-    CommandsProposed
-    | ReadRequested
-    | OpenRequested
+AdministrativeRequest: TypeAlias = (
+    OpenRequested
     | CreateRequested
     | TransferRequested
-    | RecoverRequested
     | MemberRemovalRequested
     | MemberAdditionRequested
     | LevelRequested
     | MachineRequested
     | SkipRequested
-    | EntriesApplied
     | LeaveRequested
     | StopRequested
+)
+RuntimeInput: TypeAlias = (
+    CommandsProposed
+    | ReadRequested
+    | AdministrativeRequest
+    | RecoverRequested
+    | EntriesApplied
     | SnapshotProduced
     | SnapshotArrived
     | SnapshotDamaged

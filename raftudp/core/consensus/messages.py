@@ -219,7 +219,9 @@ Message: TypeAlias = (
     | InstallSnapshot
     | PiecesReceived
 )
-
+"""What one datagram carries. `Run` is not among these types, because it is never encoded: it holds
+several pieces in memory, and is cut into their messages before they are sent.
+"""
 
 INDEPENDENT_OF_LOG = (
     AppendEntries,
@@ -234,7 +236,8 @@ INDEPENDENT_OF_LOG = (
     LeftBehind,
 )
 """The message types that promise nothing about the sender's log. They can be sent as soon as the
-sender's term and vote are durable.
+sender's term and vote are durable. `Run` is included, because these types are compared before a run
+is cut, and it holds only pieces that the leader sends.
 
 EntryPiecesReceived promises nothing either, but is not included. If it overtook an acceptance that
 waits for the disk, the leader would count the accepted entries as lost.
@@ -252,3 +255,6 @@ class AddressedMessage(NamedTuple):
     cluster: Cluster | None
     """The sender's cluster. None if it has none, which is possible only in a DiscoveryMessage."""
     message: Message
+    """The message. Inside a replica, a `Run` can stand for consecutive pieces: `message_of` returns
+    its first message, and leaves any other message as it is.
+    """

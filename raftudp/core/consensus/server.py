@@ -1,7 +1,7 @@
 """Server: one participant of Raft.
 
 It controls the other modules of the protocol: `election`, `replication` and the others return
-results, and the server acts on them.
+results, and the server acts on them. `administration` has the requests of administrators.
 
 `step` takes the inputs and the time, and returns what must be done (`Outputs`, whose order ensures
 durability). It never waits, reads no clock, and uses only the random generator that it was given.
@@ -17,6 +17,7 @@ from typing import assert_never
 
 from raftudp.core.congestion.runs import message_of, piece_of
 from raftudp.core.consensus import (
+    administration,
     bursts,
     discovery,
     election,
@@ -27,6 +28,7 @@ from raftudp.core.consensus import (
     membership_change,
     newcomers,
     reading,
+    refusals,
     replication,
     rollback_detection,
     skipping,
@@ -37,34 +39,25 @@ from raftudp.core.consensus import (
 )
 from raftudp.core.consensus.configuration import ServerConfiguration
 from raftudp.core.consensus.inputs import (
+    AdministrativeRequest,
     CommandsProposed,
-    CreateRequested,
     EntriesApplied,
     EntriesPersisted,
     Input,
-    LeaveRequested,
-    LevelRequested,
     LogCompacted,
-    MachineRequested,
-    MemberAdditionRequested,
-    MemberRemovalRequested,
-    OpenRequested,
     PathMeasured,
     ProcessPaused,
     ReadRequested,
     RecoverRequested,
     RuntimeInput,
-    SkipRequested,
     SnapshotArrived,
     SnapshotDamaged,
     SnapshotProduced,
-    StopRequested,
     TooOldPeersChanged,
     TransferRequested,
     VoteSaving,
 )
 from raftudp.core.consensus.lag import Lag
-from raftudp.core.consensus.membership_change import ChangeDecision, NextMembership
 from raftudp.core.consensus.messages import (
     AddressedMessage,
     Challenge,
@@ -108,16 +101,14 @@ from raftudp.core.consensus.replication_messages import (
     rejection,
 )
 from raftudp.core.consensus.state import NEVER, State
-from raftudp.core.consensus.trace import HANDOVER, Action
+from raftudp.core.consensus.trace import HANDOVER, REMOVED, Action
 from raftudp.core.consensus.vocabulary import (
     ANY_INSTANCE,
-    FIRST_EPOCH,
     Cluster,
     Entry,
     EntryKind,
     HardState,
     Index,
-    Member,
     Membership,
     MembershipPosition,
     Role,
@@ -127,9 +118,7 @@ from raftudp.core.consensus.vocabulary import (
     Term,
 )
 from raftudp.limits import (
-    COMMAND_BYTES_MAXIMUM,
     COMMITTED_PER_STEP_MAXIMUM,
-    UNCOMMITTED_BYTES_MAXIMUM,
 )
 
 __all__ = ["Server", "ServerConfiguration"]
@@ -470,8 +459,10 @@ class Server:
                 progress = snapshotting.handle_response(state, sender, message, now_us)
                 if progress is not None:
                     replication.note_heard(state, leadership, progress, message.round, now_us)
+        elif isinstance(message, ElectionMessage):
+            self._on_election_message(sender, message, now_us)
         else:
-            self._on_rare_message(addressed, message, now_us)
+            self._on_membership_message(addressed, message, now_us)
 
     def _accepts(self, addressed: AddressedMessage) -> bool:
         """Whether a message is addressed to this server's cluster, recovery epoch and instance. An
@@ -515,70 +506,37 @@ class Server:
 
     # ---- processing of messages
 
-    def _on_rare_message(
-        self,
-        addressed: AddressedMessage,
-        message: ElectionMessage | LeftBehind | FirstMembership | MembershipMessage,
-        now_us: int,
-    ) -> None:
-        sender = addressed.sender
-        match message:
-            case RequestPreVote():
-                self._state.election.asked_for_pre_vote = (message.term, now_us)
-                self._on_request_pre_vote(sender, message, now_us)
-            case RequestPreVoteResponse():
-                self._on_pre_vote_response(sender, message, now_us)
-            case RequestVote():
-                self._on_request_vote(sender, message, now_us)
-            case RequestVoteResponse():
-                self._on_vote_response(sender, message, now_us)
-            case TimeoutNow():
-                self._on_timeout_now(sender, message, now_us)
-            case LeftBehind():
-                self._on_left_behind(sender, message, now_us)
-            case FirstMembership():
-                self._on_first_membership(addressed, message, now_us)
-            case _:
-                self._on_membership_message(addressed, message, now_us)
-
     def _on_membership_message(
         self,
         addressed: AddressedMessage,
-        message: MembershipMessage,
+        message: MembershipMessage | FirstMembership | LeftBehind,
         now_us: int,
     ) -> None:
         state = self._state
         sender = addressed.sender
         match message:
+            case FirstMembership():
+                self._on_first_membership(addressed, message, now_us)
+            case LeftBehind():
+                self._on_left_behind(sender, message, now_us)
             case DiscoveryMessage():
                 self._on_discovery_message(addressed, message, now_us)
             case DiscoveryResponse():
                 self._on_discovery_response(addressed, message, now_us)
             case Challenge(nonce):
-                assert addressed.cluster is not None
-                # A server that is leaving also needs a leader, which removes the member of its
-                # name.
-                wants_to_join = not (state.shutdown.is_stopping or state.is_member)
-                answer = ChallengeResponse(
-                    nonce, state.address, state.membership_position, wants_to_join
-                )
-                self._outputs.messages.append(
-                    AddressedMessage(state.identity, sender, addressed.cluster, answer)
-                )
+                self._on_challenge(addressed, nonce)
             case ChallengeResponse():
                 newcomers.handle_challenge_response(state, sender, message, now_us)
             case Leave():
                 self._on_leave(sender, message, now_us)
             case Stopping():
-                may_stop = stop_permission.handle_request(state, sender, now_us)
-                if may_stop is not None:
-                    self._send(sender, may_stop)
+                self._on_stopping(sender, now_us)
             case MayStop(term):
                 if term == state.current_term and sender == state.leader:
                     state.shutdown.may_stop = state.shutdown.is_stopping
             case Removed():
                 if discovery.is_removed_by(state, message):
-                    transitions.end(state, "it is no longer a member")
+                    transitions.end(state, REMOVED)
             case Evicted():
                 if message.term >= state.current_term:
                     transitions.end(state, "it lost entries that it had acknowledged")
@@ -591,7 +549,7 @@ class Server:
         """Adopt a higher term. Returns whether a message of `term` may still be processed."""
         state = self._state
         if term > state.current_term:
-            self._refuse_pending_requests()
+            refusals.refuse_pending(state, self._outputs)
             transitions.update_term(state, sender, term, now_us)
         return term == state.current_term
 
@@ -710,6 +668,22 @@ class Server:
         if state.cluster is None and refusal is None:
             transitions.join_cluster(state, addressed.cluster, message.membership, now_us)
 
+    def _on_challenge(self, addressed: AddressedMessage, nonce: int) -> None:
+        state = self._state
+        assert addressed.cluster is not None
+
+        # A server that is leaving also needs a leader, which removes the member of its name.
+        wants_to_join = not (state.shutdown.is_stopping or state.is_member)
+        answer = ChallengeResponse(nonce, state.address, state.membership_position, wants_to_join)
+        self._outputs.messages.append(
+            AddressedMessage(state.identity, addressed.sender, addressed.cluster, answer)
+        )
+
+    def _on_stopping(self, sender: ServerId, now_us: int) -> None:
+        may_stop = stop_permission.handle_request(self._state, sender, now_us)
+        if may_stop is not None:
+            self._send(sender, may_stop)
+
     def _on_leave(self, sender: ServerId, message: Leave, now_us: int) -> None:
         state = self._state
         if not membership_change.handle_leave(state, sender, now_us):
@@ -754,6 +728,22 @@ class Server:
             discovery.handle_response(state, addressed.sender, addressed.cluster, message, now_us)
 
     # ---- elections (paper, section 5.2; dissertation, section 9.6)
+
+    def _on_election_message(self, sender: ServerId, message: ElectionMessage, now_us: int) -> None:
+        match message:
+            case RequestPreVote():
+                self._state.election.asked_for_pre_vote = (message.term, now_us)
+                self._on_request_pre_vote(sender, message, now_us)
+            case RequestPreVoteResponse():
+                self._on_pre_vote_response(sender, message, now_us)
+            case RequestVote():
+                self._on_request_vote(sender, message, now_us)
+            case RequestVoteResponse():
+                self._on_vote_response(sender, message, now_us)
+            case TimeoutNow():
+                self._on_timeout_now(sender, message, now_us)
+            case _:
+                assert_never(message)
 
     def _on_election_timeout(self, now_us: int) -> None:
         """Step 1: no leader was heard in time, so ask the others whether they would vote."""
@@ -918,8 +908,6 @@ class Server:
             case EntriesApplied(index, has_failed):
                 self._state.skipping.applied_index = index
                 self._state.skipping.failed_index = index + 1 if has_failed else 0
-            case SkipRequested(token, index):
-                self._skip_on_request(token, index)
             case LogCompacted(index):
                 # Entries that the runtime has not received yet must stay in the log.
                 self._state.log.compact(min(index, self._state.delivered_index))
@@ -933,232 +921,38 @@ class Server:
                 self._handle_administrative(event, now_us)
 
     def _handle_administrative(
-        self,
-        event: OpenRequested
-        | CreateRequested
-        | TransferRequested
-        | RecoverRequested
-        | MemberRemovalRequested
-        | MemberAdditionRequested
-        | LevelRequested
-        | MachineRequested
-        | LeaveRequested
-        | StopRequested,
-        now_us: int,
+        self, request: AdministrativeRequest | RecoverRequested, now_us: int
     ) -> None:
         state = self._state
-        match event:
-            case OpenRequested():
-                self._open(event, now_us)
-            case CreateRequested():
-                self._create(event, now_us)
-            case TransferRequested(token, target):
-                refusal = leadership_transfer.begin(state, target, now_us)
-                self._answer(token, refusal)
-                self._send_timeout_now()
-            case RecoverRequested(token, cluster, first_command):
-                self._answer(token, self._recover(cluster, first_command, now_us))
-            case MemberRemovalRequested(token, name):
-                answer = membership_change.request_removal(state, token, name, now_us)
-                if answer is not None:
-                    self._answer(*answer)
-            case MemberAdditionRequested(token, name):
-                taken = membership_change.request_addition(state, token, name)
-                if isinstance(taken, ChangeDecision):
-                    self._answer(*taken)
-                elif taken is not None:
-                    self._change_membership(taken)
-                    state.as_leader.membership_tokens.append(token)
-            case LevelRequested(token, level, is_forced):
-                self._raise_level(token, level, now_us, is_forced=is_forced)
-            case MachineRequested(token, command):
-                self._use_machine(token, command, now_us)
-            case LeaveRequested():
-                if not state.shutdown.is_leaving:
-                    state.shutdown.is_leaving = True
-                    state.shutdown.leave_deadline_us = now_us
-            case StopRequested():
-                stop_permission.begin(state, now_us)
-            case _:
-                assert_never(event)
+        outputs = self._outputs
+        answer: Proposal | None
+        if isinstance(request, RecoverRequested):
+            answer = administration.recover(state, outputs, request, now_us, self._fire_timers)
+        else:
+            answer = administration.handle_request(state, request, now_us)
 
-    def _create(self, request: CreateRequested, now_us: int) -> None:
-        state = self._state
-        token, cluster, membership, campaigns = request
-        refusal = first_membership.join_refusal(state, cluster, membership)
-        if refusal is None and state.cluster is None:
-            transitions.join_cluster(state, cluster, membership, now_us)
-            if campaigns:
-                state.election.deadline_us = now_us
-        self._answer(token, refusal)
+        if answer is not None:
+            outputs.proposals.append(answer)
+        if isinstance(request, TransferRequested):
+            self._send_timeout_now()
 
     def _propose(self, token: Hashable, commands: Sequence[bytes]) -> None:
         state = self._state
-        refusal = self._commands_refusal(commands)
+        refusal = refusals.of_commands(state, commands)
         if refusal is not None:
             self._answer(token, refusal)
             return
         index = replication.append_commands(state, commands)
         self._outputs.proposals.append(Proposal(token, None, index, state.current_term))
 
-    def _commands_refusal(self, commands: Sequence[bytes]) -> Refusal | None:
-        state = self._state
-        leadership = state.leadership
-        if leadership is None:
-            return self._not_leader_refusal()
-        if not state.is_open:
-            return Refusal.NOT_OPEN
-        if leadership.transfer is not None:
-            # With more entries, the new leader might never have the whole log.
-            return Refusal.TRANSFERRING
-
-        if max(map(len, commands)) > COMMAND_BYTES_MAXIMUM:
-            return Refusal.TOO_LARGE
-        if leadership.uncommitted_bytes + sum(map(len, commands)) > UNCOMMITTED_BYTES_MAXIMUM:
-            return Refusal.OVERLOADED
-        if skipping.is_undecided(state):
-            return Refusal.NOT_READY
-        return None
-
-    def _not_leader_refusal(self) -> Refusal:
-        state = self._state
-        if state.role is Role.EMPTY:
-            return Refusal.EMPTY
-        return Refusal.QUORUM_LOST if state.quorum_loss.is_lost else Refusal.NOT_LEADER
-
     def _read(self, token: Hashable) -> None:
         state = self._state
         if state.leadership is None:
-            self._outputs.reads.append(ReadGrant(token, self._not_leader_refusal()))
+            self._outputs.reads.append(ReadGrant(token, refusals.of_non_leader(state)))
         elif not state.is_open:
             self._outputs.reads.append(ReadGrant(token, Refusal.NOT_OPEN))
         else:
             reading.accept(state.leadership, token)
-
-    def _open(self, request: OpenRequested, now_us: int) -> None:
-        state = self._state
-        token, first_command, wanted_level = request
-        if state.role is not Role.LEADER:
-            self._answer(token, Refusal.EMPTY if state.role is Role.EMPTY else Refusal.NOT_LEADER)
-            return
-        if state.commit_index < state.as_leader.first_index_of_term:
-            self._answer(token, Refusal.NOT_READY)
-            return
-
-        assert state.cluster is not None
-        index = state.log.opening(state.cluster)
-        if index is None:
-            if not state.is_new_cluster:
-                wanted_level = 0  # members of a recovered cluster may return with an older version
-            level = levels.first_level(state, wanted_level, now_us)
-            if level is None:
-                self._answer(token, Refusal.NOT_READY)
-                return
-            if state.log.level < level:
-                replication.append(state, [Entry(state.current_term, EntryKind.LEVEL, level)])
-            if first_command:
-                replication.append_commands(state, [first_command])
-            entry = Entry(state.current_term, EntryKind.OPEN, state.cluster)
-            index = replication.append(state, [entry])
-
-        term = state.log.term_at(index)
-        self._outputs.proposals.append(Proposal(token, None, index, term))
-
-    def _raise_level(self, token: Hashable, level: int, now_us: int, *, is_forced: bool) -> None:
-        """Answer a request to raise the feature level. The request is accepted if `level` is
-        already committed. Otherwise it is refused, and a LEVEL entry is appended if needed and
-        possible.
-
-        This also works before a recovered cluster is open for clients, because the previous release
-        sends the request that early.
-        """
-        state = self._state
-        refusal = self._level_refusal()
-        if refusal is not None or levels.is_committed(state, level):
-            self._answer(token, refusal)
-            return
-
-        if state.log.level < level:
-            if is_forced:
-                obstacle = levels.obstacle_for_quorum(state, level, now_us)
-            else:
-                obstacle = levels.obstacle(state, level, now_us)
-            if obstacle is not None:
-                refusal, member = obstacle
-                self._outputs.proposals.append(Proposal(token, refusal, member=member))
-                return
-            replication.append(state, [Entry(state.current_term, EntryKind.LEVEL, level)])
-
-        self._answer(token, Refusal.NOT_READY)  # the client asks until the entry is committed
-
-    def _level_refusal(self) -> Refusal | None:
-        """The refusal that any command would get, but a recovered cluster need not be open."""
-        state = self._state
-        refusal = self._commands_refusal([b""])  # an empty command is never too large
-        is_recovered = state.cluster is not None and state.cluster.epoch > FIRST_EPOCH
-        if refusal is not Refusal.NOT_OPEN or not is_recovered:
-            return refusal
-
-        if state.as_leader.transfer is not None:
-            return Refusal.TRANSFERRING
-        return None
-
-    def _use_machine(self, token: Hashable, command: bytes, now_us: int) -> None:
-        """Append `command`, which activates the user's state machine, if all members run that
-        machine.
-        """
-        state = self._state
-        refusal = self._commands_refusal([command])
-        member = ""
-        if refusal is None:
-            refusal = Refusal.NOT_READY  # the client asks again until the command has taken effect
-            obstacle = levels.machine_obstacle(state, now_us)
-            if obstacle is None:
-                replication.append_commands(state, [command])
-            else:
-                refusal, member = obstacle
-        self._outputs.proposals.append(Proposal(token, refusal, member=member))
-
-    def _skip_failed(self) -> None:
-        """Append a SKIP entry for the command at which the user's state machine has failed."""
-        state = self._state
-        entry = Entry(state.current_term, EntryKind.SKIP, Skip(state.skipping.failed_index))
-        replication.append(state, [entry])
-
-    def _skip_on_request(self, token: Hashable, index: Index) -> None:
-        state = self._state
-        refusal: Refusal | None = Refusal.NOT_READY  # the client asks until SKIP is committed
-        if state.role is not Role.LEADER:
-            refusal = self._not_leader_refusal()
-        elif skipping.is_committed(state, index):
-            refusal = None
-        elif index == state.skipping.failed_index and skipping.is_undecided(state):
-            self._skip_failed()
-        self._answer(token, refusal)
-
-    def _recover(self, cluster: Cluster, first_command: bytes, now_us: int) -> Refusal | None:
-        """Recover the cluster in a higher epoch, with this server as the only member. Returns the
-        reason if the recovery is refused. A repeated request for the same epoch changes nothing.
-        """
-        state = self._state
-        mine = state.cluster
-        if mine is None:
-            return Refusal.EMPTY
-        if cluster == mine:
-            return None
-        if cluster.cluster_id != mine.cluster_id or cluster.epoch <= mine.epoch:
-            return Refusal.OTHER_EPOCH
-
-        self._refuse_pending_requests()
-        member = Member(state.identity.name, state.address, state.identity.instance_id)
-        transitions.adopt_epoch(state, cluster, member, now_us)
-
-        if first_command:
-            self._fire_timers(now_us)  # the only member is elected at once
-            if state.role is Role.LEADER:
-                entry = Entry(state.current_term, EntryKind.COMMAND, first_command)
-                replication.append(state, [entry])
-        return None
 
     def _install(self, arrived: SnapshotArrived, now_us: int) -> None:
         state = self._state
@@ -1205,7 +999,7 @@ class Server:
         # A leader that is cut off can commit nothing. Its clients must look for another one.
         if timeouts.is_quorum_silent(state, heard_us, now_us):
             state.note(Action.QUORUM_UNHEARD)
-            self._refuse_pending_requests()
+            refusals.refuse_pending(state, self._outputs)
             transitions.become_follower(state, now_us)
 
     def _send_discovery_messages(self, now_us: int) -> None:
@@ -1246,7 +1040,7 @@ class Server:
         if leadership.may_commit:
             replication.advance_commit_index(state, leadership)
         if state.skipping.failed_index and skipping.may_decide(state):
-            self._skip_failed()
+            administration.append_skip(state)
 
         heartbeat = now_us >= leadership.heartbeat_deadline_us
         if heartbeat:
@@ -1317,7 +1111,7 @@ class Server:
 
         change = membership_change.next_change(state, now_us)
         if change is not None:
-            self._change_membership(change)
+            administration.append_membership(state, change)
 
         for answer in membership_change.answers_due(state, now_us):
             self._answer(*answer)
@@ -1381,40 +1175,6 @@ class Server:
         if only_to is None or only_to == target:
             self._send(target, message)
 
-    def _change_membership(self, change: NextMembership) -> None:
-        """Append a membership. It is in force immediately."""
-        state = self._state
-        leadership = state.as_leader
-        for member in state.membership.members:
-            if change.membership.member(member.name) is None:
-                # Otherwise a newcomer with the removed name would be added as a new member.
-                leadership.newcomers.pop(member.name, None)
-
-        entry = Entry(state.current_term, EntryKind.MEMBERSHIP, change.membership)
-        index = replication.append(state, [entry])
-        transitions.refresh_role(state)
-        state.note(change.action, change.about, index=index)
-
-        # The members must come first in `progress`, and in their order, so it is built anew.
-        known = leadership.progress
-        leadership.progress = {}
-        for identity in state.others():
-            progress = known.get(identity)
-            if progress is None:
-                progress = state.new_progress(identity, state.log.last_index)
-            leadership.progress[identity] = progress
-        for newcomer in leadership.newcomers.values():
-            if newcomer.identity in known:
-                leadership.progress[newcomer.identity] = known[newcomer.identity]
-
-        for times in (leadership.stopping, leadership.released):
-            for identity in list(times):
-                if identity not in leadership.progress:
-                    del times[identity]
-
-        # The new quorum may already have entries that the old one lacked.
-        leadership.may_commit = True
-
     def _end_if_replaced(self, committed: Membership, index: Index) -> None:
         """End this instance if the committed membership at `index` records it as vacated, and no
         later membership contains it.
@@ -1426,30 +1186,6 @@ class Server:
         member = committed.member(state.identity.name)
         if member is not None and member.vacated == state.identity.instance_id:
             transitions.end(state, "it was replaced as a member")
-
-    def _refuse_pending_requests(self) -> None:
-        """Refuse all requests that wait for this leader. The caller changes the role.
-
-        Entries that it has appended may still be committed. Their requests get PENDING_LOST.
-        """
-        state = self._state
-        leadership = state.leadership
-        if leadership is None:
-            return
-
-        self._outputs.reads.extend(reading.abandon(leadership))
-        for token in leadership.membership_tokens:
-            self._answer(token, Refusal.PENDING_LOST)
-        for answer in leadership.unconfirmed_answers:
-            self._answer(answer.token, Refusal.NOT_LEADER)
-        for name, removal in leadership.removals.items():
-            is_appended = state.membership.member(name) is None
-            refusal = Refusal.PENDING_LOST if is_appended else Refusal.NOT_LEADER
-            for token in removal.tokens:
-                self._answer(token, refusal)
-
-        leadership.membership_tokens.clear()
-        leadership.unconfirmed_answers.clear()
 
     def _answer(self, token: Hashable, refusal: Refusal | None) -> None:
         self._outputs.proposals.append(Proposal(token, refusal))

@@ -17,6 +17,8 @@ HANDOVER: Final = "planned handover"
 """The `detail` of the events of an election that a leadership transfer has started."""
 DISK_BEHIND: Final = "its disk is behind"
 """The `detail` of a leadership transfer that the leader has begun because of its own disk."""
+REMOVED: Final = "it is no longer a member"
+"""The `detail` of `Action.OVER` if the server was removed from the cluster."""
 
 
 class Action(StrEnum):

@@ -44,7 +44,7 @@ def _may_give_up(evidence: Evidence, silent: Sequence[str]) -> bool:
         return False  # `raftudp up` can bring its servers back
     if evidence.still_heard(silent):
         return False
-    return evidence.states == {"total-loss"}
+    return evidence.all_report("total-loss")
 
 
 def _nobody_answers(evidence: Evidence) -> Finding:

@@ -19,6 +19,7 @@ from raftudp.core.store.commands import CallStatus, Outcome
 from raftudp.core.store.keys.changes import Loss, Place
 from raftudp.core.store.keys.commands import Failure, GetRange, Page, StoredEvent
 from raftudp.core.store.keys.intervals import range_after
+from raftudp.formats.wire.replica_states import Durability, ReplicaRole, ReplicaState
 
 if TYPE_CHECKING:
     from raftudp.formats.wire.admin_messages import AnswerToAdmin, RequestOfAdmin
@@ -666,13 +667,13 @@ class StatusAnswer(NamedTuple):
     request: int
     name: str
     instance_id: bytes
-    role: str
+    role: ReplicaRole
     """The replica's role: leader, candidate, follower, learner or blank (not initialised)."""
-    state: str
+    state: ReplicaState
     """The replica's state: unformed (not initialised), returning (catching up), ready, no-quorum,
     quorum-lost, total-loss, peers-too-old or outdated.
     """
-    durability: str
+    durability: Durability
     """Where the replica keeps its data: memory or disk."""
     term: int
     leader: LeaderHint

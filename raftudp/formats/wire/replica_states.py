@@ -1,18 +1,41 @@
-"""Constants for the values of `StatusAnswer.state` that the code refers to.
+"""The values of a replica's state, role and durability, as `StatusAnswer` and the logs have them.
 
 Some values differ from the manual's terms. They can't change, because scripts and dashboards
-compare them.
+compare them. The types only let mypy check this code: the decoder also accepts a value that a newer
+replica has added.
 """
 
-from typing import Final
+from typing import Final, Literal, TypeAlias
 
-NOT_INITIALISED: Final = "unformed"
-"""The replica is empty, and knows of no cluster."""
-CATCHING_UP: Final = "returning"
-"""The replica gets the data that it lacks, and can't vote yet."""
-PEERS_TOO_OLD: Final = "peers-too-old"
-"""The replica refuses to work with the other members, because their version is too old: the upgrade
-has skipped a release.
-"""
-OUTDATED: Final = "outdated"
-"""The replica gets no data, because its version lacks the feature level of the cluster."""
+ReplicaState: TypeAlias = Literal[
+    "ready",  # It votes, has the data, and knows a leader.
+    "unformed",  # It is empty, and knows of no cluster.
+    "returning",  # It gets the data that it lacks, and can't vote yet.
+    "no-quorum",  # It has data, but knows no leader.
+    "quorum-lost",  # A majority of the members lost their data.
+    "total-loss",  # All servers are empty, but a cluster existed.
+    "peers-too-old",  # It refuses to work with members that are more than one release older.
+    "outdated",  # It gets no data, because its version lacks the cluster's feature level.
+]
+ReplicaRole: TypeAlias = Literal[
+    "leader",  # It orders the writes.
+    "candidate",  # It asks for votes or pre-votes.
+    "follower",  # It is a member, and gets the log from the leader.
+    "learner",  # It gets the log, but is no member.
+    "blank",  # It is empty, and belongs to no cluster.
+]
+Durability: TypeAlias = Literal[
+    "memory",  # The data ends with the process.
+    "disk",  # The data is in a data directory.
+]
+
+# These states have names, because their values are hard to read, or because mypy would not check a
+# string in a pattern, in a set, or beside the text of a log line.
+READY: Final[ReplicaState] = "ready"
+NOT_INITIALISED: Final[ReplicaState] = "unformed"
+CATCHING_UP: Final[ReplicaState] = "returning"
+NO_QUORUM: Final[ReplicaState] = "no-quorum"
+QUORUM_LOST: Final[ReplicaState] = "quorum-lost"
+TOTAL_LOSS: Final[ReplicaState] = "total-loss"
+PEERS_TOO_OLD: Final[ReplicaState] = "peers-too-old"
+OUTDATED: Final[ReplicaState] = "outdated"

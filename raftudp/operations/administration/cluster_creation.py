@@ -186,7 +186,8 @@ class _Creation(AdministrativeCommand):
         self, servers: Sequence[tuple[str, str]], timeout_s: float = ASK_TIMEOUT_S
     ) -> dict[str, StatusAnswer]:
         answers = super()._ask(servers, timeout_s)
-        self._is_durable = {answer.durability for answer in answers.values()} == {"disk"}
+        have_disks = all(answer.durability == "disk" for answer in answers.values())
+        self._is_durable = bool(answers) and have_disks
         return answers
 
     # -- a new cluster ----------------------------------------------------------------------------

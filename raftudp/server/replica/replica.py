@@ -27,6 +27,7 @@ from raftudp.core.consensus.trace import TraceEvent
 from raftudp.core.consensus.vocabulary import Index, Role
 from raftudp.core.store.keys.history import HistoryReach
 from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.formats.wire.replica_states import Durability, ReplicaState
 from raftudp.limits import ITERATION_SHARE_WORK
 from raftudp.server.replica.committed_entries import CommittedEntries
 from raftudp.server.replica.event_history import EventHistory
@@ -63,7 +64,7 @@ class _InstanceSettings(NamedTuple):
     start_instance: Callable[[int], Instance]
     make_state_machine: Callable[[], ReplicatedState]
     identity: Identity
-    durability: str
+    durability: Durability
     random_bytes: Callable[[int], bytes]
     time_of_day_us: Callable[[], int]
     client_body_bytes: Callable[[Origin], int]
@@ -559,14 +560,14 @@ class Replica:
         return self._state_machine.memory_bytes
 
     @property
-    def durability(self) -> str:
+    def durability(self) -> Durability:
         """Where the data is kept: "memory" or "disk"."""
         return self._settings.durability
 
     def status(self, now_us: int) -> ServerStatus:
         return self._server.status(now_us)
 
-    def state(self, now_us: int) -> str:
+    def state(self, now_us: int) -> ReplicaState:
         """The replica's state, which is one of: unformed, returning, ready, no-quorum, quorum-lost,
         total-loss, peers-too-old, outdated.
 

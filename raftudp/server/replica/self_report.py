@@ -19,6 +19,7 @@ from raftudp.formats.wire.admin_messages import (
     LogEntry,
 )
 from raftudp.formats.wire.client_messages import Answer, Follower, Status, StatusAnswer
+from raftudp.formats.wire.replica_states import Durability, ReplicaRole, ReplicaState
 from raftudp.server.replica.entry_summaries import summarised
 from raftudp.server.replica.event_history import EventHistory
 from raftudp.server.replica.guards.application_rights import visible_status
@@ -26,7 +27,7 @@ from raftudp.server.replica.guards.availability import leader_hint
 from raftudp.server.replica.received import Origin
 from raftudp.server.replica.snapshots.digest_requests import Digests
 
-ROLE_NAMES: Final = {
+ROLE_NAMES: Final[dict[Role, ReplicaRole]] = {
     Role.EMPTY: "blank",
     Role.LEARNER: "learner",
     Role.FOLLOWER: "follower",
@@ -56,7 +57,7 @@ class SelfReport:
         state_machine: ReplicatedState,
         *,
         identity: Identity,
-        durability: str,
+        durability: Durability,
         events: EventHistory,
         digests: Digests,
         expects_cluster: Callable[[], bool],
@@ -86,7 +87,7 @@ class SelfReport:
         elif status.membership_committed or self._joined_at is not None:
             self._joined_at = min(self._joined_at or status.last_log_index, status.last_log_index)
 
-    def state_of(self, status: ServerStatus) -> str:
+    def state_of(self, status: ServerStatus) -> ReplicaState:
         """The replica's state that follows from the server's status. See `Replica.state`."""
         state = self._state_by_raft(status)
         may_get_floor = state == replica_states.CATCHING_UP and status.leader is not None
@@ -96,7 +97,7 @@ class SelfReport:
             return replica_states.OUTDATED
         return state
 
-    def _state_by_raft(self, status: ServerStatus) -> str:
+    def _state_by_raft(self, status: ServerStatus) -> ReplicaState:
         if status.is_quorum_lost:
             return "quorum-lost"
         if status.cluster is None:

@@ -5,12 +5,13 @@ from __future__ import annotations
 from typing import Protocol
 
 from raftudp.core.consensus.outputs import Outputs
+from raftudp.formats.wire.replica_states import Durability
 
 
 class Storage(Protocol):
     """Stores the hard state and the log entries."""
 
-    durability: str
+    durability: Durability
     """Where the data is kept: "memory" or "disk"."""
 
     def write(self, outputs: Outputs) -> bool:
@@ -29,7 +30,7 @@ class Storage(Protocol):
 class MemoryStorage:
     """Stores nothing. The core's log in memory is the only copy, so every write is done at once."""
 
-    durability = "memory"
+    durability: Durability = "memory"
 
     def write(self, outputs: Outputs) -> bool:  # noqa: ARG002  # the protocol's argument
         """Write nothing, and report the write as durable."""

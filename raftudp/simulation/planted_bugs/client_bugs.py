@@ -7,8 +7,9 @@ from collections.abc import Sequence
 from raftudp.client.session import writes as client_writes
 from raftudp.client.session.administrative_requests import PendingAction, _FinalRefusal
 from raftudp.client.session.writes import PendingWrite
-from raftudp.core.consensus.outputs import Proposal, ReadGrant, Refusal
-from raftudp.core.consensus.server import Server
+from raftudp.core.consensus import refusals
+from raftudp.core.consensus.outputs import Outputs, Proposal, ReadGrant, Refusal
+from raftudp.core.consensus.state import State
 from raftudp.core.store import short_commands
 from raftudp.core.store.commands import (
     Command,
@@ -32,7 +33,7 @@ from raftudp.simulation.schedules import world_schedules
 from raftudp.simulation.servers.previous_release import entries as old_entries
 from raftudp.simulation.servers.process import WatchedStateMachine
 
-_refuse_pending_requests = Server._refuse_pending_requests
+_refuse_pending = refusals.refuse_pending
 _handle_core_answers = ClientService.handle_core_answers
 _admit = Sessions.admit
 _result_of = Sessions.result_of
@@ -119,16 +120,16 @@ def _failed_for_sure(write: PendingWrite, what: str, why: str) -> ClientError:
     ["member calls"],
     script=world_schedules.change_that_outlives_its_leader,
 )
-@replaces(Server, "_refuse_pending_requests")
-def _refuse_everything(self: Server) -> None:
+@replaces(refusals, "refuse_pending")
+def _refuse_everything(state: State, outputs: Outputs) -> None:
     """A leader that has lost its majority reports a pending membership change as refused, although
     the change may still be committed.
     """
-    if (leadership := self._state.leadership) is not None:
+    if (leadership := state.leadership) is not None:
         for token in leadership.membership_tokens:
-            self._answer(token, Refusal.NOT_LEADER)
+            outputs.proposals.append(Proposal(token, Refusal.NOT_LEADER))
         leadership.membership_tokens.clear()
-    _refuse_pending_requests(self)
+    _refuse_pending(state, outputs)
 
 
 @bug(

@@ -9,6 +9,7 @@ from raftudp.core.consensus import election, quorum, reading, replication, trans
 from raftudp.core.consensus.log import Log
 from raftudp.core.consensus.messages import (
     AddressedMessage,
+    ElectionMessage,
     Message,
     RequestPreVoteResponse,
     RequestVote,
@@ -34,7 +35,7 @@ _become_pre_candidate = transitions.become_pre_candidate
 _become_candidate = transitions.become_candidate
 _grant_vote = transitions.grant_vote
 _update_term = transitions.update_term
-_on_rare_message = Server._on_rare_message
+_on_election_message = Server._on_election_message
 _receive_message = Server._receive_message
 
 FIVE: Final = SHORT._replace(servers=5)
@@ -201,17 +202,15 @@ def _lead_on(state: State, sender: ServerId, term: int, now_us: int) -> None:
 
 
 @bug("transfer-takes-leadership", ["election"], settings=SHORT._replace(faults=("transfers",)))
-@replaces(Server, "_on_rare_message")
-def _lead_at_once(
-    server: Server, addressed: AddressedMessage, message: Message, now_us: int
-) -> None:
+@replaces(Server, "_on_election_message")
+def _lead_at_once(server: Server, sender: ServerId, message: ElectionMessage, now_us: int) -> None:
     """The target of a leadership transfer leads without an election."""
     state = server._state
     if isinstance(message, TimeoutNow) and state.role is Role.FOLLOWER:
         transitions.become_candidate(state, now_us)
         transitions.become_leader(state, now_us)
         return
-    _on_rare_message(server, addressed, message, now_us)  # type: ignore[arg-type]  # the type was checked by the caller
+    _on_election_message(server, sender, message, now_us)
 
 
 # ---- names instead of identities

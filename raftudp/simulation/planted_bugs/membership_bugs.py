@@ -183,7 +183,7 @@ def _no_vote_of_learners(state: State, candidate: ServerId, message: RequestVote
 
 @bug("ready-at-once", ["ready"], settings=RETURNS._replace(faults=("amnesia",)))
 @replaces(SelfReport, "state_of")
-def _ready_at_once(self: SelfReport, status: ServerStatus) -> str:
+def _ready_at_once(self: SelfReport, status: ServerStatus) -> replica_states.ReplicaState:
     """A replica reports that it is ready as soon as it knows a leader."""
     known = _state_of(self, status)
     return "ready" if known == replica_states.CATCHING_UP and status.leader is not None else known

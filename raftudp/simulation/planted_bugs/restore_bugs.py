@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from raftudp.core.consensus import replication
+from raftudp.core.consensus import administration, replication
 from raftudp.core.consensus.inputs import OpenRequested
-from raftudp.core.consensus.server import Server
+from raftudp.core.consensus.outputs import Proposal
+from raftudp.core.consensus.state import State
 from raftudp.core.consensus.vocabulary import Entry, EntryKind
 from raftudp.core.store import state_machine
 from raftudp.core.store.commands import Outcome
@@ -50,7 +51,7 @@ EACH_KIND: Final = schedules.restore_of_each_kind
 _apply = ReplicatedState._apply_for_restore
 _begin = RestoreSteps._begin
 _new_switch = Switch.__init__
-_open = Server._open
+_open = administration._open
 _refuses = ReplicatedState.refuses
 _restore_slices = ReplicatedState._restore_slices
 _successor = KeyValueStore.successor
@@ -60,10 +61,10 @@ _wait_us = TtlExpiry._wait_us
 
 
 @bug("new-cluster-opens-empty", ["closed store"], script=schedules.kill_at_every_step_of_opening)
-@replaces(Server, "_open")
-def _without_placeholder(self: Server, request: OpenRequested, now_us: int) -> None:
+@replaces(administration, "_open")
+def _without_placeholder(state: State, request: OpenRequested, now_us: int) -> Proposal:
     """A cluster that a restore creates serves reads from its empty store until `BeginRestore`."""
-    _open(self, request._replace(first_command=b""), now_us)
+    return _open(state, request._replace(first_command=b""), now_us)
 
 
 def level_long_before_opening(seed: int) -> None:

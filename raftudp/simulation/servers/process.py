@@ -15,7 +15,7 @@ from typing import Any, Final, Protocol
 
 from raftudp.client.session.request_table import Scope, scope_of
 from raftudp.core.congestion.runs import cut_runs, message_of
-from raftudp.core.consensus.inputs import OpenRequested
+from raftudp.core.consensus.inputs import OpenRequested, RuntimeInput
 from raftudp.core.consensus.messages import AddressedMessage
 from raftudp.core.consensus.outputs import Outputs
 from raftudp.core.consensus.server import ServerConfiguration
@@ -32,6 +32,7 @@ from raftudp.errors import EncodeError
 from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED, SERVING_LEVEL
 from raftudp.formats.encoding.records import decode_command
 from raftudp.formats.wire import client_messages as wire
+from raftudp.formats.wire.replica_states import Durability
 from raftudp.limits import DATAGRAMS_PER_WAKEUP
 from raftudp.server.replica.received import AnswerTo, FormatFault, ReceivedRequest, RequestReport
 from raftudp.server.replica.replica import Instance, Replica
@@ -701,11 +702,15 @@ class _PreviousServer(WatchedServer):
     open a cluster for a restore.
     """
 
-    def _open(self, request: OpenRequested, now_us: int) -> None:
+    def _handle_runtime_input(self, event: RuntimeInput, now_us: int) -> None:
+        if not isinstance(event, OpenRequested):
+            super()._handle_runtime_input(event, now_us)
+            return
+
         usual = self.state.configuration
-        if request.first_command:
+        if event.first_command:
             self.state.configuration = usual._replace(floor=FLOOR)
-        super()._open(request._replace(level=0), now_us)
+        super()._handle_runtime_input(event._replace(level=0), now_us)
         self.state.configuration = usual
 
 
@@ -747,7 +752,7 @@ class _CheckedTransport:
 class _Storage:
     """Storage in memory. Writes are durable at once."""
 
-    durability = "memory"
+    durability: Durability = "memory"
 
     def __init__(self, process: Process) -> None:
         self._process = process

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
 
+from raftudp.formats.wire.replica_states import READY
 from raftudp.server.runtime.log.text_lines import (
     GATEWAY,
     INDENT,
@@ -141,7 +142,7 @@ def _merged(record: _Record, at: datetime, pod: str, selection: Selection) -> Me
     fields, level, is_text = record
     shown = fields if selection.with_routine else without_routine(fields)
     server = printable(str(fields.get("server", pod or GATEWAY) or pod))
-    ready_server = server if fields.get("state") == "ready" else ""
+    ready_server = server if fields.get("state") == READY else ""
     if shown is None or not selection.has(at, level):
         return MergedLine(at=at, server="", texts=[], ready_server=ready_server)
 

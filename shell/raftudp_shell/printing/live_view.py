@@ -12,6 +12,7 @@ from raftudp.diagnosis.cluster_rules.state_machines import differing_machines, r
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer, HistoryAnswer, PastEvent
 from raftudp.formats.wire.client_messages import StatusAnswer
+from raftudp.formats.wire.replica_states import ReplicaState
 from raftudp_shell.parsing.texts import visible
 
 BOLD: Final = "1"
@@ -70,7 +71,7 @@ class LiveView:
         of that report.
         """
         self._rates: dict[str, float] = {}
-        self._states: dict[str, str | None] = {}
+        self._states: dict[str, ReplicaState | None] = {}
         """The latest state of each server by name; None if the server did not answer."""
         self._events: dict[str, float] = {}
         """Maps the text of each event to the Unix time of its latest occurrence."""

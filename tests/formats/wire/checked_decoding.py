@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 from collections.abc import Callable
 from types import NoneType, UnionType
-from typing import Union, get_args, get_origin, get_type_hints
+from typing import Literal, Union, get_args, get_origin, get_type_hints
 
 from raftudp.core.consensus.vocabulary import EntryKind
 from raftudp.core.store.commands import Outcome
@@ -20,6 +20,8 @@ def is_exactly(value: object, hint: object) -> bool:
     """Whether a value has exactly the annotated type. True does not count as int."""
     if isinstance(hint, UnionType) or get_origin(hint) is Union:
         return any(is_exactly(value, each) for each in get_args(hint))
+    if get_origin(hint) is Literal:  # a newer replica may send another word
+        return type(value) is str
     if get_origin(hint) is tuple:
         element, _ = get_args(hint)
         return type(value) is tuple and all(is_exactly(each, element) for each in value)

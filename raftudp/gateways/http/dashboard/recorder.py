@@ -77,9 +77,7 @@ class Recorder:
             if answer is not None:
                 history = evidence.histories.get(address)
                 told = record.new_events(history, history_us)
-                record.handle_answer(
-                    answer._replace(role=role_of(answer, history)), told, status_us
-                )
+                record.handle_answer(answer, role_of(answer, history), told, status_us)
             elif evidence.processes is not None and server in evidence.processes.stopped:
                 has_failed = server in evidence.processes.failures
                 record.note("crashed" if has_failed else "stopped", record.last_seen_us(status_us))
@@ -117,6 +115,8 @@ class _ServerRecord:
         """
 
         self._answer: StatusAnswer | None = None
+        self._role = ""
+        """The result of `role_of` for `_answer`."""
         self._answered_us = 0
         self._ran_us = 0
         self._is_silent = False
@@ -153,7 +153,7 @@ class _ServerRecord:
             self._is_silent = False
             self._ran_us = at_us
         if name == "resumed" and self._answer is not None:
-            self._set_role(self._answer, at_us)
+            self._set_role(self._role, self._answer.term, at_us)
 
     def handle_silence(self, asked_us: int) -> None:
         """Record that the server has not answered a poll. It counts as unreachable after two
@@ -189,12 +189,14 @@ class _ServerRecord:
                 found.append(Event(at_us, self._server, name, text, past.term, other=past.other))
         return found
 
-    def handle_answer(self, answer: StatusAnswer, told: list[Event], asked_us: int) -> None:
+    def handle_answer(
+        self, answer: StatusAnswer, role: str, told: list[Event], asked_us: int
+    ) -> None:
         """Record `told`, the new events from the server's history, and the changes in its
         status.
         """
         if self._absence is None or self._absence.at_us < asked_us:  # or the answer is outdated
-            self._handle_return(answer, min([asked_us, *map(_TIME, told)]), asked_us)
+            self._handle_return(answer, role, min([asked_us, *map(_TIME, told)]), asked_us)
 
         for event in told:
             self._add(event)
@@ -203,16 +205,19 @@ class _ServerRecord:
         if before is None or answer.state != before.state:
             text = state_message(answer.state, self._server)
             self._add(Event(asked_us, self._server, "state", text, state=answer.state))
-        self._set_role(answer, asked_us)
+        self._set_role(role, answer.term, asked_us)
         if before is not None and answer.commit_index > before.commit_index:
             text = f"All entries up to index {answer.commit_index} are committed."
             self.commits.append(Event(asked_us, self._server, "commit", text))
 
         self._answer = answer
+        self._role = role
         self._answered_us = asked_us
         self._is_silent = False
 
-    def _handle_return(self, answer: StatusAnswer, first_event_us: int, asked_us: int) -> None:
+    def _handle_return(
+        self, answer: StatusAnswer, role: str, first_event_us: int, asked_us: int
+    ) -> None:
         """Record an event if `answer` shows that the server has restarted, resumed or become
         reachable again.
         """
@@ -232,20 +237,19 @@ class _ServerRecord:
         if is_new or self._has_ended():
             self.note("started", max(min(started_us, first_event_us), self._absence.at_us))
         else:
-            self._set_role(before or answer, first_event_us)
+            self._set_role(self._role or role, (before or answer).term, first_event_us)
             self.note("resumed" if self._absence.name == "paused" else "reachable", asked_us)
 
     def _has_ended(self) -> bool:
         return self._absence is not None and self._absence.name in ENDS_PROCESS
 
-    def _set_role(self, answer: StatusAnswer, at_us: int) -> None:
+    def _set_role(self, role: str, term: int, at_us: int) -> None:
         """Record the role and term in the server's status, if its events imply different ones.
         Events can be missing, because a server's history is short and may not arrive.
         """
-        role = (
-            answer.role if answer.role in {LEADER, CANDIDATE, PRE_CANDIDATE, FOLLOWER} else JOINING
-        )
-        observed = self._observed(role, answer.term, at_us)
+        if role not in {LEADER, CANDIDATE, PRE_CANDIDATE, FOLLOWER}:
+            role = JOINING
+        observed = self._observed(role, term, at_us)
         if self._role_at(at_us) != observed:
             self._add(observed)
 

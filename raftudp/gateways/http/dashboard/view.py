@@ -11,10 +11,11 @@ from raftudp.diagnosis.cluster_rules.order import diagnose_cluster
 from raftudp.diagnosis.commands import INIT
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding
+from raftudp.formats.wire.replica_states import ReplicaRole
 from raftudp.gateways.http.dashboard.recorder import role_of
 from raftudp.operations.local.controls import Faults
 
-_ROLES: Final = {"blank": "empty", "learner": "catching up"}
+_ROLES: Final[dict[ReplicaRole, str]] = {"blank": "empty", "learner": "catching up"}
 _WITHOUT_MAJORITY: Final = {"members-down", "members-catching-up", "quorum-lost"}
 """The values of `Finding.cause` which mean that there is no majority. The page then shows no
 leader, because a server that still claims to lead will step down.
@@ -105,7 +106,7 @@ def _server(evidence: Evidence, name: str) -> JsonObject:
     return {
         "name": name,
         "address": address,
-        "role": "removed" if answer.is_dismissed else _ROLES.get(role, role),
+        "role": "removed" if answer.is_dismissed else _ROLES.get(answer.role, role),
         "term": answer.term,
         "log": {
             "first": answer.last_log_index + 1 if history is None else history.first_index,

@@ -7,6 +7,7 @@ from typing import Final
 
 from raftudp.core.consensus.trace import DISK_BEHIND, HANDOVER, Action, TraceEvent
 from raftudp.formats.wire import replica_states
+from raftudp.formats.wire.replica_states import ReplicaState
 
 EVENTS: Final[Mapping[Action, str]] = {
     Action.BIND: "{server} belongs to a cluster now.",
@@ -72,7 +73,7 @@ FINAL_EVENTS: Final = frozenset({"wrong_setting", "machine_refused", "storage_fa
 """The names of the log events for errors that end the process. Their field `why` has the error
 text.
 """
-STATES: Final[Mapping[str, str]] = {
+STATES: Final[Mapping[ReplicaState, str]] = {
     "ready": "{server} is ready.",
     replica_states.NOT_INITIALISED: "{server} is empty, and belongs to no cluster.",
     replica_states.CATCHING_UP: "{server} is catching up.",
@@ -117,7 +118,7 @@ def message_of(event: TraceEvent, server: str, leader: str = "") -> str:
     )
 
 
-def state_message(state: str, server: str) -> str:
+def state_message(state: ReplicaState, server: str) -> str:
     """Return the log message for the state of `server`. An unknown state, as from a later version,
     is returned unchanged.
     """

@@ -12,7 +12,7 @@ from typing import Final
 from raftudp.common.durations import duration_text
 from raftudp.core.consensus.outputs import ServerStatus
 from raftudp.core.consensus.vocabulary import Role
-from raftudp.formats.wire.replica_states import CATCHING_UP, NOT_INITIALISED
+from raftudp.formats.wire.replica_states import CATCHING_UP, NOT_INITIALISED, ReplicaState
 from raftudp.server.runtime.log.telemetry import ERROR_STATES, Telemetry
 
 OUTAGE_US: Final = 48_000_000
@@ -34,7 +34,9 @@ class OutageLog:
         self._logged_us: int | None = None
         """When the present problem was last logged. None if it was not."""
 
-    def update(self, state: str, status: ServerStatus, what_to_do: str, now_us: int) -> None:
+    def update(
+        self, state: ReplicaState, status: ServerStatus, what_to_do: str, now_us: int
+    ) -> None:
         """Log an outage, or its end. `what_to_do` is the advice for the replica's `state`."""
         has_committed = status.commit_index > self._commit_index
         self._commit_index = status.commit_index
@@ -70,7 +72,7 @@ class OutageLog:
             )
 
 
-def _problem(state: str, status: ServerStatus) -> str | None:
+def _problem(state: ReplicaState, status: ServerStatus) -> str | None:
     """What keeps writes from succeeding if it lasts, or None."""
     if state == NOT_INITIALISED or state in ERROR_STATES or status.is_dismissed:
         return None

@@ -13,9 +13,10 @@ from typing import Final
 from raftudp.common.sizes import size_text
 from raftudp.core.consensus.configuration import ELECTION_TIMEOUT_MS_MINIMUM
 from raftudp.core.consensus.outputs import ServerStatus
-from raftudp.core.consensus.trace import DISK_BEHIND, Action, TraceEvent
+from raftudp.core.consensus.trace import DISK_BEHIND, REMOVED, Action, TraceEvent
 from raftudp.core.consensus.vocabulary import NO_MEMBERSHIP, Membership, ServerId
 from raftudp.diagnosis.election_timeouts import advised_timeouts
+from raftudp.formats.wire.replica_states import NO_QUORUM, Durability, ReplicaState
 from raftudp.limits import CLIENT_ID_BYTES_SHOWN, DATAGRAM_BYTES_MINIMUM
 from raftudp.server.replica.guards.data_limit import DataLimit
 from raftudp.server.replica.received import FormatFault, RequestReport
@@ -104,16 +105,13 @@ DATA_EVENTS: Final = {
 }
 """For each fullness: the log level, the event, what it means, and what to do."""
 COMMIT_INTERVAL_US: Final = 1_000_000
-NO_QUORUM: Final = "no-quorum"
-ERROR_STATES: Final = frozenset({"quorum-lost", "total-loss", "peers-too-old", "outdated"})
+ERROR_STATES: Final[frozenset[ReplicaState]] = frozenset(
+    {"quorum-lost", "total-loss", "peers-too-old", "outdated"}
+)
 ROUTINE_REFUSALS: Final = frozenset({"not_leader", "transferring", "other_process", "not_ready"})
 """The refusals of client requests that are logged only at the level `debug`. They are normal during
 planned stops and handovers, and the client asks again. If a fault causes them, that fault has its
 own log event.
-"""
-REMOVED: Final = "it is no longer a member"
-"""The `detail` of the event `Action.OVER` (an instance has ended) if the replica was removed from
-the cluster.
 """
 
 
@@ -308,7 +306,7 @@ class Telemetry:
             " faster one",
         )
 
-    def handle_state(self, state: str, what_to_do: str, *, is_removed: bool) -> None:
+    def handle_state(self, state: ReplicaState, what_to_do: str, *, is_removed: bool) -> None:
         """Log the replica's state and the advice `what_to_do`, if either has changed.
 
         In the state `no-quorum`, the advice changes once the replica has had no leader for longer
@@ -523,7 +521,7 @@ class Telemetry:
                 what_to_do=what_to_do,
             )
 
-    def handle_overdue(self, why: str, waited_us: int, durability: str) -> None:
+    def handle_overdue(self, why: str, waited_us: int, durability: Durability) -> None:
         """Warn that the stop timeout ended before the other replicas could continue without this
         replica.
         """

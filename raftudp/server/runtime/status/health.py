@@ -3,31 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, get_args
 
 from raftudp.common.histogram import Histogram
+from raftudp.formats.wire.replica_states import ReplicaRole, ReplicaState
 
 LIVE_WITHIN_US: Final = 5_000_000
 """The time without an iteration after which the event loop counts as stuck."""
-ROLES: Final = ("leader", "candidate", "follower", "learner", "blank")
-STATES: Final = (
-    "ready",
-    "unformed",
-    "returning",
-    "no-quorum",
-    "quorum-lost",
-    "total-loss",
-    "peers-too-old",
-    "outdated",
-)
+ROLES: Final[tuple[ReplicaRole, ...]] = get_args(ReplicaRole)
+STATES: Final[tuple[ReplicaState, ...]] = get_args(ReplicaState)
 
 
 class StatusSnapshot(NamedTuple):
     """The status of a replica at one moment."""
 
     iteration_us: int
-    role: str
-    state: str
+    role: ReplicaRole
+    state: ReplicaState
     what_to_do: str
     """What is wrong and what to do; empty if nothing is wrong."""
     gauges: Mapping[str, float]

@@ -53,11 +53,11 @@ class StatusCollector(Collector):
         if snapshot is None:
             return
 
-        for label, names in (("role", ROLES), ("state", STATES)):
+        for label, known in (("role", ROLES), ("state", STATES)):
             text = f"1 for the current {label}"
             gauge = GaugeMetricFamily(f"raftudp_{label}", text, labels=[label])
-            for name in names:
-                gauge.add_metric([name], int(name == getattr(snapshot, label)))
+            for word in known:
+                gauge.add_metric([word], int(word == getattr(snapshot, label)))
             yield gauge
 
         info = GaugeMetricFamily("raftudp_info", "always 1; it names the replica", labels=["name"])

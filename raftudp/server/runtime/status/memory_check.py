@@ -11,6 +11,7 @@ import logging
 from typing import Final
 
 from raftudp.common.sizes import size_text
+from raftudp.formats.wire.replica_states import ReplicaState
 from raftudp.server.runtime.log.telemetry import Telemetry
 
 FITTING_PERCENT: Final = 125
@@ -36,7 +37,7 @@ class MemoryCheck:
         self._has_passed = is_data_limit_given
         self._is_logged = False
 
-    def shortage(self, state: str, store_bytes: int, limit_bytes: int) -> str:
+    def shortage(self, state: ReplicaState, store_bytes: int, limit_bytes: int) -> str:
         """Return why a replica in the state `ready` must fail its readiness probe, and what to do.
         Return "" in all other cases. The first failure is logged.
         """

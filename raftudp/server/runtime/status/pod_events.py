@@ -11,6 +11,7 @@ from typing import Final
 
 from raftudp.diagnosis.commands import kubectl_command
 from raftudp.errors import KubernetesError
+from raftudp.formats.wire.replica_states import ReplicaState
 from raftudp.system.kubernetes.api import KubernetesApi, Object, object_path
 from raftudp.system.network.addresses import Starter, start_thread
 
@@ -28,7 +29,7 @@ STOPPING: Final = frozenset({WAITS_FOR_OTHERS, MAY_HOLD_ONLY_COPY})
 """The `reason` values of the Events of a pod that was told to stop and still waits. These Events
 include the command that shows how to end the wait safely, and the one that ends the pod at once.
 """
-REASONS_OF_STATES: Final = {
+REASONS_OF_STATES: Final[dict[ReplicaState, str]] = {
     "quorum-lost": "QuorumLost",
     "total-loss": "TotalLoss",
     "peers-too-old": "PeersTooOld",

@@ -26,12 +26,13 @@ from raftudp.diagnosis.wait_figures import (
 )
 from raftudp.formats.wire import replica_states
 from raftudp.formats.wire.recent_figures import TIME_OF_DAY
+from raftudp.formats.wire.replica_states import ReplicaState
 from raftudp.server.replica.replica import Replica
 from raftudp.server.replica.self_report import ROLE_NAMES
 from raftudp.server.runtime.disk_storage import DiskStorage
 from raftudp.server.runtime.log.outage_log import OutageLog
 from raftudp.server.runtime.log.restore_log import RestoreLog, report_of
-from raftudp.server.runtime.log.telemetry import NO_QUORUM, Telemetry
+from raftudp.server.runtime.log.telemetry import Telemetry
 from raftudp.server.runtime.status.cpu_throttling import CpuThrottling
 from raftudp.server.runtime.status.health import HealthState, StatusSnapshot, message_label
 from raftudp.server.runtime.status.history_age import HistoryAge
@@ -81,7 +82,7 @@ class StatusPublisher:
         telemetry: Telemetry,
         health: HealthState,
         now_us: int,
-        advise: Callable[[str, ServerStatus], Finding],
+        advise: Callable[[ReplicaState, ServerStatus], Finding],
         site: Site = NO_SITE,
         disk: DiskStorage | None = None,
         report_event: Callable[[str, str, int], None] = lambda *_: None,
@@ -197,7 +198,7 @@ class StatusPublisher:
         elif state != self.state:
             self._report_state(state, self._replica.status(now_us), now_us)
 
-    def _report_state(self, state: str, status: ServerStatus, now_us: int) -> Finding:
+    def _report_state(self, state: ReplicaState, status: ServerStatus, now_us: int) -> Finding:
         """Log the state if it has changed. If only an administrator can help, create a Kubernetes
         Event. Returns the advice for the state.
         """
@@ -209,10 +210,12 @@ class StatusPublisher:
         if stopped is not None and state == replica_states.CATCHING_UP:
             found = stopped.finding(["this replica"], self._site)
 
-        if state == NO_QUORUM and self.state != NO_QUORUM:
+        if state == replica_states.NO_QUORUM and self.state != replica_states.NO_QUORUM:
             self._leader_lost_us = now_us
         self.state = state
-        is_brief = state == NO_QUORUM and now_us - self._leader_lost_us < QUIET_ELECTION_US
+        is_brief = (
+            state == replica_states.NO_QUORUM and now_us - self._leader_lost_us < QUIET_ELECTION_US
+        )
         if not is_brief or status.is_dismissed:
             self._telemetry.handle_state(state, found.log_line, is_removed=status.is_dismissed)
 
@@ -225,7 +228,7 @@ class StatusPublisher:
             self._report_event(REASONS_OF_STATES[state], found.line, now_us)
         return found
 
-    def _check_memory(self, state: str, now_us: int) -> str:
+    def _check_memory(self, state: ReplicaState, now_us: int) -> str:
         """Return `MemoryCheck.shortage`. A shortage also gets a Kubernetes Event, because the
         kubelet does not show the text of a failed probe.
         """
