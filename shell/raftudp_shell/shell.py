@@ -30,8 +30,8 @@ from raftudp_shell.parsing.command_table import add_command
 from raftudp_shell.parsing.words import Words
 from raftudp_shell.printing.command_results import ExitStatus
 from raftudp_shell.printing.output import Output, is_terminal
-from raftudp_shell.running.context import CommandContext, context_of
-from raftudp_shell.running.line_runner import CommandCode, Runner
+from raftudp_shell.running.context import CommandCode, CommandContext, context_of
+from raftudp_shell.running.line_runner import Runner
 from raftudp_shell.running.signals import Ended
 
 if TYPE_CHECKING:
@@ -60,7 +60,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import status
 
-        self._runner.run("status", arguments, status.run)
+        self._runner.run("status", arguments, status.STATUS)
 
     def do_store(self, arguments: str) -> None:
         """Show the keys that each server itself holds.
@@ -72,7 +72,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import store
 
-        self._runner.run("store", arguments, store.run)
+        self._runner.run("store", arguments, store.STORE)
 
     def do_stop(self, arguments: str) -> None:
         """End servers in a planned way.
@@ -87,7 +87,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import stop
 
-        self._runner.run("stop", arguments, stop.run)
+        self._runner.run("stop", arguments, stop.STOP)
 
     def do_submit(self, arguments: str) -> None:
         """Send a read or a write to the leader.
@@ -98,13 +98,13 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import ls, submit, submit_transaction
 
-        by_next_word: CommandCode = {
-            "read": submit.read,
-            "write": submit.write,
-            "delete": submit.delete,
-            "compare": submit.compare,
-            "transaction": submit_transaction.run,
-            "list": ls.run,
+        by_next_word = {
+            "read": submit.READ,
+            "write": submit.WRITE,
+            "delete": submit.DELETE,
+            "compare": submit.COMPARE,
+            "transaction": submit_transaction.TRANSACTION,
+            "list": ls.LIST,
         }
         self._runner.run("submit", arguments, by_next_word)
 
@@ -120,7 +120,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import submit
 
-        self._runner.run("get", arguments, submit.read)
+        self._runner.run("get", arguments, submit.READ)
 
     def do_put(self, arguments: str) -> None:
         """Append a write to the leader's log, and wait until a majority has it.
@@ -132,7 +132,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import submit
 
-        self._runner.run("put", arguments, submit.write)
+        self._runner.run("put", arguments, submit.WRITE)
 
     def do_set(self, arguments: str) -> None:
         """Write a key, as 'put' does.
@@ -143,7 +143,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import submit
 
-        self._runner.run("set", arguments, submit.write)
+        self._runner.run("set", arguments, submit.WRITE)
 
     def do_del(self, arguments: str) -> None:
         """Remove keys from all replicas.
@@ -155,7 +155,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import submit
 
-        self._runner.run("del", arguments, submit.delete)
+        self._runner.run("del", arguments, submit.DELETE)
 
     def do_increment(self, arguments: str) -> None:
         """Add to a number in one step, so that no other client's change is lost.
@@ -166,7 +166,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import submit
 
-        self._runner.run("increment", arguments, submit.increment)
+        self._runner.run("increment", arguments, submit.INCREMENT)
 
     def do_ls(self, arguments: str) -> None:
         """Read keys from the leader, all at one revision.
@@ -177,7 +177,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import ls
 
-        self._runner.run("ls", arguments, ls.run)
+        self._runner.run("ls", arguments, ls.LIST)
 
     def do_du(self, arguments: str) -> None:
         """Add up the sizes of keys and values by prefix.
@@ -188,7 +188,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import du
 
-        self._runner.run("du", arguments, du.run)
+        self._runner.run("du", arguments, du.DU)
 
     def do_watch(self, arguments: str) -> None:
         """Print the present keys, and then each committed change, in order.
@@ -200,7 +200,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import watch
 
-        self._runner.run("watch", arguments, watch.run)
+        self._runner.run("watch", arguments, watch.WATCH)
 
     def do_history(self, arguments: str) -> None:
         """Show earlier values with their revisions, for 'revert'.
@@ -211,7 +211,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import history
 
-        self._runner.run("history", arguments, history.run)
+        self._runner.run("history", arguments, history.HISTORY)
 
     def do_revert(self, arguments: str) -> None:
         """Write a value from 'history' as a new change.
@@ -222,7 +222,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import history
 
-        self._runner.run("revert", arguments, history.revert)
+        self._runner.run("revert", arguments, history.REVERT)
 
     def do_export(self, arguments: str) -> None:
         """Save keys and values of one revision, for 'import' or another program.
@@ -233,7 +233,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import export
 
-        self._runner.run("export", arguments, export.run)
+        self._runner.run("export", arguments, export.EXPORT)
 
     def do_import(self, arguments: str) -> None:
         """Show what a file would change, ask, and then write its keys.
@@ -244,7 +244,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import import_
 
-        self._runner.run("import", arguments, import_.run)
+        self._runner.run("import", arguments, import_.IMPORT)
 
     def do_lease(self, arguments: str) -> None:
         """Manage a time to live that several keys share.
@@ -255,15 +255,15 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import lease
 
-        by_next_word: CommandCode = {
-            "": lease.run,
-            "list": lease.run,
-            "show": lease.show,
-            "grant": lease.grant,
-            "renew": lease.renew,
-            "keep-alive": lease.keep_alive,
-            "revoke": lease.revoke,
-            "run": lease.run_program,
+        by_next_word = {
+            "": lease.LIST,
+            "list": lease.LIST,
+            "show": lease.SHOW,
+            "grant": lease.GRANT,
+            "renew": lease.RENEW,
+            "keep-alive": lease.KEEP_ALIVE,
+            "revoke": lease.REVOKE,
+            "run": lease.RUN_PROGRAM,
         }
         self._runner.run("lease", arguments, by_next_word)
 
@@ -277,7 +277,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import locks
 
-        self._runner.run("locks", arguments, locks.run)
+        self._runner.run("locks", arguments, locks.LOCKS)
 
     def do_unlock(self, arguments: str) -> None:
         """Delete a lock's key, so that the next client can take it.
@@ -288,7 +288,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import locks
 
-        self._runner.run("unlock", arguments, locks.unlock)
+        self._runner.run("unlock", arguments, locks.UNLOCK)
 
     def do_queue(self, arguments: str) -> None:
         """Show the job queues of Python programs, or retry their failed jobs.
@@ -299,7 +299,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import queue
 
-        self._runner.run("queue", arguments, queue.run)
+        self._runner.run("queue", arguments, queue.QUEUE)
 
     def do_call(self, arguments: str) -> None:
         """Put a command into the log, for each replica to apply to your class.
@@ -310,7 +310,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import call
 
-        self._runner.run("call", arguments, call.call)
+        self._runner.run("call", arguments, call.CALL)
 
     def do_ask(self, arguments: str) -> None:
         """Read from your class, without an entry in the log.
@@ -321,7 +321,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import call
 
-        self._runner.run("ask", arguments, call.ask)
+        self._runner.run("ask", arguments, call.ASK)
 
     # ---- the cluster
 
@@ -334,7 +334,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import why
 
-        self._runner.run("why", arguments, why.run)
+        self._runner.run("why", arguments, why.WHY)
 
     def do_log(self, arguments: str) -> None:
         """Compare the ends of the servers' Raft logs.
@@ -347,7 +347,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import log
 
-        self._runner.run("log", arguments, log.run)
+        self._runner.run("log", arguments, log.LOG)
 
     def do_compare(self, arguments: str) -> None:
         """Compare checksums of all stores at the same log index.
@@ -359,7 +359,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import compare
 
-        self._runner.run("compare", arguments, compare.run)
+        self._runner.run("compare", arguments, compare.COMPARE)
 
     def do_servers(self, arguments: str) -> None:
         """List the addresses that this shell asks.
@@ -371,7 +371,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import servers
 
-        self._runner.run("servers", arguments, servers.run)
+        self._runner.run("servers", arguments, servers.SERVERS)
 
     def do_leader(self, arguments: str) -> None:
         """Show the leader, or let it hand over.
@@ -383,7 +383,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import leader
 
-        self._runner.run("leader", arguments, {"": leader.run, "transfer": leader.transfer})
+        self._runner.run("leader", arguments, {"": leader.LEADER, "transfer": leader.TRANSFER})
 
     def do_members(self, arguments: str) -> None:
         """List the servers of which a majority must agree.
@@ -395,7 +395,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import members
 
-        self._runner.run("members", arguments, members.run)
+        self._runner.run("members", arguments, members.MEMBERS)
 
     def do_member(self, arguments: str) -> None:
         """Change which servers count for a majority.
@@ -407,7 +407,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import members
 
-        self._runner.run("member", arguments, {"add": members.add, "remove": members.remove})
+        self._runner.run("member", arguments, {"add": members.ADD, "remove": members.REMOVE})
 
     def do_level(self, arguments: str) -> None:
         """Show or raise which kinds of entries the log may have.
@@ -418,7 +418,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import level
 
-        self._runner.run("level", arguments, {"": level.run, "raise": level.raise_level})
+        self._runner.run("level", arguments, {"": level.LEVEL, "raise": level.RAISE})
 
     # ---- only in the shell of `raftudp up`
 
@@ -431,7 +431,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import start
 
-        self._runner.run("start", arguments, start.run)
+        self._runner.run("start", arguments, start.START)
 
     def do_kill(self, arguments: str) -> None:
         """Crash servers, without the handover of 'stop'.
@@ -443,7 +443,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import faults
 
-        self._runner.run("kill", arguments, faults.kill)
+        self._runner.run("kill", arguments, faults.KILL)
 
     def do_pause(self, arguments: str) -> None:
         """Freeze servers, as an overloaded machine does.
@@ -454,7 +454,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import faults
 
-        self._runner.run("pause", arguments, faults.pause)
+        self._runner.run("pause", arguments, faults.PAUSE)
 
     def do_resume(self, arguments: str) -> None:
         """End a 'pause'.
@@ -466,7 +466,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import faults
 
-        self._runner.run("resume", arguments, faults.resume)
+        self._runner.run("resume", arguments, faults.RESUME)
 
     def do_cut(self, arguments: str) -> None:
         """Drop all datagrams between a server and the other servers.
@@ -478,7 +478,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import faults
 
-        self._runner.run("cut", arguments, faults.cut)
+        self._runner.run("cut", arguments, faults.CUT)
 
     def do_heal(self, arguments: str) -> None:
         """End a 'cut'.
@@ -489,7 +489,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import faults
 
-        self._runner.run("heal", arguments, faults.heal)
+        self._runner.run("heal", arguments, faults.HEAL)
 
     def do_forget(self, arguments: str) -> None:
         """Take the data from servers, as a failed disk does.
@@ -501,7 +501,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import recover
 
-        self._runner.run("forget", arguments, recover.forget)
+        self._runner.run("forget", arguments, recover.FORGET)
 
     def do_recover(self, arguments: str) -> None:
         """Make one surviving replica the source for all others.
@@ -512,7 +512,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import recover
 
-        self._runner.run("recover", arguments, recover.recover)
+        self._runner.run("recover", arguments, recover.RECOVER)
 
     def do_init(self, arguments: str) -> None:
         """Begin again after all replicas have lost their data.
@@ -523,7 +523,7 @@ class Shell(cmd.Cmd):
         """
         from raftudp_shell.running.commands import recover
 
-        self._runner.run("init", arguments, recover.init)
+        self._runner.run("init", arguments, recover.INIT)
 
     # ---- the session
 
@@ -534,13 +534,13 @@ class Shell(cmd.Cmd):
 
         Example: help leader transfer
         """
-        from raftudp_shell.running.commands.help import run
+        from raftudp_shell.running.commands.help import HELP
 
         if arg in self._added or hasattr(self, f"help_{arg}"):
             super().do_help(arg)
             return
 
-        self._runner.run("help", arg, run)
+        self._runner.run("help", arg, HELP)
         if not arg:
             self.print_topics(self.misc_header, self._topics(), 15, 80)  # the widths of `cmd`
         elif self._is_overridden(arg) and getattr(self, f"do_{arg}").__doc__:
@@ -554,7 +554,7 @@ class Shell(cmd.Cmd):
         Example: clear
         """
         if self._session is None or arguments:
-            self._runner.run("clear", arguments, self._refuse_clear)
+            self._runner.run("clear", arguments, CommandCode(self._refuse_clear))
         else:
             self._session.clear()
 
@@ -569,9 +569,9 @@ class Shell(cmd.Cmd):
 
         Example: exit
         """
-        from raftudp_shell.running.commands.exit import run
+        from raftudp_shell.running.commands.exit import EXIT
 
-        return self._runner.run("exit", arguments, run)
+        return self._runner.run("exit", arguments, EXIT)
 
     def do_quit(self, arguments: str) -> bool:
         """End the shell, as 'exit' does.
@@ -580,9 +580,9 @@ class Shell(cmd.Cmd):
 
         Example: quit
         """
-        from raftudp_shell.running.commands.exit import run
+        from raftudp_shell.running.commands.exit import EXIT
 
-        return self._runner.run("quit", arguments, run)
+        return self._runner.run("quit", arguments, EXIT)
 
     def do_EOF(self, _arguments: str) -> bool:  # noqa: N802  # `cmd` has chosen the name
         """End the shell at the end of its input, or after Ctrl-D."""

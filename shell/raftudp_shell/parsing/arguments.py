@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from enum import Enum
 from types import MappingProxyType
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from raftudp.common.sentences import listed
 from raftudp_shell.parsing.other_tools import about_other_tool
@@ -266,6 +266,12 @@ class CommandCall(NamedTuple):
     values: tuple[str, ...]
     options: Mapping[str, str] = NO_OPTIONS
     as_json: bool = False
+
+    @property
+    def keywords(self) -> dict[str, Any]:
+        """The given options as keyword arguments of the command's function. A flag is True."""
+        flags = {option.keyword for option in self.command.options if option.value is None}
+        return {name: True if name in flags else value for name, value in self.options.items()}
 
 
 class HelpWanted(NamedTuple):

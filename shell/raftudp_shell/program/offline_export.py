@@ -41,7 +41,7 @@ def run_export(call: CommandCall, *, as_json: bool) -> ExitStatus:
             streams = export.Streams(
                 output.note, ask, input_once(), output.show, output.shows_routine
             )
-            result = export.Export(streams, *call.values, **call.options).from_backup()
+            result = export.Export(streams, *call.values, **call.keywords).from_backup()
     except (RaftudpError, WrongUsage) as error:
         status = ExitStatus.WRONG_USAGE if isinstance(error, WrongUsage) else ExitStatus.FAILED
         fields = export.failed_fields(FailedCommand(str(error), status))

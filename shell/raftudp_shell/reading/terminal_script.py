@@ -32,7 +32,7 @@ class TerminalScript:
         self._lines: deque[bytes] = deque()
         """The lines that were read ahead. An empty one is the end of the input."""
 
-    def read1(self, _size: int, /) -> bytes:
+    def read1(self, _size: int = -1, /) -> bytes:
         """Return the next line with its end. Raises `CutLine`."""
         if not self._lines:
             self._read()

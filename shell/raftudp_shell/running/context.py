@@ -1,4 +1,6 @@
-"""The `CommandContext` that every command receives, and the confirmation of risky commands."""
+"""What a command gets (`CommandContext`) and declares (`CommandCode`), and the confirmation of
+risky commands.
+"""
 
 from __future__ import annotations
 
@@ -11,10 +13,10 @@ from raftudp.client.calls import TIMEOUT_S
 from raftudp.client.client_base import settings_of
 from raftudp.diagnosis.places import NOWHERE, Places, Prompt
 from raftudp.errors import NotDone
-from raftudp_shell.parsing.arguments import YES, Node, WrongUsage
+from raftudp_shell.parsing.arguments import YES, CommandCall, Node, WrongUsage
 from raftudp_shell.parsing.command_table import command_tree
 from raftudp_shell.parsing.words import split
-from raftudp_shell.printing.command_results import CommandResult, LongResult
+from raftudp_shell.printing.command_results import CommandResult, FailedCommand, LongResult
 from raftudp_shell.printing.output import PIPE_WIDTH, Output
 from raftudp_shell.printing.questions import Question
 from raftudp_shell.running.lookups import Lookups
@@ -23,6 +25,7 @@ from raftudp_shell.running.value_files import ReadInput, ReleaseTerminal
 
 if TYPE_CHECKING:
     from raftudp.client.blocking_client import Client
+    from raftudp.client.inspection.json_fields import JsonObject
     from raftudp.operations.local.controls import Controls
     from raftudp.operations.local.process_manager import ProcessManager
     from raftudp_shell.printing.screen import Screen
@@ -132,6 +135,21 @@ class CommandContext(NamedTuple):
         """
         if not is_given:
             require_confirmation(warning, self.say, self.ask, command and self.to_copy(command))
+
+
+class CommandCode(NamedTuple):
+    """The functions that implement one command."""
+
+    run: Callable[..., CommandResult]
+    """Runs the command. It gets the `CommandContext`, the arguments, and the given options as
+    keywords; a flag is a `bool`. It can raise `RaftudpError` and `WrongUsage`.
+    """
+    failed_fields: Callable[[FailedCommand], JsonObject] = lambda _failed: {}
+    """Returns the JSON fields after an error, besides `error` itself."""
+    command_to_check: Callable[[CommandCall], str | None] = lambda _call: "status"
+    """Returns the command that shows the outcome of an interrupted change, or None if the call
+    changes nothing.
+    """
 
 
 def context_of(

@@ -5,7 +5,6 @@ A command that fails has a result too, and no traceback.
 
 from __future__ import annotations
 
-import inspect
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import TypeAlias
@@ -28,23 +27,14 @@ from raftudp_shell.parsing.quoting import advice_for_spaces, check_quotes
 from raftudp_shell.parsing.words import Words
 from raftudp_shell.printing.command_results import CommandResult, ExitStatus, FailedCommand
 from raftudp_shell.printing.output import TRACEBACK_VARIABLE, Output
-from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.replaced_cluster import places_after_restart, replacement
 from raftudp_shell.running.signals import Ended
 from raftudp_shell.running.value_files import ENCODING_ADVICE, STANDARD_INPUT
 
-CommandFunction: TypeAlias = Callable[..., CommandResult]
-"""The function that runs a command. It gets the `CommandContext`, the arguments, and the given
-options as keywords. An option without a value has its name as value. It can raise `RaftudpError`
-and `WrongUsage`.
-
-Its module may have two more functions. `failed_fields` returns the JSON fields after an error.
-`command_to_check` returns the command that shows the outcome of an interrupted change, or None if
-the call changes nothing. The default is `status`.
-"""
-CommandCode: TypeAlias = CommandFunction | Mapping[str, CommandFunction]
-"""The implementation of a command: one function, or a mapping from each subcommand's name to its
-function. The key "" stands for the command without a subcommand.
+Implementation: TypeAlias = CommandCode | Mapping[str, CommandCode]
+"""The code of a command, or that of each of its subcommands by name. The key "" stands for the
+command without a subcommand.
 """
 
 
@@ -124,7 +114,7 @@ class Runner:
         finally:
             self._typed = {}
 
-    def run(self, name: str, arguments: str, code: CommandCode) -> bool:
+    def run(self, name: str, arguments: str, code: Implementation) -> bool:
         """Run a command and print its result. Returns True if the shell ends."""
         self.follow_client()
 
@@ -158,7 +148,9 @@ class Runner:
         self.output.note(f"interrupted{rest}")
         self.status = max(self.status, ExitStatus.FAILED)
 
-    def _finish(self, parsed: CommandCall | HelpWanted | FailedCommand, code: CommandCode) -> bool:
+    def _finish(
+        self, parsed: CommandCall | HelpWanted | FailedCommand, code: Implementation
+    ) -> bool:
         """Run what was parsed, and print its result or error. Returns True if the shell ends."""
         place = self.line.place
         self._has_begun = True
@@ -206,16 +198,14 @@ class Runner:
             self._epoch = None
         return None
 
-    def _error(self, failed: FailedCommand, code: CommandCode) -> CommandResult:
+    def _error(self, failed: FailedCommand, code: Implementation) -> CommandResult:
         """Convert a failure to a printable result. Its JSON has the field `error`, and the fields
-        from `failed_fields` if the command's module has that function.
+        from the command's `failed_fields`.
         """
         fields: JsonObject = {}
         if failed.words and code:
             command = locate(self.context.command_tree, failed.words).node.commands()[0]
-            module = inspect.getmodule(_function_of(command, code))
-            if module is not None and hasattr(module, "failed_fields"):
-                fields = module.failed_fields(failed)
+            fields = _code_of(command, code).failed_fields(failed)
         fields["error"] = failed.message
         if failed.request_id is not None:
             fields["request_id"] = failed.request_id
@@ -303,10 +293,10 @@ class Runner:
             self._note_interruption(interruption)
             return FailedCommand("interrupted", ExitStatus.FAILED)
 
-    def _called(self, call: CommandCall, code: CommandCode) -> CommandResult | FailedCommand:
+    def _called(self, call: CommandCall, code: Implementation) -> CommandResult | FailedCommand:
         """Call the command's function. An error or an interruption is returned, and not raised."""
         words = " ".join(call.command.words)
-        function = _function_of(call.command, code)
+        chosen = _code_of(call.command, code)
         context = self.context._replace(
             words=call.command.words,
             is_terminal=self.output.is_terminal,
@@ -320,12 +310,12 @@ class Runner:
                 f"waiting for an answer to '{words}' (Ctrl-C interrupts it)",
                 lambda: self._reason_to_wait(call),
             ):
-                return function(context, *call.values, **call.options)
+                return chosen.run(context, *call.values, **call.keywords)
         except (KeyboardInterrupt, Ended) as interruption:
             self._note_interruption(interruption)
             if call.command.is_endless and "count" not in call.options:
                 return CommandResult()  # Ctrl-C is its normal end
-            return self._interrupted(call, function)
+            return self._interrupted(call, chosen)
         except OutcomeUnknown as error:
             text = self._text_of(error)
             return self._failed(call, text, ExitStatus.UNKNOWN, error.request_id or None)
@@ -362,9 +352,10 @@ class Runner:
         self.was_interrupted = True
         self.is_ended = isinstance(interruption, Ended)
 
-    def _interrupted(self, call: CommandCall, function: CommandFunction) -> FailedCommand:
+    def _interrupted(self, call: CommandCall, code: CommandCode) -> FailedCommand:
         words = " ".join(call.command.words)
-        if (check := _command_to_check(call, function)) is None:
+        check = code.command_to_check(call) if call.command.changes_state else None
+        if check is None:
             return self._failed(
                 call, f"'{words}' was interrupted; it changes nothing", ExitStatus.FAILED
             )
@@ -397,16 +388,8 @@ def prints_data(call: CommandCall) -> bool:
     return "raw" in call.options
 
 
-def _command_to_check(call: CommandCall, function: CommandFunction) -> str | None:
-    """The command that shows whether this call has made its change. None if it changes nothing."""
-    if not call.command.changes_state:
-        return None
-    find = getattr(inspect.getmodule(function), "command_to_check", None)
-    return find(call) if find else "status"
-
-
-def _function_of(command: ShellCommand, code: CommandCode) -> CommandFunction:
-    if isinstance(code, Mapping):
-        subcommand = " ".join(command.words[1:])
-        return code[subcommand]
-    return code
+def _code_of(command: ShellCommand, code: Implementation) -> CommandCode:
+    if isinstance(code, CommandCode):
+        return code
+    subcommand = " ".join(command.words[1:])
+    return code[subcommand]

@@ -7,7 +7,7 @@ from raftudp_shell.parsing.arguments import CommandCall
 from raftudp_shell.parsing.texts import shown_value
 from raftudp_shell.printing.command_results import DONE, CommandResult, FailedCommand, Unwrapped
 from raftudp_shell.running.commands.submit import given_value
-from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.context import CommandCode, CommandContext
 
 
 def call(
@@ -15,12 +15,12 @@ def call(
     command: str = "",
     *,
     file: str | None = None,
-    exact: str = "",
-    raw: str = "",
+    exact: bool = False,
+    raw: bool = False,
 ) -> CommandResult:
     """Run `call COMMAND|--file FILE [--raw]`, which sends a command to the user's state machine."""
-    reply = context.client.call(given_value(context, command, file, exact))
-    return _result("call", reply, f"done: {shown_value(reply)}" if reply else "done", raw)
+    reply = context.client.call(given_value(context, command, file, exact=exact))
+    return _result("call", reply, f"done: {shown_value(reply)}" if reply else "done", raw=raw)
 
 
 def ask(
@@ -28,16 +28,16 @@ def ask(
     query: str = "",
     *,
     file: str | None = None,
-    exact: str = "",
-    raw: str = "",
-    stale: str = "",
+    exact: bool = False,
+    raw: bool = False,
+    stale: bool = False,
 ) -> CommandResult:
     """Run `ask QUERY|--file FILE [--raw] [--stale]`, which queries the user's state machine."""
-    reply = context.client.ask(given_value(context, query, file, exact), stale=bool(stale))
-    return _result("ask", reply, shown_value(reply), raw)
+    reply = context.client.ask(given_value(context, query, file, exact=exact), stale=stale)
+    return _result("ask", reply, shown_value(reply), raw=raw)
 
 
-def _result(operation: str, reply: bytes, text: str, raw: str) -> CommandResult:
+def _result(operation: str, reply: bytes, text: str, *, raw: bool) -> CommandResult:
     fields = {"operation": operation, "result": text_or_base64(reply), "outcome": DONE}
     return CommandResult(reply if raw else Unwrapped(text), [fields])
 
@@ -50,3 +50,7 @@ def command_to_check(_call: CommandCall) -> str:
 def failed_fields(failed: FailedCommand) -> JsonObject:
     """Return the JSON fields for a failed `call` or `ask`."""
     return {"operation": failed.words[0], "result": None, "outcome": failed.outcome}
+
+
+CALL = CommandCode(call, failed_fields, command_to_check)
+ASK = CommandCode(ask, failed_fields)

@@ -10,7 +10,7 @@ from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.reports import ServerReport
 from raftudp_shell.parsing.texts import counted
 from raftudp_shell.printing.command_results import CommandResult, ExitStatus, FailedCommand
-from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.context import CommandCode, CommandContext
 
 DIGEST_DIGITS_SHOWN = 16
 
@@ -63,3 +63,6 @@ def _remedy(context: CommandContext, comparison: Comparison) -> str | None:
         case = advice.DATA_DIFFERS if context.processes is None else advice.DATA_DIFFERS_HERE
         found = case.found(servers=comparison.different)
     return None if found is None else str(found)
+
+
+COMPARE = CommandCode(run, failed_fields)

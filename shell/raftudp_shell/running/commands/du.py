@@ -23,7 +23,7 @@ from raftudp_shell.parsing.arguments import WrongUsage, typed_number
 from raftudp_shell.parsing.texts import bytes_of, text_of, visible
 from raftudp_shell.printing.command_results import CommandResult, FailedCommand
 from raftudp_shell.printing.rendering import new_table
-from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.key_hints import star_hint
 
 PAUSE_S_MAXIMUM: Final = 1.0
@@ -153,3 +153,6 @@ def failed_fields(failed: FailedCommand) -> JsonObject:
     """Return the JSON fields for a failed `du`."""
     prefix = text_or_base64(bytes_of(failed.argument(0) or ""))
     return {"prefix": prefix, **dict.fromkeys([*Usage().fields(), "prefixes", "others"])}
+
+
+DU = CommandCode(run, failed_fields)

@@ -19,7 +19,7 @@ from raftudp_shell.printing.command_results import CommandResult, FailedCommand,
 from raftudp_shell.printing.long_results import KeyPages, joined
 from raftudp_shell.printing.questions import Question
 from raftudp_shell.printing.reserved_keys import check_printable, is_protected
-from raftudp_shell.running.context import CommandContext, require_confirmation
+from raftudp_shell.running.context import CommandCode, CommandContext, require_confirmation
 from raftudp_shell.running.key_files.file_warnings import FileWarnings
 from raftudp_shell.running.key_files.formats import check_format, format_for, lines_in
 from raftudp_shell.running.key_hints import star_hint
@@ -44,28 +44,44 @@ class Streams(NamedTuple):
     shows_routine: bool
 
 
-def run(context: CommandContext, prefix: str = "", **options: str) -> CommandResult:
+def run(
+    context: CommandContext,
+    prefix: str = "",
+    *,
+    yes: bool = False,
+    strip_prefix: bool = False,
+    **options: str,
+) -> CommandResult:
     """Run `export [PREFIX] [--from FILE] [--format FORMAT] [--file FILE] [--revision N] ...`, which
     writes the keys of the cluster or of a backup to a file or to standard output.
     """
     streams = Streams(
         context.say, context.ask, context.read_input, context.show, context.shows_routine
     )
-    export = Export(streams, prefix, **options)
+    export = Export(streams, prefix, yes=yes, strip_prefix=strip_prefix, **options)
     return export.from_backup() if "from" in options else export.from_cluster(context)
 
 
 class Export:
     """One run of the `export` command."""
 
-    def __init__(self, streams: Streams, prefix: str = "", /, **options: str) -> None:
+    def __init__(
+        self,
+        streams: Streams,
+        prefix: str = "",
+        /,
+        *,
+        yes: bool = False,
+        strip_prefix: bool = False,
+        **options: str,
+    ) -> None:
         """Check the options, and ask before an existing file is replaced."""
         self._streams = streams
         self._prefix = bytes_of(prefix)
         self._format = options.get("format")
         self._backup = options.get("from", "")
         self._file = options.get("file", STANDARD_INPUT)
-        self._strips_prefix = "strip_prefix" in options
+        self._strips_prefix = strip_prefix
         self._revision = typed_revision(options.get("revision"))
         self._warnings = FileWarnings()
         self._count = 0
@@ -83,7 +99,7 @@ class Export:
         if self._file == STANDARD_INPUT:
             check_printable(self._prefix)
         else:
-            self._path = self._path_to_write(is_confirmed="yes" in options)
+            self._path = self._path_to_write(is_confirmed=yes)
 
     def from_cluster(self, context: CommandContext) -> CommandResult:
         """Export the keys of the cluster."""
@@ -244,3 +260,6 @@ def _save(path: Path, texts: Iterable[str]) -> None:
 def failed_fields(_failed: FailedCommand) -> JsonObject:
     """Return the JSON fields for a failed `export` command."""
     return {"file": None, "keys": None, "revision": None}
+
+
+EXPORT = CommandCode(run, failed_fields)

@@ -9,16 +9,14 @@ from raftudp.errors import NotDone
 from raftudp.operations.local.controls import Controls
 from raftudp_shell.printing.command_results import DONE, CommandResult, failed_action
 from raftudp_shell.running.commands.stop import after_stop, confirm_stop
-from raftudp_shell.running.context import CommandContext
-
-failed_fields = failed_action
+from raftudp_shell.running.context import CommandCode, CommandContext
 
 
-def kill(context: CommandContext, *typed_names: str, yes: str = "") -> CommandResult:
+def kill(context: CommandContext, *typed_names: str, yes: bool = False) -> CommandResult:
     """Run `kill NAME... [--yes]`, which ends the servers' processes at once, as in a crash."""
     assert context.processes is not None
     names = _running(context, typed_names)
-    confirm_stop(context, names, () if context.processes.has_disks else names, is_given=bool(yes))
+    confirm_stop(context, names, () if context.processes.has_disks else names, is_given=yes)
     _controls(context).run("kill", names)
     return _done(context, names, f"{names:was|were} killed{after_stop(context, names)}")
 
@@ -88,3 +86,10 @@ def _with_fault(
 def _done(context: CommandContext, names: Names, text: str) -> CommandResult:
     objects = [{"operation": context.words[0], "name": name, "outcome": DONE} for name in names]
     return CommandResult(f"{names} {text}", objects)
+
+
+KILL = CommandCode(kill, failed_action)
+PAUSE = CommandCode(pause, failed_action)
+RESUME = CommandCode(resume, failed_action)
+CUT = CommandCode(cut, failed_action)
+HEAL = CommandCode(heal, failed_action)

@@ -23,7 +23,7 @@ from raftudp_shell.parsing.command_table import AFTER_LOSS, FAULTS
 from raftudp_shell.parsing.texts import visible
 from raftudp_shell.printing.command_results import CommandResult, TextPart
 from raftudp_shell.printing.rendering import labelled
-from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.context import CommandCode, CommandContext
 
 HELP_WIDTH_MINIMUM = 24
 """Minimum number of columns for the descriptions beside the commands in help. With less room, each
@@ -163,3 +163,6 @@ def _result(width: int, rows: Sequence[tuple[str, str]], notes: Sequence[str]) -
             parts += [Text(visible(usage), style="bold"), Padding(Text(text), (0, 0, 0, _GAP))]
     objects = [{"usage": usage, "help": text} for usage, text in rows]
     return CommandResult([*parts, *map(Text, notes)], objects)
+
+
+HELP = CommandCode(run)

@@ -25,7 +25,7 @@ from raftudp_shell.printing.item_table import table_texts
 from raftudp_shell.printing.long_results import full_fields, with_items
 from raftudp_shell.printing.reserved_keys import check_printable
 from raftudp_shell.running.commands.watch import watch_position
-from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.key_hints import looks_like_folder, prefix_hint
 from raftudp_shell.running.lifetimes import expiry_hint
 
@@ -165,3 +165,7 @@ def failed_fields(failed: FailedCommand) -> JsonObject:
     if failed.words == ("revert",):
         return submit_fields("revert", key, None, None, failed.outcome)
     return {"key": text_or_base64(key), "begins_after": None, "items": None}
+
+
+HISTORY = CommandCode(run, failed_fields)
+REVERT = CommandCode(revert, failed_fields, command_to_check)

@@ -25,7 +25,7 @@ from raftudp_shell.parsing.arguments import CommandCall, WrongUsage
 from raftudp_shell.parsing.texts import bytes_of, counted
 from raftudp_shell.parsing.words import quoted
 from raftudp_shell.printing.command_results import DONE, NOT_DONE, CommandResult, FailedCommand
-from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.import_plan import ImportPlan
 from raftudp_shell.running.key_files.formats import KeyFile, check_format, read_keys
 from raftudp_shell.running.many_changes import make_changes, summary_of_counts
@@ -45,12 +45,12 @@ def run(
     context: CommandContext,
     file: str,
     *,
-    yes: str = "",
-    dry_run: str = "",
+    yes: bool = False,
+    dry_run: bool = False,
     prefix: str = "",
     format: str | None = None,  # noqa: A002 (the name of the option)
     encoding: str | None = None,
-    system: str = "",
+    system: bool = False,
 ) -> CommandResult:
     """Run `import FILE [--yes] [--dry-run] ...`, which previews the changes, asks for confirmation,
     and writes the file's keys.
@@ -71,7 +71,7 @@ def run(
             staged = stack.enter_context(staged_keys(start))
             found = _read(context, file, encoding, format, staged)
             plan = ImportPlan(context.client, staged)
-            plan.compare(has_system=bool(system), dry_run=bool(dry_run), yes=bool(yes))
+            plan.compare(has_system=system, dry_run=dry_run, yes=yes)
         except sqlite3.Error as error:
             raise NotDone(
                 f"nothing was imported from {source}: its keys can't be kept in a temporary file"
@@ -87,7 +87,7 @@ def run(
             left_out = counted(plan.left_out)
             context.say(f"Left out: {left_out} of locks or tokens. --system imports them too.")
         _check_values_exist(context, source, found, plan)
-        return _import(context, file, staged, plan, yes=bool(yes), dry_run=bool(dry_run))
+        return _import(context, file, staged, plan, yes=yes, dry_run=dry_run)
 
 
 def _source(file: str) -> str:
@@ -276,3 +276,6 @@ def failed_fields(failed: FailedCommand) -> JsonObject:
         **dict.fromkeys(_COUNTS),
         "outcome": failed.outcome,
     }
+
+
+IMPORT = CommandCode(run, failed_fields, command_to_check)

@@ -12,7 +12,7 @@ from raftudp_shell.printing.command_results import (
     failed_action,
     server_action,
 )
-from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.servers import (
     NO_LEADER,
     NO_REQUEST_ID,
@@ -66,3 +66,7 @@ def transfer(context: CommandContext, typed_name: str) -> CommandResult:
 def failed_fields(failed: FailedCommand) -> JsonObject:
     """Return the JSON fields for a failed `leader` or `leader transfer` command."""
     return failed_action(failed) if failed.words[1:] else dict.fromkeys(CurrentLeader._fields)
+
+
+LEADER = CommandCode(run, failed_fields)
+TRANSFER = CommandCode(transfer, failed_fields)

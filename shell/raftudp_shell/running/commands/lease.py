@@ -31,7 +31,7 @@ from raftudp_shell.printing.command_results import (
     TableLayout,
 )
 from raftudp_shell.printing.long_results import joined, json_lines
-from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.lifetimes import naming_lease, time_left_text, typed_lease
 
 PARENT_CHECK_S: Final = 1.0
@@ -53,7 +53,7 @@ def run(context: CommandContext) -> CommandResult:
     return CommandResult()
 
 
-def grant(context: CommandContext, duration: str, *, raw: str = "") -> CommandResult:
+def grant(context: CommandContext, duration: str, *, raw: bool = False) -> CommandResult:
     """Run `lease grant TIME [--raw]`, which creates a lease."""
     try:
         ttl_s = lease_seconds(parse_duration(duration), duration)
@@ -126,7 +126,7 @@ def _done(verb: str, lease: LeaseInfo, text: str | None = None) -> CommandResult
     return CommandResult(text or f"{usual}, unless it is renewed", [fields])
 
 
-def revoke(context: CommandContext, lease: str, *, yes: str = "") -> CommandResult:
+def revoke(context: CommandContext, lease: str, *, yes: bool = False) -> CommandResult:
     """Run `lease revoke ID [--yes]`, which ends a lease and deletes its keys. Like `del --prefix`,
     it asks for confirmation only at a terminal.
     """
@@ -176,3 +176,12 @@ def failed_fields(failed: FailedCommand) -> JsonObject:
         return lease if verb == "list" else {**lease, **times, "keys": None}
     others = {"revision": None} if verb == "revoke" else times
     return {"operation": f"lease {verb}", **lease, **others, "outcome": failed.outcome}
+
+
+LIST = CommandCode(run, failed_fields)
+SHOW = CommandCode(show, failed_fields)
+GRANT = CommandCode(grant, failed_fields, command_to_check)
+RENEW = CommandCode(renew, failed_fields)
+KEEP_ALIVE = CommandCode(keep_alive, failed_fields)
+REVOKE = CommandCode(revoke, failed_fields, command_to_check)
+RUN_PROGRAM = CommandCode(run_program, failed_fields)

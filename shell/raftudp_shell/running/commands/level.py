@@ -11,7 +11,7 @@ from raftudp.errors import NotDone
 from raftudp.feature_level import LASTING_TIMES
 from raftudp_shell.parsing.arguments import CommandCall
 from raftudp_shell.printing.command_results import DONE, CommandResult, FailedCommand
-from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.servers import require_answers
 
 _COUNTERS_CHANGE = (
@@ -37,7 +37,7 @@ def run(context: CommandContext) -> CommandResult:
     return CommandResult("\n".join(lines), [found._asdict()])
 
 
-def raise_level(context: CommandContext, *, yes: str = "") -> CommandResult:
+def raise_level(context: CommandContext, *, yes: bool = False) -> CommandResult:
     """Run `level raise [--yes]`, which raises the cluster to the newest feature level."""
     found = _read(context)
     level = max(found.level or 0, found.newest)
@@ -52,7 +52,7 @@ def raise_level(context: CommandContext, *, yes: str = "") -> CommandResult:
     )
     if (found.level or 0) < LASTING_TIMES <= level:
         warning += f"\n{_COUNTERS_CHANGE}"
-    context.confirm("\n".join((warning, *_obstacles(found))), "level raise", is_given=bool(yes))
+    context.confirm("\n".join((warning, *_obstacles(found))), "level raise", is_given=yes)
 
     context.client.raise_feature_level()
     return CommandResult(f"done: the cluster has the feature level {level}", fields)
@@ -92,3 +92,7 @@ def failed_fields(failed: FailedCommand) -> JsonObject:
     if failed.words[1:]:
         return {"operation": "level raise", "level": None, "outcome": failed.outcome}
     return dict.fromkeys(FeatureLevel._fields)
+
+
+LEVEL = CommandCode(run, failed_fields)
+RAISE = CommandCode(raise_level, failed_fields, command_to_check)

@@ -21,7 +21,7 @@ from raftudp_shell.printing.command_results import (
 )
 from raftudp_shell.printing.item_table import table_texts
 from raftudp_shell.printing.long_results import KeyPages, json_lines
-from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.lifetimes import time_left_text
 
 LOCKS_AT_A_TIME: Final = 1_000
@@ -80,7 +80,7 @@ def _with_times(
             yield _HeldLock(key.removeprefix(LOCK_PREFIX), holder, times.get(key))
 
 
-def unlock(context: CommandContext, name: str, *, yes: str = "") -> CommandResult:
+def unlock(context: CommandContext, name: str, *, yes: bool = False) -> CommandResult:
     """Run `unlock NAME [--yes]`, which releases another client's lock after confirmation."""
     item = context.client.get(key_of(name))
     holder = holder_of(item)
@@ -137,3 +137,7 @@ def failed_fields(failed: FailedCommand) -> JsonObject:
         name = bytes_of(failed.values[0]) if failed.values else None
         return _unlock_fields(name, None, None, failed.outcome)
     return dict.fromkeys(("name", "owner", "token", "left_s"))
+
+
+LOCKS = CommandCode(run, failed_fields)
+UNLOCK = CommandCode(unlock, failed_fields, command_to_check)

@@ -18,7 +18,7 @@ from raftudp_shell.parsing.arguments import WrongUsage
 from raftudp_shell.parsing.texts import visible
 from raftudp_shell.printing.command_results import CommandResult, FailedCommand
 from raftudp_shell.printing.rendering import new_table
-from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.servers import leader_of, named_error, require_answers
 
 ENTRIES_SHOWN: Final = 12
@@ -219,3 +219,6 @@ def _fields(report: ServerReport, log: HistoryAnswer | None) -> JsonObject:
 def failed_fields(failed: FailedCommand) -> JsonObject:
     """Return the JSON fields for a failed `log` command."""
     return {"name": failed.argument(0), "commit_index": None, "entries": None}
+
+
+LOG = CommandCode(run, failed_fields)

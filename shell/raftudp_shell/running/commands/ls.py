@@ -22,7 +22,7 @@ from raftudp_shell.printing.long_results import (
     with_items,
 )
 from raftudp_shell.printing.reserved_keys import check_printable
-from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.key_hints import star_hint
 
 
@@ -30,16 +30,16 @@ def run(
     context: CommandContext,
     prefix: str = "",
     *,
-    keys: str = "",
-    values: str = "",
-    count: str = "",
+    keys: bool = False,
+    values: bool = False,
+    count: bool = False,
     revision: str | None = None,
-    details: str = "",
+    details: bool = False,
 ) -> CommandResult:
     """Run `submit list [PREFIX] [--keys|--values|--count|--details] [--revision N]`, which lists
     the keys with a prefix.
     """
-    if sum(map(bool, (keys, values, count, details))) > 1:
+    if (keys, values, count, details).count(True) > 1:
         raise WrongUsage("give only one of --keys, --values, --count and --details")
     start = bytes_of(prefix)
     at = typed_revision(revision)
@@ -61,9 +61,7 @@ def run(
         objects = ({"key" if keys else "value": text_or_base64(each)} for each in column)
         context.show(LongResult(lambda _: lines, with_items(fields, objects, outcome), is_raw=True))
     else:
-        texts = partial(
-            item_texts, start, items, revision=items.revision, has_details=bool(details)
-        )
+        texts = partial(item_texts, start, items, revision=items.revision, has_details=details)
         context.show(LongResult(texts, with_items(fields, map(full_fields, items), outcome)))
 
     is_named = context.is_terminal and not (keys or values or count)
@@ -75,3 +73,6 @@ def failed_fields(failed: FailedCommand) -> JsonObject:
     """Return the JSON fields for a failed `ls` command."""
     prefix = bytes_of(failed.argument(0) or "")
     return {**submit_fields("list", prefix, None, None, failed.outcome), "items": None}
+
+
+LIST = CommandCode(run, failed_fields)

@@ -35,7 +35,7 @@ from raftudp_shell.printing.command_results import (
     server_action,
 )
 from raftudp_shell.printing.rendering import OVERVIEW_WIDTH_MINIMUM, new_table
-from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.servers import is_kubernetes, member_name, require_answers
 
 VACANT = "not running"
@@ -131,7 +131,7 @@ def _learners_of_leader(leader: StatusAnswer, shown: Container[str]) -> list[Mem
     ]
 
 
-def remove(context: CommandContext, name: str, *, yes: str = "") -> CommandResult:
+def remove(context: CommandContext, name: str, *, yes: bool = False) -> CommandResult:
     """Run `member remove NAME [--yes]`, which removes a server from the cluster. NAME can't be
     abbreviated, because the shell may not know the server.
     """
@@ -147,7 +147,7 @@ def remove(context: CommandContext, name: str, *, yes: str = "") -> CommandResul
             raise NotDone(
                 f"{name} can't be removed now, because there is no leader; 'why' shows the reason"
             )
-        context.confirm(warning, f"member remove {name}", is_given=bool(yes))
+        context.confirm(warning, f"member remove {name}", is_given=yes)
 
     context.client.remove_member(name, **_timeout(context))
     text = f"{name} is removed, and can't join again before 'member add {name}'"
@@ -295,3 +295,8 @@ def failed_fields(failed: FailedCommand) -> JsonObject:
     if failed.words == ("members",):
         return dict.fromkeys(("name", "incarnation", "voter", "address"))
     return failed_action(failed)
+
+
+MEMBERS = CommandCode(run, failed_fields)
+ADD = CommandCode(add, failed_fields)
+REMOVE = CommandCode(remove, failed_fields)

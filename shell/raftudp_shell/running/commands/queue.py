@@ -29,7 +29,7 @@ from raftudp_shell.printing.command_results import (
     Unwrapped,
 )
 from raftudp_shell.printing.long_results import joined, with_items
-from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.servers import NO_REQUEST_ID
 
 if TYPE_CHECKING:
@@ -45,15 +45,17 @@ _COUNTS: Final = ("waiting", "running", "failed")
 
 
 def run(
-    context: CommandContext, *words: str, count: str | None = None, **flags: str
+    context: CommandContext,
+    *words: str,
+    count: str | None = None,
+    all: bool = False,  # noqa: A002 (the name of the option)
 ) -> CommandResult:
     """Run `queue [PREFIX] [--count N|--all]`, which lists all queues or shows one queue, or `queue
     PREFIX retry ID...|all`, which retries failed jobs.
     """
     request = _without_folder(request_in(words))
-    has_all = "all" in flags
-    check_request(request, has_all=has_all)
-    has_all = has_all or ALL in request.jobs
+    check_request(request, has_all=all)
+    has_all = all or ALL in request.jobs
     if count is not None and (has_all or request.retries or request.prefix is None):
         raise WrongUsage("--count limits the failed jobs that are shown: queue PREFIX --count N")
     if request.prefix is None:
@@ -309,3 +311,6 @@ def failed_fields(failed: FailedCommand) -> JsonObject:
     if request.retries:
         return _retry_fields(request.prefix, None, failed.outcome)
     return {"prefix": text_or_base64(request.prefix), **dict.fromkeys([*_COUNTS, "items"])}
+
+
+QUEUE = CommandCode(run, failed_fields, command_to_check)

@@ -12,7 +12,7 @@ from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.common.sentences import Names
 from raftudp.common.user_text import split_list
 from raftudp.diagnosis import advice, commands
-from raftudp.diagnosis.commands import INIT, Site, Subject
+from raftudp.diagnosis.commands import Site, Subject
 from raftudp.diagnosis.places import Places, Prompt
 from raftudp.diagnosis.plan_rules import find_objection
 from raftudp.diagnosis.plans import Wipe
@@ -26,14 +26,14 @@ from raftudp_shell.printing.command_results import (
     server_action,
 )
 from raftudp_shell.printing.questions import cluster_id_question
-from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.findings import evidence_of, stopped_servers, urgent_advice
 
 _INIT: Final = ("cluster_id", "epoch", "is_new")
 """The JSON fields of `init`, the same as those of `raftudp init --json`."""
 
 
-def forget(context: CommandContext, *typed_names: str, yes: str = "") -> CommandResult:
+def forget(context: CommandContext, *typed_names: str, yes: bool = False) -> CommandResult:
     """Run `forget NAME [NAME...] [--yes]`, which wipes servers and restarts them empty."""
     names = Names(dict.fromkeys(context.servers.resolve(each) for each in typed_names))
     assert context.processes is not None, "only a shell that manages processes has this command"
@@ -41,7 +41,7 @@ def forget(context: CommandContext, *typed_names: str, yes: str = "") -> Command
     risk = find_objection(evidence_of(context), Wipe(names))
     if risk is not None:
         warning = f"'forget' deletes the data of {names} {where}. {risk}"
-        context.confirm(warning, f"forget {' '.join(names)}", is_given=bool(yes))
+        context.confirm(warning, f"forget {' '.join(names)}", is_given=yes)
     context.processes.forget(names)
     text = f"{names} {names:was|were} wiped ({where}) and restarted empty"
     lost = urgent_advice(context, names)
@@ -100,7 +100,7 @@ def _after_recovery(context: CommandContext, survivor: str) -> str:
     return f".\n{case.found(servers=stopped, survivor=survivor)}"
 
 
-def init(context: CommandContext, *, yes: str = "") -> CommandResult:
+def init(context: CommandContext, *, yes: bool = False) -> CommandResult:
     """Run `init [--yes]`, which creates a new, empty cluster after a total loss."""
     assert context.processes is not None, "only a shell that manages processes has this command"
     stopped = stopped_servers(context)
@@ -108,7 +108,7 @@ def init(context: CommandContext, *, yes: str = "") -> CommandResult:
         raise NotDone(str(advice.INIT_STOPPED.found(servers=stopped)))
 
     def confirm(_cluster_id: bytes, lines: Sequence[str]) -> None:
-        context.confirm("\n".join(lines), INIT, is_given=bool(yes))
+        context.confirm("\n".join(lines), commands.INIT, is_given=yes)
 
     created = context.processes.init(confirm, context.say)
     if created.is_new:
@@ -122,3 +122,8 @@ def init(context: CommandContext, *, yes: str = "") -> CommandResult:
 def failed_fields(failed: FailedCommand) -> JsonObject:
     """Return the JSON fields for a failed `forget`, `recover` or `init` command."""
     return dict.fromkeys(_INIT) if failed.words == ("init",) else failed_action(failed)
+
+
+FORGET = CommandCode(forget, failed_fields)
+RECOVER = CommandCode(recover, failed_fields)
+INIT = CommandCode(init, failed_fields)

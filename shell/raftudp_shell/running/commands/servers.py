@@ -7,7 +7,7 @@ from rich.text import Text
 from raftudp_shell.parsing.texts import visible
 from raftudp_shell.printing.command_results import CommandResult
 from raftudp_shell.printing.rendering import new_table
-from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.context import CommandCode, CommandContext
 
 
 def run(context: CommandContext) -> CommandResult:
@@ -20,3 +20,6 @@ def run(context: CommandContext) -> CommandResult:
         table.add_row(visible(name), visible(address), answers)
         objects.append({"name": name, "address": address, "answers": name in answering})
     return CommandResult(table, objects)
+
+
+SERVERS = CommandCode(run)

@@ -8,10 +8,8 @@ from raftudp.client.results import ServerReport
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.errors import NotDone
 from raftudp_shell.printing.command_results import CommandResult, failed_action, server_action
-from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.findings import urgent_advice
-
-failed_fields = failed_action
 
 
 def run(context: CommandContext, *typed_names: str) -> CommandResult:
@@ -78,3 +76,6 @@ def _has_its_data(name: str, reports: Iterable[ServerReport], before: bytes | No
     if not answers:
         return True  # it was asked a moment ago, so this is not known
     return answers[0].instance_id == before if before else answers[0].cluster is not None
+
+
+START = CommandCode(run, failed_action)

@@ -27,7 +27,7 @@ from raftudp.diagnosis.server_lines import hint_of
 from raftudp.errors import NotDone
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer
 from raftudp.formats.wire.client_messages import StatusAnswer
-from raftudp.formats.wire.replica_states import OUTDATED
+from raftudp.formats.wire.replica_states import OUTDATED, QUORUM_LOST, TOTAL_LOSS, ReplicaRole
 from raftudp.version import parse_reported_version
 from raftudp_shell.parsing.arguments import WrongUsage
 from raftudp_shell.parsing.texts import visible
@@ -39,17 +39,23 @@ from raftudp_shell.printing.command_results import (
 )
 from raftudp_shell.printing.rendering import OVERVIEW_WIDTH_MINIMUM, labelled, new_table
 from raftudp_shell.running.commands.status_live import show_live
-from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.findings import evidence_of
 from raftudp_shell.running.servers import named_error
 
-_ROLE_STYLES = {"leader": "bold green", "candidate": "yellow", "blank": "yellow"}
+_ROLE_STYLES: dict[ReplicaRole, str] = {
+    "leader": "bold green",
+    "candidate": "yellow",
+    "blank": "yellow",
+}
 
 _Diagnoses: TypeAlias = dict[str, DiagnosisAnswer | None]
 """Maps a server's address to its diagnosis, or to None if it sent none."""
 
 
-def run(context: CommandContext, typed_name: str | None = None, *, live: str = "") -> CommandResult:
+def run(
+    context: CommandContext, typed_name: str | None = None, *, live: bool = False
+) -> CommandResult:
     """Run `status [NAME]` or `status --live`, which shows the state of all servers or of one."""
     if live and typed_name is not None:
         raise WrongUsage("--live shows all servers: leave out the name")
@@ -151,7 +157,8 @@ def _with_known_state(report: ServerReport, evidence: Evidence, found: Finding) 
     if report.answer and not found.is_loss and report.name in versions.left_behind(evidence):
         return report._replace(answer=report.answer._replace(state=OUTDATED))
     if found.is_loss and evidence.gone and report.answer is not None:
-        return report._replace(answer=report.answer._replace(state=found.cause))
+        loss = QUORUM_LOST if found.cause == QUORUM_LOST else TOTAL_LOSS
+        return report._replace(answer=report.answer._replace(state=loss))
 
     if found.is_loss and report.name in evidence.gone:
         text = f"{report.name} {advice.HINT_GONE}"
@@ -370,3 +377,6 @@ def _followers(answer: StatusAnswer, diagnosis: DiagnosisAnswer | None) -> Table
 def _shown_ms(microseconds: int | None) -> str:
     number = milliseconds(microseconds)
     return "never" if number is None else f"{number:,.1f} ms"
+
+
+STATUS = CommandCode(run, failed_fields)

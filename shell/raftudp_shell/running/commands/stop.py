@@ -14,22 +14,19 @@ from raftudp.diagnosis.plan_rules import find_objection
 from raftudp.diagnosis.plans import Wipe
 from raftudp.errors import NotDone, OutcomeUnknown
 from raftudp_shell.printing.command_results import CommandResult, failed_action, server_action
-from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.findings import evidence_of, urgent_advice
 from raftudp_shell.running.servers import NO_REQUEST_ID, POLL_INTERVAL_S, is_kubernetes
 
 END_TIMEOUT_S = 10.0
 """How long `stop` waits for the end of a server of `raftudp up`, or of one that loses its data."""
-_MEMORY = "memory"
-
-failed_fields = failed_action
 
 
-def run(context: CommandContext, *typed_names: str, yes: str = "") -> CommandResult:
+def run(context: CommandContext, *typed_names: str, yes: bool = False) -> CommandResult:
     """Run `stop NAME [NAME...] [--yes]`, which shuts servers down gracefully."""
     names = tuple(dict.fromkeys(context.servers.resolve(each) for each in typed_names))
     in_memory = _losing_data(context, names)
-    confirm_stop(context, names, list(in_memory), is_given=bool(yes))
+    confirm_stop(context, names, list(in_memory), is_given=yes)
 
     # The last message is the result of the command, and may get advice about all servers.
     *others, last = names
@@ -54,7 +51,7 @@ def _losing_data(context: CommandContext, names: Sequence[str]) -> dict[str, byt
     for name in names:
         answer = context.servers.require_answer(name)
         # A pod waits until others have its data.
-        if answer.durability == _MEMORY and not _is_restarted_by_kubernetes(context, name):
+        if answer.durability == "memory" and not _is_restarted_by_kubernetes(context, name):
             instance_ids[name] = answer.instance_id
     return instance_ids
 
@@ -145,3 +142,6 @@ def after_stop(context: CommandContext, names: Sequence[str]) -> str:
     if advice := urgent_advice(context):
         return f".\n{advice}"
     return f"; '{start_command(names)}' starts {Names(names):it|them} again"
+
+
+STOP = CommandCode(run, failed_action)

@@ -28,7 +28,7 @@ from raftudp_shell.printing.long_results import (
     with_items,
 )
 from raftudp_shell.printing.reserved_keys import check_printable
-from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.servers import UnknownServer, named_error, require_answers
 
 _DUMP: Final = "dump"
@@ -139,3 +139,6 @@ def _store(context: CommandContext, name: str, prefix: bytes, status: StatusAnsw
 def failed_fields(failed: FailedCommand) -> JsonObject:
     """Return the JSON fields for a failed `store` command."""
     return {"name": failed.argument(0), **_UNKNOWN}
+
+
+STORE = CommandCode(run, failed_fields)

@@ -27,7 +27,7 @@ from raftudp_shell.printing.command_results import (
     submit_fields,
 )
 from raftudp_shell.printing.reserved_keys import check_printable
-from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.key_hints import looks_like_folder, prefix_hint
 from raftudp_shell.running.lifetimes import expiry_hint, expiry_text, naming_lease, typed_lease
 from raftudp_shell.running.value_files import read_value
@@ -37,10 +37,10 @@ def read(
     context: CommandContext,
     key: str,
     *,
-    raw: str = "",
-    ttl: str = "",
+    raw: bool = False,
+    ttl: bool = False,
     revision: str | None = None,
-    details: str = "",
+    details: bool = False,
 ) -> CommandResult:
     """Run `submit read KEY [--raw] [--ttl] [--revision N] [--details]`, which shows a key's
     value.
@@ -52,7 +52,7 @@ def read(
 
     item = context.client.get(bytes_of(key), revision=at)
     if item is None:
-        return _absent(context, key, at, is_raw=bool(raw))
+        return _absent(context, key, at, is_raw=raw)
 
     fields = submit_fields("read", bytes_of(key), item.value, item.revision, DONE)
     fields |= {**number_fields(item), "found": True}
@@ -117,19 +117,19 @@ def write(
     value: str = "",
     *,
     file: str | None = None,
-    exact: str = "",
-    new: str = "",
-    must_exist: str = "",
+    exact: bool = False,
+    new: bool = False,
+    must_exist: bool = False,
     ttl: str | None = None,
     lease: str | None = None,
-    keep_lease: str = "",
+    keep_lease: bool = False,
 ) -> CommandResult:
     """Run `submit write KEY VALUE|--file FILE [--new] [--ttl TIME]`, which writes a key."""
-    expiry = _expiry(ttl, lease, keep_lease)
+    expiry = _expiry(ttl, lease, keep_lease=keep_lease)
     if new and must_exist:
         raise WrongUsage("give only one of --new and --must-exist")
 
-    data = given_value(context, value, file, exact)
+    data = given_value(context, value, file, exact=exact)
     hint = None
     if not expiry and not new:  # this write removes a time to live that the key may have
         hint = expiry_hint(context, bytes_of(key))
@@ -194,12 +194,12 @@ def _warn_of_no_lease(context: CommandContext, key: str, advice: str) -> None:
     )
 
 
-def _expiry(ttl: str | None, lease: str | None, keep_lease: str) -> dict[str, Any]:
+def _expiry(ttl: str | None, lease: str | None, *, keep_lease: bool) -> dict[str, Any]:
     """Convert --ttl, --lease or --keep-lease to a keyword argument for the client's write.
 
     The result is empty if none is given. Raises `WrongUsage` if several are.
     """
-    are_given = (ttl is not None, lease is not None, bool(keep_lease))
+    are_given = (ttl is not None, lease is not None, keep_lease)
     if are_given.count(True) > 1:
         raise WrongUsage("give only one of --ttl, --lease and --keep-lease")
 
@@ -212,11 +212,11 @@ def _expiry(ttl: str | None, lease: str | None, keep_lease: str) -> dict[str, An
     return {}
 
 
-def given_value(context: CommandContext, typed: str, file: str | None, exact: str) -> bytes:
+def given_value(context: CommandContext, typed: str, file: str | None, *, exact: bool) -> bytes:
     """Return the contents of `file` if `--file` was given, or else the typed value as bytes."""
     if file is not None:
         return read_value(
-            file, context.read_input, context.say, context.release_terminal, is_exact=bool(exact)
+            file, context.read_input, context.say, context.release_terminal, is_exact=exact
         )
     if exact:
         raise WrongUsage("--exact needs --file: a typed value is always stored exactly")
@@ -239,13 +239,13 @@ def compare(
     new: str,
     *,
     lease: str | None = None,
-    keep_lease: str = "",
+    keep_lease: bool = False,
 ) -> CommandResult:
     """Run `submit compare KEY OLD NEW [--lease ID] [--keep-lease]`, which writes NEW if the key's
     value is OLD.
     """
     name = bytes_of(key)
-    expiry = _expiry(None, lease, keep_lease)
+    expiry = _expiry(None, lease, keep_lease=keep_lease)
     hint = None if expiry else expiry_hint(context, name)
 
     with naming_lease(context, lease):
@@ -258,7 +258,7 @@ def compare(
 
 
 def increment(
-    context: CommandContext, key: str, by: str = "1", *, ttl: str | None = None, raw: str = ""
+    context: CommandContext, key: str, by: str = "1", *, ttl: str | None = None, raw: bool = False
 ) -> CommandResult:
     """Run `increment KEY [BY] [--ttl TIME] [--raw]`, which adds BY to a counter."""
     if not re.fullmatch(r"[-+]?[0-9]{1,4000}", by):
@@ -301,14 +301,16 @@ def _not_done(operation: str, key: str, value: bytes, reason: str) -> CommandRes
     return CommandResult(Unwrapped(text), [fields], ExitStatus.FAILED)
 
 
-def delete(context: CommandContext, key: str, *, prefix: str = "", yes: str = "") -> CommandResult:
+def delete(
+    context: CommandContext, key: str, *, prefix: bool = False, yes: bool = False
+) -> CommandResult:
     """Run `submit delete KEY [--prefix] [--yes]`, which deletes a key, or all keys with a
     prefix.
     """
     if prefix:
         from raftudp_shell.running.commands.del_prefix import delete_prefix
 
-        result = delete_prefix(context, bytes_of(key), is_confirmed=bool(yes))
+        result = delete_prefix(context, bytes_of(key), is_confirmed=yes)
         if key.endswith("*") and not result.objects[0]["found"]:
             hint = prefix_hint(context, bytes_of(key), "delete", "del --prefix")
             return result._replace(hint=hint)
@@ -362,3 +364,10 @@ def failed_fields(failed: FailedCommand) -> JsonObject:
 def _argument_bytes(failed: FailedCommand, position: int) -> bytes | None:
     text = failed.argument(position)
     return None if text is None else bytes_of(text)
+
+
+READ = CommandCode(read, failed_fields)
+WRITE = CommandCode(write, failed_fields, command_to_check)
+DELETE = CommandCode(delete, failed_fields, command_to_check)
+COMPARE = CommandCode(compare, failed_fields, command_to_check)
+INCREMENT = CommandCode(increment, failed_fields, command_to_check)

@@ -18,7 +18,7 @@ from raftudp_shell.printing.command_results import (
     FailedCommand,
     submit_fields,
 )
-from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.lifetimes import expiry_hint
 
 WORDS: Final = {"is": 2, "absent": 1, "write": 2, "delete": 1}
@@ -127,3 +127,6 @@ def _with_key(word: str, key: str) -> str:
     if key.endswith("/"):
         return Unfinished(part)
     return Unfinished(f"{part} ") if WORDS[word] > 1 else part
+
+
+TRANSACTION = CommandCode(run, failed_fields, command_to_check)

@@ -16,12 +16,12 @@ from raftudp_shell.parsing.texts import bytes_of, revision_note, shown_value, te
 from raftudp_shell.printing.command_results import CommandResult, FailedCommand, LongResult
 from raftudp_shell.printing.long_results import joined, json_lines
 from raftudp_shell.printing.reserved_keys import check_printable, is_hidden
-from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.key_hints import star_hint
 
 
 def run(
-    context: CommandContext, prefix: str = "", *, count: str | None = None, changes: str = ""
+    context: CommandContext, prefix: str = "", *, count: str | None = None, changes: bool = False
 ) -> CommandResult:
     """Run `watch [PREFIX] [--count N] [--changes]`, which prints the current keys (except with
     --changes), and then each change.
@@ -114,3 +114,6 @@ def failed_fields(_failed: FailedCommand) -> JsonObject:
     return dict.fromkeys(
         ("key", "value", "revision", "more", "create_revision", "version", "lease")
     )
+
+
+WATCH = CommandCode(run, failed_fields)

@@ -18,7 +18,7 @@ from raftudp.diagnosis.reports import Explanation
 from raftudp.diagnosis.server_lines import explanation_of
 from raftudp.errors import NoAnswer, NotDone, RaftudpError
 from raftudp_shell.printing.command_results import CommandResult, ExitStatus, FailedCommand
-from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.findings import evidence_of, stopped_servers, urgent_advice
 
 WORKS: Final = {"none", "catching-up", "removed", "store-full", "file-refused"}
@@ -35,7 +35,7 @@ the reason is known when the progress message appears after a second.
 """
 
 
-def run(context: CommandContext, *, check: str = "") -> CommandResult:
+def run(context: CommandContext, *, check: bool = False) -> CommandResult:
     """Run `why`, which diagnoses the cluster. A diagnosed problem gives a failing exit status only
     with `--check`, so that scripts can read the diagnosis without handling a failure.
     """
@@ -61,7 +61,7 @@ def run(context: CommandContext, *, check: str = "") -> CommandResult:
     details = [*steps, "\nServers:", *servers] if is_command_first else [*servers, *steps]
     lines = [explanation.text, *details]
 
-    status = ExitStatus.failed_if(bool(check) and found.cause != "none")
+    status = ExitStatus.failed_if(check and found.cause != "none")
     return CommandResult("\n".join(filter(None, lines)), [why_fields(explanation)], status)
 
 
@@ -111,3 +111,6 @@ def error_text(context: CommandContext, error: RaftudpError) -> str:
     are_all_stopped = stopped and len(stopped) == len(context.servers.known())
     is_about_them = are_all_stopped and isinstance(error, NotDone | NoAnswer)
     return (urgent_advice(context) if is_about_them else None) or str(error)
+
+
+WHY = CommandCode(run, failed_fields)
