@@ -1,8 +1,8 @@
 """The requests of administrators: to create, open and recover a cluster, to change its members,
 leader or feature level, and to stop a server.
 
-Each function returns the answer. The concerns, such as `membership_change` and `levels`, have the
-rules; this module combines them.
+The concerns, such as `membership_change` and `levels`, have the rules, and this module combines
+them. A leader also appends memberships and skips without a request, through the same functions.
 """
 
 from __future__ import annotations

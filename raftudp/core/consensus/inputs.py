@@ -244,6 +244,9 @@ AdministrativeRequest: TypeAlias = (
     | LeaveRequested
     | StopRequested
 )
+"""The requests that `administration.handle_request` carries out. A recovery is not among them,
+because it also needs the server's outputs and timers.
+"""
 RuntimeInput: TypeAlias = (
     CommandsProposed
     | ReadRequested

@@ -30,7 +30,7 @@ Durability: TypeAlias = Literal[
 ]
 
 # These states have names, because their values are hard to read, or because mypy would not check a
-# string in a pattern, in a set, or beside the text of a log line.
+# string in a pattern, or beside the text of a log line.
 READY: Final[ReplicaState] = "ready"
 NOT_INITIALISED: Final[ReplicaState] = "unformed"
 CATCHING_UP: Final[ReplicaState] = "returning"

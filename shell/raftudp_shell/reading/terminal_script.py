@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import termios
+import tty
 from collections import deque
 from contextlib import suppress
 from typing import IO, Final
@@ -53,6 +54,8 @@ class TerminalScript:
             return first.strip()
         if b"" in self._lines:  # the input has ended, so no answer will come
             return ""
+
+        self._read_unfinished_line()
         return self._output.ask(self._terminal, question)
 
     def drop_rest(self) -> None:
@@ -60,6 +63,19 @@ class TerminalScript:
         drop_input(self._terminal)
         with suppress(termios.error):  # the terminal is closed
             termios.tcflush(self._terminal, termios.TCIFLUSH)
+
+    def _read_unfinished_line(self) -> None:
+        """Keep the end of a paste that has no line end. It would become a part of the answer."""
+        with suppress(termios.error):  # the terminal is closed
+            usual = termios.tcgetattr(self._terminal)
+            by_bytes = usual.copy()
+            by_bytes[tty.LFLAG] &= ~termios.ICANON
+            termios.tcsetattr(self._terminal, termios.TCSANOW, by_bytes)
+            try:
+                if has_input(self._terminal, 0):
+                    self._read()
+            finally:
+                termios.tcsetattr(self._terminal, termios.TCSANOW, usual)
 
     def _read(self) -> None:
         # Lines that were pasted at the prompt of bash end with CR, and arrive together.

@@ -364,6 +364,21 @@ def test_stop_on_error_runs_the_rest_of_a_paste_only_after_a_confirmation(
     assert [item.key for item in other.list()] == [b"b" if is_done else b"app/a"]
 
 
+def test_stop_on_error_takes_no_unfinished_line_for_the_answer(
+    other: Client, settings: dict[str, str]
+) -> None:
+    other.put("app/a", "1")
+
+    with terminal_with(settings, "shell", "--stop-on-error") as terminal:
+        terminal.send("del --prefix app/\nput b 2")
+        terminal.expect_exact("type yes")
+        terminal.sendline("yes\n\nexit")
+        terminal.expect(pexpect.EOF)
+        assert terminal.wait() == 0
+
+    assert [item[:2] for item in other.list()] == [(b"b", b"2")]
+
+
 @pytest.mark.parametrize(("line_bytes", "status"), [(4_094, 0), (5_000, 2)])
 def test_stop_on_error_stores_no_value_that_the_terminal_has_cut(
     other: Client, settings: dict[str, str], line_bytes: int, status: int
