@@ -42,7 +42,7 @@ class KnownServers:
 
     @property
     def reports(self) -> list[ServerReport]:
-        """One report for each replica that answers, and one for each name that never does."""
+        """One report for each replica that answers, and one for each name without an answer."""
         answering = {answer.name for answer in self._answers()}
         found: dict[object, ServerReport] = {}
         for report in self._asked:
