@@ -83,7 +83,7 @@ def is_explained(name: str, other: str, before: str) -> bool:
         "`" + re.sub(r"-\d$", r"-\\d", each.removeprefix("statefulset/")) + "`"
         for each in (name, other)
     ]
-    paragraphs = [each for each in before.split("\n\n") if "Without Helm" in each]
+    paragraphs = [each for each in before.split("\n\n") if re.search("With(out)? Helm", each)]
     return any(all(re.search(pattern, each) for pattern in patterns) for each in paragraphs)
 
 
