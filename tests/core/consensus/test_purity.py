@@ -87,7 +87,7 @@ CONCERNS = {
     "skipping",
     "stop_permission",
 }
-CONTROL_FLOW = {"server"}
+CONTROL_FLOW = {"server", "administration", "refusals"}
 """They alone see the concerns, and `transitions`."""
 GUARDED = {
     "role",
@@ -279,7 +279,8 @@ def test_every_concern_is_a_module_and_every_module_that_only_serves_control_flo
         for module, name in imported(path)
         if module == "raftudp.core.consensus"
     }
-    assert used - {"invariants", "rollback_detection", "timeouts", "transitions"} == CONCERNS
+    helpers = {"invariants", "rollback_detection", "timeouts", "transitions"}
+    assert used - helpers - CONTROL_FLOW == CONCERNS
     contracts = (ROOT / "pyproject.toml").read_text().partition('id = "concerns"')[2]
     listed = contracts.partition("]")[0]
     assert all(f'"raftudp.core.consensus.{concern}"' in listed for concern in CONCERNS)
