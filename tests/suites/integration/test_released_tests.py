@@ -79,6 +79,15 @@ LATER_FILES = {
         "suites/real_time/client": "restarted_up",
         "suites/integration": "django signals_at_exit",
     },
+    "0.11.8": {
+        "client": "claims counting named_replicas",
+        "suites/features": """
+            address_forms durations shared_host_name shell_class shell_scripts watch_start
+        """,
+        "suites/real_time": "repeated_signals",
+        "suites/real_time/client": "disturbed_calls disturbed_threads nested_calls restarted_up",
+        "suites/integration": "django signals_at_exit",
+    },
 }
 """By release: its files that the previous release lacks."""
 _SINCE_0_11_6 = {"wanted.letters": "wanted.typed"}

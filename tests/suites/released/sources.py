@@ -25,6 +25,7 @@ COMMITS = {
     "0.11.5": "eee5c7bd",
     "0.11.6": "fe5c14f7",
     "0.11.7": "eb1c4c36",
+    "0.11.8": "a7a2af96",
 }
 RELEASES = tuple(COMMITS)
 PREVIOUS = "0.10.0"
