@@ -52,10 +52,11 @@ from raftudp_shell.program.options import WrongSettings
 @click.option(
     "--gone",
     multiple=True,
-    metavar="NAME",
+    metavar="NAME|HOST:PORT",
     help="Declare that the data of a server that does not answer is lost forever. If it is"
     " only stopped, start it instead. If it is unreachable, keep it off until it can reach the"
-    " recovered cluster, or both may accept writes. Can be repeated.",
+    " recovered cluster, or both may accept writes. Use --gone HOST:PORT for a silent address"
+    " whose name answers elsewhere. Can be repeated.",
 )
 def recover(
     *,

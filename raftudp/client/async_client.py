@@ -767,6 +767,17 @@ class AsyncClient(ClientBase):
     async def _raftudp_run_slow(self, function: Callable[[], T]) -> T:
         return await asyncio.to_thread(function)
 
+    @property
+    def _raftudp_link(self) -> Link:
+        self._require_open()
+        return self._link
+
+    async def _raftudp_ask_apart(self, questions: TimedQuestions) -> dict[str, Value | ClientError]:
+        link = self._raftudp_link
+        async with AsyncClient(link.servers, key=link.key_text) as separate:
+            separate._link.session.address_requests.waits_for_dns = False
+            return await separate._ask_servers(questions)
+
     async def _ask_servers(self, questions: TimedQuestions) -> dict[str, Value | ClientError]:
         self._require_open()
         self._link.require_cluster_key()

@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from datetime import timedelta
-from typing import Any, Self, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 
 from raftudp.client import calls, methods
 from raftudp.client.calls import (
@@ -37,6 +37,7 @@ from raftudp.client.locks.thread_keeper import ThreadKeeper
 from raftudp.client.low_level_methods import LowLevelMethods
 from raftudp.client.queues.job_queue import JobQueue
 from raftudp.client.queues.queue_keys import QueueKeys
+from raftudp.client.requests import TimedQuestions
 from raftudp.client.results import (
     Administered,
     Deleted,
@@ -50,6 +51,7 @@ from raftudp.client.results import (
     ServerReport,
     Swapped,
     Transacted,
+    Value,
     Written,
 )
 from raftudp.client.typed.view import TypedView
@@ -61,6 +63,9 @@ from raftudp.diagnosis.reports import Explanation
 from raftudp.errors import ClientError
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer, HistoryAnswer
 from raftudp.limits import INTEGER_MAXIMUM
+
+if TYPE_CHECKING:
+    from raftudp.client.connection.link import Link
 
 T = TypeVar("T")
 
@@ -766,6 +771,16 @@ class Client(LowLevelMethods):
         return Keyspace(
             self._result_of, self._timeout_s, self._cluster, results_of=self._results_of
         )
+
+    @property
+    def _raftudp_link(self) -> Link:
+        return self._thread.link
+
+    async def _raftudp_ask_apart(self, questions: TimedQuestions) -> dict[str, Value | ClientError]:
+        link = self._raftudp_link
+        with Client(link.servers, key=link.key_text) as separate:
+            separate._raftudp_link.session.address_requests.waits_for_dns = False
+            return await separate._ask_servers(questions)
 
     async def _raftudp_sleep(self, seconds: float) -> None:
         time.sleep(seconds)

@@ -185,6 +185,17 @@ class ClientBase(NotCopied):
         """Send each server its request concurrently, and return the outcomes by server."""
 
     @abstractmethod
+    async def _raftudp_ask_apart(self, questions: TimedQuestions) -> dict[str, Value | ClientError]:
+        """Like `_ask_servers`, but through a new client that is closed afterwards. It has the same
+        servers, which can resolve names for it. It is never an instance of a user's subclass.
+        """
+
+    @property
+    @abstractmethod
+    def _raftudp_link(self) -> Link:
+        """The client's link in this process."""
+
+    @abstractmethod
     async def _raftudp_sleep(self, seconds: float) -> None:
         """Pause."""
 

@@ -6,7 +6,6 @@ These coroutines use no asyncio, and wait only through the client that they are 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from datetime import timedelta
 from functools import partial
@@ -23,7 +22,7 @@ from raftudp.client.calls import (
     in_bytes,
     run,
 )
-from raftudp.client.client_base import ClientBase, awaited, keyspace_of
+from raftudp.client.client_base import ClientBase, Overridable, awaited, keyspace_of
 from raftudp.client.contention import CONFLICT, Conflict, ContendedCall
 from raftudp.client.coroutines import StoppedIteration, run_blocking
 from raftudp.client.deletion import DELETE, Deletion, warn_of_none
@@ -68,7 +67,7 @@ from raftudp.formats.wire.admin_messages import (
     HistoryAnswer,
     HistoryRequest,
 )
-from raftudp.formats.wire.client_messages import LifetimeAnswer, Request, Status
+from raftudp.formats.wire.client_messages import LifetimeAnswer, Request, Status, StatusAnswer
 from raftudp.limits import INTEGER_MAXIMUM
 
 T = TypeVar("T")
@@ -431,12 +430,30 @@ async def leases(client: ClientBase, *, timeout: float | None) -> list[int]:
 # ---- servers
 
 
+async def _ask(client: ClientBase, questions: TimedQuestions) -> dict[str, Value | ClientError]:
+    """Send each server its question, without changing where the client's reads and writes go.
+
+    A session uses each server that it has asked. So a separate client asks the other addresses,
+    which may belong to another cluster by now.
+    """
+    link = client._raftudp_link
+    own = [each for each in questions if link.knows(str(each[0].server))]
+    others = [each for each in questions if each not in own]
+
+    outcomes = await client._ask_servers(own)
+    if others:
+        outcomes |= await client._raftudp_ask_apart(others)
+    return outcomes
+
+
 async def status(client: ClientBase, *, timeout: float | None) -> list[ServerReport]:
     """Return the status of all servers, including those discovered from the answers of others."""
     timeout_s = calls.call_timeout(timeout, client._timeout_s)
     outcomes: dict[str, Value | ClientError] = {}
     while questions := client._directory.questions(outcomes, timeout_s):
-        answered = await client._ask_servers(questions)
+        answered = await _ask(client, questions)
+        if outcomes:  # the first round asks the listed servers
+            answered = client._directory.without_foreign(answered, outcomes, client._cluster())
         client._directory.learn(answered)
         outcomes |= answered
     return client._directory.report(outcomes)
@@ -498,47 +515,69 @@ async def explain(client: ClientBase, *, timeout: float | None) -> Explanation:
     """Diagnose whether the cluster works, and if not, why, from the answers of all servers."""
     # The import is deferred because it loads `ssl`, which gevent must patch first.
     from raftudp.client.inspection import explanation
+    from raftudp.diagnosis.server_lines import explanation_of
 
-    deadline = monotonic_s() + explanation.ELECTION_S
     wait_s = min(calls.call_timeout(timeout, client._timeout_s), STATUS_TIMEOUT_S)
-    while True:
-        has_waited = monotonic_s() >= deadline
+
+    async def ask() -> Evidence:
         reports = await _reports(client, timeout)
-        asked = Evidence(
-            reports,
-            client._places,
-            used_cluster=client.cluster_id,
-            has_waited=has_waited,
-            status_wait_us=int(wait_s * 1_000_000),
-        )
-        evidence = await _with_details(client, asked)
+        asked = Evidence(reports, client._places, status_wait_us=int(wait_s * 1_000_000))
+        reader = partial(list_keys, client)
+        return await survey(client, asked, client._raftudp_run_slow, wait_s, reader)
 
-        known = explanation.known_servers(reports, evidence)
-        while known is not None and (unasked := known.unasked()):
-            outcomes = await ask_status(client, list(unasked), timeout=wait_s)
-            known.add(unasked, calls.status_answers(outcomes))
-        if extended := explanation.with_known_servers(asked, known):
-            evidence = await _with_details(client, extended)
-
-        if found := explanation.unless_electing(evidence):
-            return found
-        await client._raftudp_sleep(explanation.PAUSE_S)
+    evidence, found = await explanation.investigate(ask, client._raftudp_sleep)
+    return explanation_of(evidence, found)
 
 
-async def _with_details(client: ClientBase, asked: Evidence) -> Evidence:
-    """Add to the status of the servers what else they, the marker file and the pods tell."""
+async def survey(
+    client: ClientBase,
+    asked: Evidence,
+    run_slow: Overridable[Evidence],
+    timeout_s: float = STATUS_TIMEOUT_S,
+    reader: Overridable[Sequence[Item]] | None = None,
+) -> Evidence:
+    """Complete the evidence for a diagnosis, given the status of the client's servers in `asked`.
+
+    `run_slow` calls a function that blocks, and `timeout_s` is the wait for further servers. With
+    `reader`, which lists keys, the result also has refused votes and the reports of gateways.
+    """
     from raftudp.client.inspection import explanation  # see `explain`
+    from raftudp.diagnosis.known_servers import with_known_servers
 
-    answering: list[str] = [address_of_sender(report) for report in asked.reports if report.answer]
-    diagnoses = await _answers(client, ask_diagnosis, DiagnosisAnswer, answering)
-    histories = await _answers(client, ask_history, HistoryAnswer, answering)
-    evidence = replace(asked, diagnoses=diagnoses, histories=histories)
+    async def with_details(evidence: Evidence) -> Evidence:
+        answering: list[str] = [address_of_sender(one) for one in evidence.reports if one.answer]
+        diagnoses = await _answers(client, ask_diagnosis, DiagnosisAnswer, answering)
+        evidence = replace(evidence, diagnoses=diagnoses, used_cluster=client.cluster_id)
 
-    if evidence.is_open:
-        with suppress(ClientError):
-            items = await explanation.list_certificates(partial(list_keys, client))
-            evidence = explanation.with_certificates(evidence, items)
-    return await client._raftudp_run_slow(partial(explanation.completed, evidence))
+        if reader is not None:
+            histories = await _answers(client, ask_history, HistoryAnswer, answering)
+            evidence = replace(evidence, histories=histories)
+            evidence = await explanation.with_reports(evidence, reader)
+        return await awaited(run_slow(partial(explanation.completed, evidence)))
+
+    async def ask(addresses: list[str]) -> Mapping[str, StatusAnswer]:
+        outcomes = await call_override(client, ask_status, _is_status, addresses, timeout=timeout_s)
+        return calls.status_answers(outcomes)
+
+    # Servers that answer, but know no working leader, may be the remains of a moved cluster.
+    listed = await with_details(asked)
+    if listed.marker is None or listed.processes or listed.is_open or not listed.answers:
+        return listed
+
+    known = await with_known_servers(replace(asked, marker=listed.marker), ask)
+    if known.newest and (known.displaced or known.reports != list(asked.reports)):
+        return await with_details(replace(known, is_extended=True))
+
+    # If no server has data, the advice itself names the servers that the user's list lacks.
+    unlisted = {at: name for at, name in known.namesakes.items() if at not in listed.names}
+    return replace(listed, namesakes=unlisted, found_foreign=known.found_foreign)
+
+
+def _is_status(result: object) -> bool:
+    """Whether an override of `ask_status` has returned what the original returns."""
+    return isinstance(result, Mapping) and all(
+        isinstance(each, Reported | ClientError) for each in result.values()
+    )
 
 
 async def feature_level(client: ClientBase, *, timeout: float | None) -> FeatureLevel:
@@ -567,7 +606,7 @@ async def ask_diagnosis(
 ) -> Mapping[str, DiagnosisAnswer]:
     """Ask these servers about their machines."""
     questions = _to_each(servers, DiagnosisRequest(0), timeout)
-    return calls.answers(await client._ask_servers(questions), DiagnosisAnswer)
+    return calls.answers(await _ask(client, questions), DiagnosisAnswer)
 
 
 async def ask_history(
@@ -582,7 +621,7 @@ async def ask_history(
     """Ask `servers` for their latest events and Raft log entries."""
     request = HistoryRequest(0, last_index, entries_maximum, bool(with_summaries))
     questions = _to_each(servers, request, timeout)
-    return calls.answers(await client._ask_servers(questions), HistoryAnswer)
+    return calls.answers(await _ask(client, questions), HistoryAnswer)
 
 
 async def compare(client: ClientBase, *, timeout: float | None) -> Comparison:
@@ -596,7 +635,7 @@ async def compare(client: ClientBase, *, timeout: float | None) -> Comparison:
         await _reports(client, STATUS_TIMEOUT_S), monotonic_us(), timeout_us
     )
     while True:
-        outcomes = await client._ask_servers(progress.questions())
+        outcomes = await _ask(client, progress.questions())
         if comparison := progress.receive(outcomes, monotonic_us()):
             return comparison
         await client._raftudp_sleep(PAUSE_S)
@@ -606,8 +645,9 @@ async def ask_status(
     client: ClientBase, servers: Sequence[str], *, timeout: float
 ) -> Mapping[str, Reported | ClientError]:
     """Ask only the given servers for their status."""
-    outcomes = await client._ask_servers(_to_each(servers, Status(0), timeout))
-    client._directory.learn(outcomes)
+    outcomes = await _ask(client, _to_each(servers, Status(0), timeout))
+    listed = client._directory.servers
+    client._directory.learn({at: each for at, each in outcomes.items() if at in listed})
     return calls.reported(outcomes)
 
 

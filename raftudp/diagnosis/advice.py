@@ -577,6 +577,25 @@ IF_ELSEWHERE = Case(
     "If {servers:it has failed, its log says|they have failed, their logs say} why.",
     "If {servers:it runs|they run}, check the address, --listen and the firewall.",
 )
+FOREIGN = Case(
+    "",
+    "Another cluster answers at {addresses}, so {addresses:that address counts|these addresses"
+    " count} as silent.",
+    "Leave that cluster as it is.",
+)
+NAMESAKES = Case(
+    "",
+    "{servers} {servers:answers at another address|answer at other addresses} than {addresses}, and"
+    " may be the same {addresses:machine|machines}.",
+    "If so, --gone is right for {addresses}, and nothing has to be switched off. Otherwise start"
+    " the {addresses:machine|machines} there.",
+)
+FORMER_ADDRESSES = Case(
+    "",
+    "The marker file has {servers} at {addresses}, where no server of this cluster answers.",
+    "If another machine had {addresses:that address|one of these addresses}, and may still have"
+    " data, start it first.",
+)
 SEE_PODS = Case("", "", "", "To see the pods", lambda it: _kubectl(it, "get", "pods", "-o", "wide"))
 PING = Case(
     "",
@@ -670,6 +689,10 @@ STAY_OFF = Case(
     "Servers that start with their old data and can't reach {survivor} serve that data. A"
     " majority of them also accepts writes, which are lost later.",
 )
+STAY_OFF_IF_OTHER = NAMESAKES._replace(
+    step="If so, nothing has to be switched off. Only another machine must stay off until it can"
+    " reach {survivor}, because it would serve its old data."
+)
 
 # -- data is lost, or may be ----------------------------------------------------------------------
 
@@ -746,9 +769,9 @@ UNCHANGED = Case("", "Nothing was changed.")
 MAY_HAVE_DATA = Case(
     "members-down",
     UNCHANGED.problem,
-    "{servers} {servers:does|do} not answer, and may still have data. Start {servers:it|them} in"
-    " the same way as before.",
+    "{servers} {servers:does|do} not answer, and may still have data.",
 )
+START_SILENT = Case("", "Start {which} in the same way as before.")
 STILL_HEARD = MAY_HAVE_DATA._replace(
     step="{servers} {servers:does|do} not answer this command, but still {servers:runs|run}:"
     " another server hears {servers:it|them}. Check that firewalls admit UDP to {addresses}."
@@ -780,6 +803,18 @@ INIT_NO_LOSS = Case(
     "This is no total loss: {servers} still {servers:has|have} data. Nothing was changed.",
     purpose="To see what to do",
     command=commands.status,
+)
+INIT_HAS_MOVED = INIT_NO_LOSS._replace(
+    problem="This is no total loss: {servers} still {servers:has|have} the data of {cluster}, at"
+    " {addresses}. Nothing was changed.",
+    step="--servers lacks {addresses:that address|these addresses}, so the cluster may have moved.",
+)
+SEPARATE_COPY = Case(
+    "",
+    "To make a separate copy on purpose, give the empty servers and this command a marker file of"
+    " their own that does not exist yet. If they have only a copy of the marker file or its"
+    " ConfigMap, delete that copy instead.",
+    "Then restart these servers, and run the command without --after-total-loss.",
 )
 INIT_SILENT = Case(
     "",
@@ -1045,6 +1080,7 @@ HINT_UNRESOLVED_POD = "has no address now: its pod may be missing or starting. '
 HINT_UNREACHED = "does not answer this client at {address}, but is heard by {others}"
 HINT_CANT_SEND = "this machine can't send to {unsent}"
 HINT_WRONG_REPLICA = "{address} leads to {other}. If this lasts, check the address and DNS"
+HINT_FOREIGN = "another cluster answers at {address}"
 HINT_GONE = "is stopped. Its data was in memory, and is lost"
 HINT_NO_POD = "has no pod, because the StatefulSet was scaled down"
 HINT_NO_MEMBER = "is not a member of the cluster: it has left, or has not joined yet"

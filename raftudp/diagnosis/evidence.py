@@ -13,7 +13,7 @@ from raftudp.diagnosis.backup_reports import BackupReport
 from raftudp.diagnosis.certificate_reports import CertificateReport, RefusedFile
 from raftudp.diagnosis.commands import Site
 from raftudp.diagnosis.places import NOWHERE, Places
-from raftudp.diagnosis.reports import ServerReport
+from raftudp.diagnosis.reports import FOREIGN_CAUSE, ServerReport
 from raftudp.formats.wire import replica_states
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer, HistoryAnswer
 from raftudp.formats.wire.client_messages import StatusAnswer
@@ -119,10 +119,17 @@ class Evidence:
     """The servers in the client's list that have left the cluster and have no pod. They are omitted
     from `reports`.
     """
-    further_silent: Sequence[str] = ()
-    """The silent servers that have no report, because another process answers under their name or
-    at their address. See `KnownServers.further_silent`.
+    namesakes: Mapping[str, str] = field(default_factory=dict)
+    """The name of each silent server under whose name another process answers, by the silent
+    address. That may be the same machine, or its replacement. `reports` omits these addresses.
     """
+    displaced: Sequence[str] = ()
+    """The names of the servers that have no report, because another name answers at their address.
+    """
+    found_foreign: Sequence[str] = ()
+    """The addresses at which the search for known servers has met another cluster."""
+    is_extended: bool = False
+    """Whether `reports` has servers that only the search for known servers has found."""
     declared_gone: Collection[str] = ()
     """Silent servers whose data the administrator has declared permanently lost."""
     has_waited: bool = False
@@ -257,7 +264,17 @@ class Evidence:
         answered = {report.answer.name: report.server for report in self.reports if report.answer}
         unasked = {name: address for name, address in self.members.items() if name not in asked}
         known = asked | answered | unasked
-        return known | {name: name for name in self.further_silent if name not in known}
+
+        # A recovery would discard the data of a namesake, which only its address can identify.
+        # After a total loss it does not count, so that a site can be restored at new addresses.
+        further = [*(self.namesakes if self.newest else ()), *self.displaced]
+        return known | {name: name for name in further if name not in known}
+
+    @cached_property
+    def foreign(self) -> list[str]:
+        """The unlisted addresses at which another cluster answers. They count as silent."""
+        reported = [report.server for report in self.reports if report.cause == FOREIGN_CAUSE]
+        return list(dict.fromkeys([*reported, *self.found_foreign]))
 
     @cached_property
     def site(self) -> Site:

@@ -6,17 +6,48 @@ Each of these sources can be out of date, so a recovery must hear from the serve
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from dataclasses import replace
 
-from raftudp.diagnosis.reports import ServerReport, failure_report
+from raftudp.diagnosis.evidence import Evidence
+from raftudp.diagnosis.reports import ServerReport, failure_report, is_foreign
 from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.system.network.addresses import is_short_form
 
 
-class KnownServers:
-    """The reports of the known servers. The caller asks the addresses of `unasked`, and passes the
-    answers to `add`, until none is left.
+async def with_known_servers(
+    evidence: Evidence,
+    ask: Callable[[list[str]], Awaitable[Mapping[str, StatusAnswer]]],
+    also: Iterable[tuple[str, str]] = (),
+) -> Evidence:
+    """Return `evidence`, which has the user's list and the marker file, with all known servers.
+
+    `ask` returns the status of those addresses that answer. `also` has the names and addresses of
+    further servers to ask. An unlisted address at which another cluster answers counts as silent.
     """
+    marker = evidence.marker
+    assert marker is not None, "the marker file names the cluster and its members"
+    clusters = [marker.cluster, *(answer.cluster for answer in evidence.answers.values())]
+
+    known = _KnownServers(evidence.reports, [*marker.servers, *also])
+    foreign = list(evidence.foreign)
+    while unasked := known.unasked():
+        answers = await ask(list(unasked))
+        foreign += [at for at, answer in answers.items() if is_foreign(answer, clusters)]
+        for address, name in unasked.items():
+            known.add(address, name, None if address in foreign else answers.get(address))
+
+    return replace(
+        evidence,
+        reports=known.reports,
+        namesakes=known.namesakes,
+        displaced=known.displaced,
+        found_foreign=foreign,
+    )
+
+
+class _KnownServers:
+    """The reports of the servers that were asked so far."""
 
     def __init__(self, listed: Iterable[ServerReport], recorded: Iterable[tuple[str, str]]) -> None:
         """Begin with the reports of the user's list, and the servers of the marker file."""
@@ -32,13 +63,12 @@ class KnownServers:
                 found.setdefault(address, name)
         return found
 
-    def add(self, asked: Mapping[str, str], answers: Mapping[str, StatusAnswer]) -> None:
-        """Record the answers, by address, of the servers that `unasked` has returned."""
-        for address, name in asked.items():
-            if answer := answers.get(address):
-                self._asked.append(ServerReport(address, answer.name, answer, None))
-            else:
-                self._asked.append(failure_report(address, name, f"{address} did not answer"))
+    def add(self, address: str, name: str, answer: StatusAnswer | None) -> None:
+        """Record the answer or the silence of a server that `unasked` has returned."""
+        if answer is None:
+            self._asked.append(failure_report(address, name, f"{address} did not answer"))
+        else:
+            self._asked.append(ServerReport(address, answer.name, answer, None))
 
     @property
     def reports(self) -> list[ServerReport]:
@@ -53,23 +83,21 @@ class KnownServers:
         return list(found.values())
 
     @property
-    def further_silent(self) -> list[str]:
-        """The silent servers that `reports` can't show.
-
-        If another process answers under a server's name, that server is given by its address: its
-        old or new machine may have data. If another name answers at its address, it is given by
-        its name.
-        """
+    def namesakes(self) -> dict[str, str]:
+        """See `Evidence.namesakes`."""
         answering = {answer.name for answer in self._answers()}
-        addresses = [
-            address
+        return {
+            address: name
             for address, name, answer, _ in self._asked
             if answer is None and name in answering and not self._has_answered(name, address)
-        ]
+        }
 
-        reported = {report.name for report in self._asked} | answering
-        names = [name for name, _ in self._named() if name not in reported]
-        return list(dict.fromkeys([*addresses, *names]))
+    @property
+    def displaced(self) -> list[str]:
+        """See `Evidence.displaced`."""
+        reported = {report.name for report in self._asked}
+        reported |= {answer.name for answer in self._answers()}
+        return list(dict.fromkeys(name for name, _ in self._named() if name not in reported))
 
     def _answers(self) -> list[StatusAnswer]:
         return [report.answer for report in self._asked if report.answer is not None]

@@ -7,11 +7,15 @@ from typing import assert_never
 
 from raftudp.common.sentences import Names
 from raftudp.diagnosis import advice, plans, versions
-from raftudp.diagnosis.cluster_rules.silent_servers import at_addresses
+from raftudp.diagnosis.cluster_rules.silent_servers import (
+    add_changed_addresses,
+    at_addresses,
+    to_start,
+)
 from raftudp.diagnosis.cluster_rules.without_data import data_elsewhere, replace_without, total_loss
 from raftudp.diagnosis.commands import Site, start_command
 from raftudp.diagnosis.evidence import Evidence, has_log, log_end
-from raftudp.diagnosis.finding import Finding
+from raftudp.diagnosis.finding import Case, Finding
 from raftudp.diagnosis.voters import Voters, majority_of, tolerated_failures
 from raftudp.formats.wire import replica_states
 from raftudp.system.marker.content import MarkerContent, MarkerState
@@ -98,7 +102,7 @@ def _init_after_loss(evidence: Evidence, site: Site) -> Finding | None:
     marker = evidence.marker
     assert marker is not None, "the marker file names the lost cluster"
     if evidence.joined:
-        return advice.INIT_NO_LOSS.found(site, evidence.joined)
+        return has_moved(evidence, site) or advice.INIT_NO_LOSS.found(site, evidence.joined)
 
     silent = [name for name, _ in site.servers if name not in evidence.answers]
     if not silent and (elsewhere := data_elsewhere(evidence)):
@@ -113,7 +117,36 @@ def _init_after_loss(evidence: Evidence, site: Site) -> Finding | None:
         return at_addresses(advice.STILL_HEARD, evidence, heard)
     gone = sorted({*evidence.gone, *silent})
     last = replace_without(site, gone, marker.cluster.cluster_id)
-    return advice.MAY_HAVE_DATA.found(servers=silent)._replace(footnote=str(last))
+    found = _with_start(advice.MAY_HAVE_DATA, evidence, silent)
+    return found._replace(footnote=str(last))
+
+
+def has_moved(evidence: Evidence, site: Site) -> Finding | None:
+    """Return the objection to a new cluster if only servers outside `site` answer with data."""
+    holding = {
+        address: answer
+        for address, _, answer, _ in evidence.reports
+        if answer is not None and answer.cluster is not None
+    }
+    if not holding or any(address in holding for _, address in site.servers):
+        return None
+
+    found = advice.INIT_HAS_MOVED.found(
+        evidence.site,
+        evidence.joined,
+        cluster_id=evidence.earlier_cluster,
+        addresses=Names(holding),
+    )
+    return found._replace(footnote=str(advice.SEPARATE_COPY.found()))
+
+
+def _with_start(case: Case, evidence: Evidence, silent: Sequence[str]) -> Finding:
+    """Return the finding of `case` for the `silent` servers, with the advice to start them."""
+    found = case.found(servers=silent)
+    if names := Names(to_start(evidence, silent)):
+        which = f"{names:it|them}" if len(names) == len(silent) else f"{names}"
+        found = found.then(advice.START_SILENT.found(which=which))
+    return add_changed_addresses(found, evidence)
 
 
 def _unchanged(found: Finding | None) -> Finding | None:
@@ -138,7 +171,8 @@ def _recover(evidence: Evidence, survivor: str) -> Finding | None:
             return advice.NO_COPY_ANSWERS.found(
                 servers=evidence.silent, names=", ".join(evidence.silent)
             )
-        return data_elsewhere(evidence) or total_loss(site, marker)
+        found = data_elsewhere(evidence) or total_loss(site, marker)
+        return add_changed_addresses(found, evidence)
 
     voters = Voters(evidence)
     best = evidence.newest[0]
@@ -183,7 +217,7 @@ def _silent_may_have_data(evidence: Evidence, silent: Sequence[str], survivor: s
         return at_addresses(advice.STILL_HEARD, evidence, heard)
     gone = sorted({*evidence.gone, *silent})
     last = advice.RECOVER_WITHOUT.found(evidence.site, gone, survivor=survivor)
-    found = advice.MAY_HAVE_QUORUM.found(servers=silent)
+    found = _with_start(advice.MAY_HAVE_QUORUM, evidence, silent)
 
     dismissed = {name for answer in evidence.newest for name in answer.membership.dismissed}
     if removed := [name for name in silent if name in dismissed]:

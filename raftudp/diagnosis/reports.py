@@ -1,10 +1,14 @@
 """What `status()` and `explain()` of a client return."""
 
 from collections.abc import Iterable
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
+from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError, NoAnswer
 from raftudp.formats.wire.client_messages import StatusAnswer
+
+FOREIGN_CAUSE: Final = "other-cluster"
+"""The cause in the report about an unlisted address at which another cluster answers."""
 
 
 class _ErrorText(str):
@@ -46,6 +50,14 @@ def failure_report(server: str, name: str | None, error: object, cause: str = ""
     if isinstance(error, NoAnswer):
         text.send_error = error._send_error
     return ServerReport(server, name, None, text)
+
+
+def is_foreign(answer: StatusAnswer, ours: Iterable[Cluster | None]) -> bool:
+    """Whether a server belongs to another cluster than all of `ours`, in any recovery epoch. False
+    if the server is empty, or if `ours` names no cluster.
+    """
+    our_ids = {cluster.cluster_id for cluster in ours if cluster is not None}
+    return bool(our_ids) and answer.cluster is not None and answer.cluster.cluster_id not in our_ids
 
 
 def send_errors_of(reports: Iterable[ServerReport]) -> dict[str, str]:

@@ -81,6 +81,8 @@ def _silence(evidence: Evidence, report: ServerReport) -> str:
     name = evidence.names[report.server]
     if report.cause == advice.UNRESOLVED.cause:
         return f"its name can't be resolved: {address}"
+    if address in evidence.foreign:
+        return advice.HINT_FOREIGN.format(address=address)
     if name in evidence.without_pod:
         return advice.HINT_NO_POD
     if send_errors := send_errors_of([report]):

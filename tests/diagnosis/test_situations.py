@@ -5,17 +5,22 @@
 
 from __future__ import annotations
 
+import operator
 import os
 import re
+import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 import pytest
 
+from raftudp.client.coroutines import run_blocking
 from raftudp.client.inspection import explanation
+from raftudp.client.methods import survey
 from raftudp.client.session.roster import AnswerSource, Roster
 from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.diagnosis.commands import Site
+from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.own_state import NEW_POD_US, OwnStateJudge
 from raftudp.diagnosis.reports import Explanation
 from raftudp.errors import ClientError
@@ -122,8 +127,9 @@ def texts_of(situation: Situation) -> Iterator[tuple[str, str]]:
     yield "status", "".join(below).replace(found.text, "…")
     if situation.options.keys() & {"up", "shell"}:
         return
-    evidence = explanation.gather(situation, situation.status(), situation.places, votes=True)
-    _, own = explanation.investigate(lambda: evidence)
+    asked = Evidence(situation.status(), situation.places)
+    evidence = run_blocking(survey, situation, asked, operator.call, reader=situation.list)
+    _, own = run_blocking(explanation.investigate, lambda: evidence, time.sleep)
     assert (own.cause, own.text, own.command) == (found.cause, found.text, found.command)
     yield "readyz", readiness_of(situation).replace(found.text.replace("\n", " "), "…")
     if not situation.leader or "closed" in situation.options:

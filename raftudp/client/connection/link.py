@@ -199,6 +199,15 @@ class Link:
         return self.session.roster.cluster
 
     @property
+    def key_text(self) -> str | None:
+        """The present keys, for another client. The key file may no longer be readable."""
+        return None if self._keys.ring is None else self._keys.ring.text()
+
+    def knows(self, server: str) -> bool:
+        """Whether the session has this `HOST:PORT` among the servers for its reads and writes."""
+        return server in self.session.roster.servers
+
+    @property
     def has_application_key(self) -> bool:
         return self._keys.ring is not None and self._keys.ring.is_for_applications
 

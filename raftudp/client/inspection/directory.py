@@ -8,9 +8,10 @@ from raftudp.client.connection.server_addresses import parse_servers
 from raftudp.client.requests import Question, TimedQuestions
 from raftudp.client.results import ServerReport, Value
 from raftudp.client.same_replica import ReplicaAddress, is_same_replica
-from raftudp.core.consensus.vocabulary import Member
-from raftudp.diagnosis.advice import HINT_WRONG_REPLICA, NO_ANSWER, SILENT_ADVICE
-from raftudp.diagnosis.reports import failure_report
+from raftudp.core.consensus.vocabulary import Cluster, Member
+from raftudp.diagnosis.advice import HINT_FOREIGN, HINT_WRONG_REPLICA, NO_ANSWER, SILENT_ADVICE
+from raftudp.diagnosis.finding import Finding
+from raftudp.diagnosis.reports import FOREIGN_CAUSE, failure_report, is_foreign
 from raftudp.errors import ClientError, InvalidRequest, NoAnswer, NotDone
 from raftudp.formats.wire.client_messages import LeaderHint, Status, StatusAnswer
 
@@ -49,6 +50,28 @@ class Directory:
             for server in dict.fromkeys(self._addresses.values() if asked else self.servers)
             if server not in asked
         ]
+
+    def without_foreign(
+        self,
+        outcomes: Mapping[str, Value | ClientError],
+        earlier: Mapping[str, Value | ClientError],
+        used: Cluster | None,
+    ) -> dict[str, Value | ClientError]:
+        """Return the `outcomes` of unlisted addresses, with an error where another cluster answers.
+
+        The right cluster is that of the listed servers in `earlier`. If none of them has data, it
+        is the cluster that the client has `used`.
+        """
+        listed = (earlier.get(server) for server in self.servers)
+        ours = [each.cluster for each in listed if isinstance(each, StatusAnswer) and each.cluster]
+
+        checked = dict(outcomes)
+        for address, outcome in outcomes.items():
+            if isinstance(outcome, StatusAnswer) and is_foreign(outcome, ours or [used]):
+                error = NoAnswer(HINT_FOREIGN.format(address=address), FOREIGN_CAUSE)
+                error.finding = Finding(FOREIGN_CAUSE, str(error))
+                checked[address] = error
+        return checked
 
     def learn(self, outcomes: Mapping[str, Value | ClientError]) -> None:
         """Process the results of status requests."""

@@ -42,6 +42,10 @@ class AddressRequests:
         self._asked_us: OrderedDict[str, int] = OrderedDict()
         """When each server's IP address was last requested, by the server's `host:port`."""
         self._reported: list[ReportedAddress] = []
+        self.waits_for_dns = True
+        """Whether a new session gives DNS time before it asks servers that it has not tried yet. A
+        session for a single round of questions has no such time.
+        """
 
     def ask(self, server: str, now_us: int) -> None:
         """Request the IP address of `server` from the servers that answered most recently, unless
@@ -56,11 +60,12 @@ class AddressRequests:
         # A new client first waits for DNS. After a timeout, it also asks servers that it has not
         # tried yet.
         is_silent = wanted is not None and wanted.unanswered_count > 0
+        asks_untried = is_silent or not self.waits_for_dns
         answering = [
             known
             for known in servers.values()
             if known.address != server
-            and (known.answered_us is not None or is_silent)
+            and (known.answered_us is not None or asks_untried)
             and not known.unanswered_count
         ]
         answering.sort(key=lambda known: known.answered_us or 0, reverse=True)

@@ -7,6 +7,7 @@ from raftudp.diagnosis.cluster_rules import (
     local_processes,
     pods,
     silence_reasons,
+    silent_servers,
     state_machines,
     with_leader,
     without_data,
@@ -36,6 +37,7 @@ def _one_cluster(evidence: Evidence) -> Finding:
     found = silence_reasons.add_reason_for_silence(found, evidence)
     found = pods.add_possible_restart(found, evidence)
     found = pods.add_pod_problems(found, evidence)
+    found = silent_servers.add_changed_addresses(found, evidence)
     found = found.then(with_leader.blocked_join(evidence))
     found = state_machines.add_low_limits(found, evidence)
     found = found.then(with_leader.waiting_stop(evidence))

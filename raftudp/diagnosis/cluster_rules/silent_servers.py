@@ -33,15 +33,49 @@ def about_silent(case: Case, evidence: Evidence, silent: Sequence[str], **facts:
         **facts,
     )
 
-    start = _start(evidence, names)
+    start = _start(evidence, to_start(evidence, names))
     if start and case is advice.ONLY_COPY:
         # The text of that case already says to start the servers.
         start = start._replace(problem="")
     return found.then(start)
 
 
+def to_start(evidence: Evidence, silent: Sequence[str]) -> list[str]:
+    """Return the `silent` servers that the user may be told to start. A namesake may run already,
+    and the server at a foreign address belongs to another cluster.
+    """
+    others = {*evidence.namesakes, *evidence.foreign}
+    return [name for name in silent if evidence.addresses.get(name) not in others]
+
+
+def add_changed_addresses(found: Finding, evidence: Evidence) -> Finding:
+    """Add to a finding the silent addresses that may have changed their owner."""
+    if evidence.foreign:
+        found = found.then(advice.FOREIGN.found(addresses=Names(evidence.foreign)))
+    if evidence.is_open:
+        return found  # no recovery is at stake
+
+    case = advice.NAMESAKES if evidence.newest else advice.FORMER_ADDRESSES
+    return found.then(about_namesakes(case, evidence))
+
+
+def about_namesakes(case: Case, evidence: Evidence, survivor: str | None = None) -> Finding | None:
+    """Return the finding of `case` for the silent addresses whose names answer elsewhere, or None
+    if there is no such address.
+    """
+    addresses = Names(at for at in evidence.namesakes if at not in evidence.foreign)
+    if not addresses:
+        return None
+
+    names = dict.fromkeys(evidence.namesakes[address] for address in addresses)
+    return case.found(servers=names, addresses=addresses, survivor=survivor)
+
+
 def _start(evidence: Evidence, silent: Sequence[str]) -> Finding | None:
     """Return advice on how to start the `silent` servers, or to see why they do not answer."""
+    if not silent:
+        return None
+
     site = evidence.site
     here = evidence.processes
     stopped = [name for name in silent if evidence.runs(name) is False]

@@ -123,6 +123,10 @@ class KeyRing:
             f"{random_bytes.hex()}\n"
         )
 
+    def text(self) -> str:
+        """The secret keys in the form that `parse` reads."""
+        return "".join(f"{key.hex()}\n" for key in self._by_id.values())
+
     @property
     def is_for_applications(self) -> bool:
         """Whether the key that encrypts is an application key."""

@@ -7,8 +7,11 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from dataclasses import replace
 from typing import Any, Final, NamedTuple, Protocol, TypeAlias
 
+from raftudp.client.calls import status_answers
+from raftudp.client.coroutines import run_blocking
 from raftudp.client.results import Administered, Reported
 from raftudp.common.clock import monotonic_s
 from raftudp.core.consensus.vocabulary import Cluster, Membership
@@ -17,6 +20,7 @@ from raftudp.diagnosis.commands import Site
 from raftudp.diagnosis.environment import places_of, programs_directory
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Case
+from raftudp.diagnosis.known_servers import with_known_servers
 from raftudp.diagnosis.places import Prompt
 from raftudp.diagnosis.plan_rules import find_objection
 from raftudp.diagnosis.plans import RepairPlan
@@ -220,37 +224,48 @@ class AdministrativeCommand:
                 )
             answers[name] = outcome.answer
 
-        replaced = self._settings.replace_stuck(
-            [name for name, _ in servers if name not in answers]
-        )
-        if replaced:
-            self._say(f"deleted pods of an older revision that do not run: {', '.join(replaced)}")
+        self._replace_stuck([name for name, _ in servers if name not in answers])
         return answers
 
+    def _replace_stuck(self, silent: Collection[str]) -> None:
+        if replaced := self._settings.replace_stuck(silent):
+            self._say(f"deleted pods of an older revision that do not run: {', '.join(replaced)}")
+
     def _evidence(
+        self, answers: Mapping[str, StatusAnswer], marker: MarkerContent | None
+    ) -> Evidence:
+        """Build the evidence for a diagnosis from the answers of the expected servers."""
+        return self._with_diagnoses(self._listed(answers, marker))
+
+    def _evidence_of_known(
         self,
         answers: Mapping[str, StatusAnswer],
-        marker: MarkerContent | None,
-        others: Iterable[tuple[str, str]] = (),
+        marker: MarkerContent,
+        timeout_s: float = ASK_TIMEOUT_S,
+        also: Iterable[tuple[str, str]] = (),
     ) -> Evidence:
-        """Build the evidence for a diagnosis from the answers of the expected servers and
-        `others`.
-        """
-        servers = (*self._expected, *others)
-        reports = [ServerReport(at, name, answers.get(name), None) for name, at in servers]
-        return self._evidence_of(reports, marker)
+        """Like `_evidence`, but first ask the other known servers, and those in `also`."""
 
-    def _evidence_of(
-        self, reports: Sequence[ServerReport], marker: MarkerContent | None
+        async def ask(addresses: list[str]) -> Mapping[str, StatusAnswer]:
+            return status_answers(self._replicas.ask_status(addresses, timeout=timeout_s))
+
+        known = run_blocking(with_known_servers, self._listed(answers, marker), ask, also)
+        return self._with_diagnoses(known)
+
+    def _listed(
+        self, answers: Mapping[str, StatusAnswer], marker: MarkerContent | None
     ) -> Evidence:
-        """Build the evidence for a diagnosis from the reports of servers. If some are silent, the
-        rest are asked whether they hear those.
-        """
-        answering = [report.server for report in reports if report.answer is not None]
-        diagnoses: Mapping[str, DiagnosisAnswer] = {}
-        if 0 < len(answering) < len(reports):
-            diagnoses = self._replicas.ask_diagnosis(answering, timeout=ASK_TIMEOUT_S)
-        return Evidence(reports, self._places, diagnoses, marker=marker, declared_gone=self._gone)
+        reports = [ServerReport(at, name, answers.get(name), None) for name, at in self._expected]
+        return Evidence(reports, self._places, marker=marker, declared_gone=self._gone)
+
+    def _with_diagnoses(self, evidence: Evidence) -> Evidence:
+        """If some servers are silent, ask the rest whether they hear those."""
+        answering = [report.server for report in evidence.reports if report.answer is not None]
+        if not 0 < len(answering) < len(evidence.reports):
+            return evidence
+
+        diagnoses = self._replicas.ask_diagnosis(answering, timeout=ASK_TIMEOUT_S)
+        return replace(evidence, diagnoses=diagnoses)
 
     def _check(self, evidence: Evidence, plan: RepairPlan) -> None:
         """Raise `_error` if the diagnosis finds a reason in `evidence` not to carry out the planned

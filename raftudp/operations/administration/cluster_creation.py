@@ -19,12 +19,13 @@ from raftudp.client.same_replica import ReplicaAddress
 from raftudp.common.sentences import Names, listed
 from raftudp.core.consensus.vocabulary import FIRST_EPOCH, Cluster, Member, Membership
 from raftudp.diagnosis import advice
+from raftudp.diagnosis.cluster_rules.silent_servers import add_changed_addresses
 from raftudp.diagnosis.commands import Site
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.failed_request import with_errors
-from raftudp.diagnosis.finding import for_prompt
+from raftudp.diagnosis.finding import Finding, for_prompt
 from raftudp.diagnosis.places import Prompt
-from raftudp.diagnosis.plan_rules import find_objection
+from raftudp.diagnosis.plan_rules import find_objection, has_moved
 from raftudp.diagnosis.plans import Init, InitAfterLoss
 from raftudp.diagnosis.voters import SAFE_MEMBERS
 from raftudp.errors import ClientError, FoundingError
@@ -318,30 +319,35 @@ class _Creation(AdministrativeCommand):
                 " out one of them."
             )
 
-        self._require_all_empty(content)
+        _, evidence = self._require_all_empty(content)
         before_creation()
-        confirm(lost, self._confirmation_lines(content))
+        confirm(lost, self._confirmation_lines(content, evidence))
 
         # In a later recovery epoch than the first, revisions begin above those of the lost cluster.
         epoch = content.cluster.epoch
         if content.state is not MarkerState.CREATING:
             epoch += 1
-        fresh = self._new_content(self._require_all_empty(content), epoch)
+        answers, _ = self._require_all_empty(content)
+        fresh = self._new_content(answers, epoch)
         if not self._marker.replace(content, fresh):
             return self._earlier()
         self._say(f"creating the cluster {fresh.cluster.cluster_id.hex()}")
         self._replaces_lost = True
         return fresh
 
-    def _require_all_empty(self, content: MarkerContent) -> dict[str, StatusAnswer]:
+    def _require_all_empty(
+        self, content: MarkerContent
+    ) -> tuple[dict[str, StatusAnswer], Evidence]:
+        """Refuse unless all expected servers are empty, and no known server may have data. Returns
+        the answers of the former, and the evidence about all.
+        """
         answers = self._wait_for_all(content)
-        expected = {name for name, _ in self._expected}
-        others = [server for server in content.servers if server[0] not in expected]
-        asked = {**answers, **self._ask(others)}
-        self._check(self._evidence(asked, content, others), InitAfterLoss(self._site))
-        return answers
+        evidence = self._evidence_of_known(answers, content)
+        self._replace_stuck(evidence.silent)
+        self._check(evidence, InitAfterLoss(self._site))
+        return answers, evidence
 
-    def _confirmation_lines(self, content: MarkerContent) -> list[str]:
+    def _confirmation_lines(self, content: MarkerContent, evidence: Evidence) -> list[str]:
         names = Names(name for name, _ in self._expected)
         lost = f"The data of the cluster {content.cluster.cluster_id.hex()} is lost"
         lines = [
@@ -356,6 +362,8 @@ class _Creation(AdministrativeCommand):
             "First start every other server that may still have data, also those that joined later."
             " Otherwise that data is lost too."
         )
+        if addresses := str(add_changed_addresses(Finding("", ""), evidence)):
+            lines.append(addresses)
         if self.stays_empty:
             lines.append(CLIENTS_CONTINUE)
         if note:
@@ -438,7 +446,13 @@ class _Creation(AdministrativeCommand):
     def _reopen(self, content: MarkerContent) -> CreatedCluster:
         """Open the cluster of the marker file to clients."""
         # The cluster existed before: never create it again, whatever has happened to it.
-        evidence = self._evidence(self._ask(self._expected), content)
+        answers = self._ask(self._expected)
+        evidence = self._evidence(answers, content)
+        if answers and not evidence.joined:
+            known = self._evidence_of_known(answers, content)
+            if moved := has_moved(known, self._site):
+                raise FoundingError(str(moved))
+
         self._check(evidence, Init(self._site))
         assert content.state is not MarkerState.RECOVERING, "only `recover` finishes a recovery"
         error = self._open_again(content.cluster)

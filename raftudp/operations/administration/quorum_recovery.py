@@ -17,19 +17,16 @@ server is lost too, another recovery with a higher epoch replaces this one.
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from dataclasses import replace
 from typing import Final, NamedTuple
 
-from raftudp.client.calls import status_answers
 from raftudp.client.same_replica import ReplicaAddress
 from raftudp.core.consensus.vocabulary import Cluster, Member, Membership
 from raftudp.diagnosis import advice
+from raftudp.diagnosis.cluster_rules.silent_servers import about_namesakes
 from raftudp.diagnosis.evidence import Evidence, log_end
-from raftudp.diagnosis.known_servers import KnownServers
 from raftudp.diagnosis.places import Prompt
 from raftudp.diagnosis.plan_rules import find_objection
 from raftudp.diagnosis.plans import FinishRecovery, Recover
-from raftudp.diagnosis.reports import ServerReport
 from raftudp.diagnosis.scaled_down import with_missing_pods
 from raftudp.diagnosis.voters import Voters
 from raftudp.errors import ClientError, RecoveryError
@@ -83,9 +80,8 @@ def recover(
 
     `expected` has the name and `host:port` of every server. `gone` names the servers that do not
     answer and whose data the administrator declares permanently lost. That declaration is needed
-    for each known server (`KnownServers`), because it may still have its data.
-    `confirm` is called before anything is
-    changed.
+    for each known server (see `known_servers`), because it may still have its data. `confirm` is
+    called before anything is changed.
 
     It is safe to run this again, or twice at the same time. Raises RecoveryError, whose text says
     what to do, and FoundingError if the marker file can't be used.
@@ -97,8 +93,8 @@ class _Recovery(AdministrativeCommand):
     """One run of `recover`."""
 
     _error = RecoveryError
-    _left: Collection[str] = ()
-    """The listed servers that have left the cluster, according to the latest survey."""
+    _surveyed: Evidence
+    """The result of the latest survey."""
 
     def run(self, survivor: str, confirm: Confirm) -> Recovered:
         """Start, resume or finish the recovery from `survivor`, depending on the marker file."""
@@ -144,13 +140,13 @@ class _Recovery(AdministrativeCommand):
 
     def _survey(self, seen: MarkerContent) -> Evidence:
         """Collect the status of all known servers, except for those that have left Kubernetes."""
-        known = self._ask_known(seen)
-        for _, _, answer, _ in known.reports:
+        answers = self._ask(self._expected, SURVEY_TIMEOUT_S)
+        resumed = [(self._survivor, seen.survivor.address)] if self._is_resumed(seen) else []
+        evidence = self._evidence_of_known(answers, seen, SURVEY_TIMEOUT_S, resumed)
+        for _, _, answer, _ in evidence.reports:
             if answer is not None:
                 self._check_cluster(seen, answer.name, answer.cluster)
 
-        evidence = self._evidence_of(known.reports, seen)
-        evidence = replace(evidence, further_silent=known.further_silent)
         # The command of `why` has the address of a server without a known name only in --gone.
         unknown = sorted(name for name in self._gone - evidence.addresses.keys() if ":" not in name)
         if unknown:
@@ -160,21 +156,8 @@ class _Recovery(AdministrativeCommand):
             )
 
         evidence = with_missing_pods(evidence, self._settings.without_pods(evidence.silent))
-        self._left = evidence.left
+        self._surveyed = evidence
         return evidence
-
-    def _ask_known(self, seen: MarkerContent) -> KnownServers:
-        answers = self._ask(self._expected, SURVEY_TIMEOUT_S)
-        listed = [ServerReport(at, name, answers.get(name), None) for name, at in self._expected]
-        recorded = seen.servers
-        if self._is_resumed(seen):
-            recorded.append((self._survivor, seen.survivor.address))
-
-        known = KnownServers(listed, recorded)
-        while unasked := known.unasked():
-            outcomes = self._replicas.ask_status(list(unasked), timeout=SURVEY_TIMEOUT_S)
-            known.add(unasked, status_answers(outcomes))
-        return known
 
     def _check_cluster(self, seen: MarkerContent, name: str, cluster: Cluster | None) -> None:
         if cluster is None or cluster == seen.cluster:
@@ -274,6 +257,11 @@ class _Recovery(AdministrativeCommand):
 
         heard = evidence.still_heard(evidence.silent)
         for name in evidence.silent:
+            if (address := evidence.addresses[name]) in evidence.foreign:
+                hint = advice.HINT_FOREIGN.format(address=address)
+                lines.append(f"- {name} counts as silent: {hint}, and is not changed.")
+                continue
+
             runs = ", but still runs: another server hears it" if name in heard else ""
             lines.append(
                 f"- {name} does not answer{runs}. When it reaches {mine.name}, it gives up its old"
@@ -290,12 +278,21 @@ class _Recovery(AdministrativeCommand):
         return [*lines, *self._stay_off(evidence.silent)]
 
     def _stay_off(self, silent: Collection[str]) -> tuple[str, ...]:
-        """Return the warning about servers that do not answer, or an empty tuple. The servers of
-        `raftudp up` need no warning: they learn of the recovery from their shared marker file.
+        """Return the warnings about servers that do not answer. The servers of `raftudp up` need
+        none: they learn of the recovery from their shared marker file.
         """
-        if not silent or self._places.prompt is Prompt.SHELL_OF_UP:
+        if self._places.prompt is Prompt.SHELL_OF_UP:
             return ()
-        return (str(advice.STAY_OFF.found(servers=silent, survivor=self._survivor)),)
+
+        # Another process runs under the name of a namesake, or at a foreign address.
+        evidence = self._surveyed
+        others = {*evidence.namesakes, *evidence.foreign}
+        warnings = []
+        if names := [name for name in silent if name not in others]:
+            warnings.append(advice.STAY_OFF.found(servers=names, survivor=self._survivor))
+        if doubtful := about_namesakes(advice.STAY_OFF_IF_OTHER, evidence, self._survivor):
+            warnings.append(doubtful)
+        return tuple(map(str, warnings))
 
     # -- the steps --------------------------------------------------------------------------------
 
@@ -340,7 +337,7 @@ class _Recovery(AdministrativeCommand):
         """
         if self._places.prompt is Prompt.SHELL_OF_UP:
             return ()
-        omitted = {survivor, *self._left}
+        omitted = {survivor, *self._surveyed.left}
         others = [server for server in self._expected if server[0] not in omitted]
         answers = self._ask(others)
         silent = {*dict(others), *self._gone} - answers.keys() - omitted

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import operator
 import time
 from collections.abc import Collection, Sequence
 from pathlib import Path
 
-from raftudp.client.inspection.explanation import gather
+from raftudp.client.coroutines import run_blocking
+from raftudp.client.methods import survey
 from raftudp.diagnosis.cluster_rules.order import diagnose_cluster
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.places import Places, Prompt
@@ -29,12 +31,21 @@ def evidence_of(
     context: CommandContext, reports: Sequence[ServerReport] | None = None, *, votes: bool = False
 ) -> Evidence:
     """Query the servers once, and return the evidence for a diagnosis. `reports` are status reports
-    that the caller already has, if any. `votes` is passed to `gather`.
+    that the caller already has, if any. With `votes`, the evidence also has refused votes and the
+    reports of gateways, which only `why` shows.
     """
     reports = context.servers.ask() if reports is None else reports
+    reader = context.client.list if votes else None
+    asked = _with_own_knowledge(context, reports)
+    return run_blocking(survey, context.client, asked, operator.call, reader=reader)
+
+
+def _with_own_knowledge(context: CommandContext, reports: Sequence[ServerReport]) -> Evidence:
+    """Return the evidence of `reports`, with the marker file or the processes of this shell."""
     processes = context.processes
     if processes is None:
-        return gather(context.client, reports, _with_marker(context.places, reports), votes=votes)
+        return Evidence(reports, _with_marker(context.places, reports))
+
     stopped = stopped_servers(context)
     here = process_evidence(
         stopped, processes.failure, processes.set_aside(), has_disks=processes.has_disks
@@ -43,7 +54,7 @@ def evidence_of(
         faults = context.controls.faults()
         here = here._replace(paused=faults.paused, cut_off=faults.cut_off)
     places = context.places._replace(prompt=Prompt.SHELL_OF_UP)
-    return gather(context.client, reports, places, here, votes=votes)
+    return Evidence(reports, places, processes=here)
 
 
 def stopped_servers(context: CommandContext) -> list[str]:

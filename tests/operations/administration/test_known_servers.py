@@ -1,10 +1,11 @@
-"""`recover` and `why` hear from each known server, whichever source names it."""
+"""`recover`, `init` and `why` hear from each known server, whichever source names it."""
 
 from __future__ import annotations
 
 import copy
 from collections.abc import Sequence
 from contextlib import nullcontext
+from operator import call
 from pathlib import Path
 
 import pytest
@@ -12,14 +13,18 @@ from click.testing import CliRunner
 
 from raftudp import Client
 from raftudp.cli import recover as command
+from raftudp.client.coroutines import run_blocking
 from raftudp.client.inspection import explanation
+from raftudp.client.methods import survey
 from raftudp.core.consensus.vocabulary import Membership
 from raftudp.diagnosis.cluster_rules.order import diagnose_cluster
+from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.places import Places
 from raftudp.diagnosis.reports import ServerReport
-from raftudp.errors import RecoveryError
+from raftudp.errors import FoundingError, RecoveryError
 from raftudp.formats.wire.client_messages import Follower, LeaderHint
+from raftudp.operations.administration.cluster_creation import create_cluster, replace_lost_cluster
 from raftudp.system.kubernetes import stuck_pods
 from tests.operations.administration.fake_servers import Server
 from tests.operations.administration.recovery_operator import FIRST, Operator
@@ -38,7 +43,8 @@ class Diagnosed(Operator):
     def why(self, listed: Sequence[str] = THREE) -> Finding:
         servers = [self[name] for name in listed]
         reports = [ServerReport(one.address, one.name, one.status(), None) for one in servers]
-        return diagnose_cluster(explanation.gather(self, reports, Places(str(self.path))))
+        asked = Evidence(reports, Places(str(self.path)))
+        return diagnose_cluster(run_blocking(survey, self, asked, call))
 
 
 class Working(Server):
@@ -75,6 +81,26 @@ def move(operator: Operator, names: Sequence[str], address: str = "new-{}:1") ->
     servers[0].followers = tuple(Follower(name, 20, 0, 9, 9) for name in names[1:])
     operator.mark(current_members=tuple((one.name, one.address) for one in servers))
     return servers
+
+
+def replace_machine(operator: Operator, name: str) -> None:
+    """List an empty server of this name, at a new address."""
+    replacement = Server(name, f"other-{name}:1")
+    replacement.lose_memory()
+    operator.servers[name] = operator.by_address[replacement.address] = replacement
+
+
+class Confirmed(Exception):
+    """Ends a command at its confirmation, whose lines it carries."""
+
+
+def init_after_loss(operator: Operator) -> None:
+    def confirm(_cluster_id: bytes, lines: Sequence[str]) -> None:
+        raise Confirmed(*lines)
+
+    listed = [(name, operator[name].address) for name in THREE]
+    arguments = (listed, operator.marker, operator, operator.settings)
+    replace_lost_cluster(*arguments, lost=FIRST.cluster_id, confirm=confirm)
 
 
 @pytest.fixture
@@ -244,20 +270,71 @@ def test_explain_asks_the_members_of_the_marker_file(
 ) -> None:
     move(old, ["ss-3", "ss-4"])
 
-    async def ask_servers(questions):
+    async def ask_servers(_client, questions):
         servers = (old.by_address[str(question.server)] for question, _ in questions)
         return {server.address: server.status() for server in servers}
 
+    monkeypatch.setattr(Client, "_ask_servers", ask_servers)
     listed = [old[name].address for name in THREE]
     with Client(listed, key=bytes(32), marker=str(old.path)) as client:
-        monkeypatch.setattr(client, "_ask_servers", ask_servers)
-        monkeypatch.setattr(explanation, "list_certificates", no_reports)
-
         assert "The cluster works: ss-3 leads" in client.explain().text
 
 
-async def no_reports(_list_keys: object) -> list[object]:
-    return []
+def test_an_old_address_of_another_cluster_counts_as_silent(old: Diagnosed) -> None:
+    stranger = old["ss-0"]
+    stranger.cluster = FIRST._replace(cluster_id=b"x" * 16)
+    stranger.membership = Membership((stranger.member, Server("ss-9", "never-asked:1").member))
+    stranger.log = (9, 99)
+    replace_machine(old, "ss-0")
+
+    found = old.why()
+    assert "Another cluster answers at host-ss-0:1" in found.text
+    assert "Start" not in found.text and found.footnote.endswith("--gone host-ss-0:1")
+
+    with pytest.raises(RecoveryError, match=r"(?s)Another cluster answers.*--gone host-ss-0:1$"):
+        old.recover("ss-2")
+    recovered = old.recover("ss-2", ["host-ss-0:1"])
+    assert "switched off" not in str([old.shown, recovered.notices])
+
+
+def test_a_namesake_may_be_the_same_machine(old: Diagnosed) -> None:
+    old["ss-0"].stop()
+    replace_machine(old, "ss-0")
+
+    found = old.why()
+    with pytest.raises(RecoveryError) as refusal:
+        old.recover("ss-2")
+    recovered = old.recover("ss-2", ["host-ss-0:1"])
+
+    for text in (found.text, str(refusal.value), str(old.shown), str(recovered.notices)):
+        assert "than host-ss-0:1, and may be the same machine" in text
+        assert "Start " not in text and "Keep " not in text
+
+
+def test_a_total_loss_at_new_addresses_needs_no_declaration(old: Diagnosed) -> None:
+    for name in THREE:
+        old[name].stop()
+        replace_machine(old, name)
+
+    found = old.why()
+    assert found.cause == "total-loss" and "--gone" not in str(found)
+    assert "host-ss-0:1, host-ss-1:1 and host-ss-2:1" in found.text
+
+    with pytest.raises(Confirmed, match="host-ss-0:1, host-ss-1:1 and host-ss-2:1"):
+        init_after_loss(old)
+
+
+@pytest.mark.parametrize("names", [THREE, ["ss-3", "ss-4", "ss-5"]])
+def test_a_cluster_that_has_moved_is_not_replaced(old: Diagnosed, names: list[str]) -> None:
+    move(old, names)
+    old.wipe("ss-2")
+    listed = [(name, old[name].address) for name in THREE]
+    refusal = rf"(?s)no total loss.* at new-{names[0]}:1.*separate copy"
+
+    with pytest.raises(FoundingError, match=refusal):
+        init_after_loss(old)
+    with pytest.raises(FoundingError, match=refusal):
+        create_cluster(listed, old.marker, old, old.settings)
 
 
 def test_the_command_asks_kubernetes_for_missing_pods(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import operator
 import re
 import subprocess
 import sys
@@ -12,8 +13,10 @@ import pexpect
 import pytest
 
 from raftudp import Client
-from raftudp.client.inspection.explanation import gather
+from raftudp.client.coroutines import run_blocking
+from raftudp.client.methods import survey
 from raftudp.diagnosis.cluster_rules.order import diagnose_cluster
+from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.places import Places
 from raftudp.diagnosis.scaled_down import with_missing_pods
 from raftudp.feature_level import LEVEL_SUPPORTED
@@ -98,7 +101,8 @@ def in_pod(cluster: RealCluster, *without_pod: str) -> str:
     pod = Places(str(cluster.marker_file), known_in_pod=tuple(cluster.addresses.items()))
     with cluster.client() as asking:
         timeout_s = TIMEOUT_S if cluster.running() == cluster.names else EXPIRING_S
-        evidence = gather(asking, asking.status(timeout=timeout_s), pod)
+        asked = Evidence(asking.status(timeout=timeout_s), pod)
+        evidence = run_blocking(survey, asking, asked, operator.call)
     return str(diagnose_cluster(with_missing_pods(evidence, without_pod)))
 
 

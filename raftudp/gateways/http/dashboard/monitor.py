@@ -9,8 +9,9 @@ from dataclasses import replace
 from typing import Final
 
 from raftudp.client.async_client import AsyncClient
-from raftudp.client.inspection.explanation import ELECTION_S, completed
+from raftudp.client.inspection.explanation import ELECTION_S
 from raftudp.client.inspection.json_fields import JsonObject
+from raftudp.client.methods import survey
 from raftudp.common.clock import monotonic_us
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.places import Places
@@ -67,8 +68,7 @@ class Monitor:
     async def _new_view(self) -> JsonObject:
         evidence = await self._ask()
         faults = None if self._controls is None else self._controls.faults()
-        diagnoses = await self._client.ask_diagnosis(list(evidence.histories))
-        evidence = await asyncio.to_thread(completed, replace(evidence, diagnoses=diagnoses))
+        evidence = await survey(self._client, evidence, asyncio.to_thread, STATUS_TIMEOUT_S)
         now_us = monotonic_us()
         chart = chart_data(self._recorder.events(), list(evidence.addresses), 0, now_us)
         chart["start"] = round(time.time_ns() // 1_000 - monotonic_us(), -4)

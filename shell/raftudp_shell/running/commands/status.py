@@ -8,6 +8,7 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
+from raftudp.client.coroutines import run_blocking
 from raftudp.client.inspection.data_use import DataUse, data_use
 from raftudp.client.inspection.explanation import with_reports
 from raftudp.client.inspection.json_fields import JsonObject
@@ -125,7 +126,7 @@ def _backup_notes(
 ) -> list[TextPart]:
     """Return paragraphs on the backups. Those that work are named only if `shows_routine`."""
     text: list[TextPart] = []
-    for backup in with_reports(context.client, evidence).backups:
+    for backup in run_blocking(with_reports, evidence, context.client.list).backups:
         if backup.has_failed or backup.is_overdue:
             text += ["", f"{backup.text} Backups have failed or stopped: see 'why'."]
         elif shows_routine:

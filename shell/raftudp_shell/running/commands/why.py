@@ -4,6 +4,8 @@ why another command is still waiting.
 
 from __future__ import annotations
 
+import time
+from functools import partial
 from typing import Final
 
 from raftudp.client.blocking_base import has_application_key
@@ -40,7 +42,8 @@ def run(context: CommandContext, *, check: bool = False) -> CommandResult:
     with `--check`, so that scripts can read the diagnosis without handling a failure.
     """
     try:
-        evidence, found = investigate(lambda: evidence_of(context, votes=True))
+        ask = partial(evidence_of, context, votes=True)
+        evidence, found = run_blocking(investigate, ask, time.sleep)
     except NotDone:
         if not has_application_key(context.client):
             raise
