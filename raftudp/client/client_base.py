@@ -44,11 +44,6 @@ the user has given it.
 """
 
 
-async def awaited(result: Awaitable[T] | T) -> T:
-    """Return the result of a method of either client, awaiting it if it is awaitable."""
-    return await result if isinstance(result, Awaitable) else result
-
-
 class ClientBase(NotCopied):
     """The base of `Client` and `AsyncClient`: their settings, the methods that never wait, and the
     abstract methods through which each client does its I/O.

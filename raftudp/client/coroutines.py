@@ -1,10 +1,18 @@
 """Lets the blocking client run the coroutines that both clients share."""
 
-from collections.abc import Callable, Coroutine
-from typing import Any, ParamSpec, TypeVar
+from collections.abc import Awaitable, Callable, Coroutine
+from typing import Any, ParamSpec, TypeAlias, TypeVar
 
 P = ParamSpec("P")
 T = TypeVar("T")
+
+MaybeAsync: TypeAlias = Callable[..., Awaitable[T] | T]
+"""A function that blocks or is a coroutine function, depending on the client. See `awaited`."""
+
+
+async def awaited(result: Awaitable[T] | T) -> T:
+    """Return the result of a method of either client, awaiting it if it is awaitable."""
+    return await result if isinstance(result, Awaitable) else result
 
 
 class StoppedIteration(RuntimeError):

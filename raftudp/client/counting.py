@@ -14,8 +14,9 @@ from functools import partial
 from typing import Final
 
 from raftudp.client import calls
-from raftudp.client.client_base import ClientBase, awaited, keyspace_of
+from raftudp.client.client_base import ClientBase, keyspace_of
 from raftudp.client.contention import CONFLICT, Conflict, ContendedCall
+from raftudp.client.coroutines import awaited
 from raftudp.client.keys.failures import error_of
 from raftudp.client.keys.keyspace import new_lease_id
 from raftudp.client.overrides import overrides_any

@@ -22,9 +22,9 @@ from raftudp.client.calls import (
     in_bytes,
     run,
 )
-from raftudp.client.client_base import ClientBase, Overridable, awaited, keyspace_of
+from raftudp.client.client_base import ClientBase, keyspace_of
 from raftudp.client.contention import CONFLICT, Conflict, ContendedCall
-from raftudp.client.coroutines import StoppedIteration, run_blocking
+from raftudp.client.coroutines import MaybeAsync, StoppedIteration, awaited, run_blocking
 from raftudp.client.deletion import DELETE, Deletion, warn_of_none
 from raftudp.client.inspection.comparison import PAUSE_S, Comparison, ComparisonProgress
 from raftudp.client.inspection.directory import address_of_sender
@@ -532,9 +532,9 @@ async def explain(client: ClientBase, *, timeout: float | None) -> Explanation:
 async def survey(
     client: ClientBase,
     asked: Evidence,
-    run_slow: Overridable[Evidence],
+    run_slow: MaybeAsync[Evidence],
     timeout_s: float = STATUS_TIMEOUT_S,
-    reader: Overridable[Sequence[Item]] | None = None,
+    reader: MaybeAsync[Sequence[Item]] | None = None,
 ) -> Evidence:
     """Complete the evidence for a diagnosis, given the status of the client's servers in `asked`.
 

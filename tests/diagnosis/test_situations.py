@@ -8,7 +8,6 @@ from __future__ import annotations
 import operator
 import os
 import re
-import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
@@ -129,7 +128,7 @@ def texts_of(situation: Situation) -> Iterator[tuple[str, str]]:
         return
     asked = Evidence(situation.status(), situation.places)
     evidence = run_blocking(survey, situation, asked, operator.call, reader=situation.list)
-    _, own = run_blocking(explanation.investigate, lambda: evidence, time.sleep)
+    _, own = run_blocking(explanation.investigate, lambda: evidence, lambda _seconds: None)
     assert (own.cause, own.text, own.command) == (found.cause, found.text, found.command)
     yield "readyz", readiness_of(situation).replace(found.text.replace("\n", " "), "…")
     if not situation.leader or "closed" in situation.options:

@@ -10,8 +10,8 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from raftudp.client.client_base import Overridable, awaited
 from raftudp.client.connection.listening import listening
+from raftudp.client.coroutines import MaybeAsync, awaited
 from raftudp.common.clock import monotonic_s
 from raftudp.core.store.keys.items import Item
 from raftudp.diagnosis.advice import ELECTION
@@ -41,7 +41,7 @@ CERTIFICATES_TIMEOUT_S: Final = 0.5
 
 
 async def investigate(
-    ask: Overridable[Evidence], sleep: Overridable[None]
+    ask: MaybeAsync[Evidence], sleep: MaybeAsync[None]
 ) -> tuple[Evidence, Finding]:
     """Collect evidence about the cluster with `ask`, and return it with its diagnosis. During an
     election, this is repeated for up to `ELECTION_S`.
@@ -60,7 +60,7 @@ def is_port_closed(server: str) -> bool:
     return listening([server]).get(server) is False
 
 
-async def with_reports(evidence: Evidence, reader: Overridable[Sequence[Item]]) -> Evidence:
+async def with_reports(evidence: Evidence, reader: MaybeAsync[Sequence[Item]]) -> Evidence:
     """Return `evidence` with the reports that gateways and backup jobs have stored in the cluster.
     `reader` lists keys. If the reports can't be read, `evidence` is returned unchanged.
     """

@@ -8,7 +8,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Final, NamedTuple, TypeVar
 
-from raftudp.client.client_base import awaited
+from raftudp.client.coroutines import awaited
 from raftudp.client.typed.typed_keys import key_text
 from raftudp.client.typed.view import ViewCalls
 from raftudp.errors import InvalidValue

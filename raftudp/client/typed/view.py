@@ -8,8 +8,8 @@ from typing import Any, Generic, TypeVar, overload
 
 from raftudp.client import methods
 from raftudp.client.calls import LeaseOrId
-from raftudp.client.client_base import ClientBase, awaited
-from raftudp.client.coroutines import run_blocking
+from raftudp.client.client_base import ClientBase
+from raftudp.client.coroutines import awaited, run_blocking
 from raftudp.client.deletion import DELETE, Deletion
 from raftudp.client.results import Deleted, Written
 from raftudp.client.typed.typed_keys import TypedKeys
