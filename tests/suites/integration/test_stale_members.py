@@ -7,58 +7,25 @@ from __future__ import annotations
 
 import re
 import shutil
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
-from tests.suites.integration.cluster_status import wait_for, wait_for_voters
-from tests.suites.integration.commands import raftudp, shell
-from tests.suites.integration.replicas import (
-    LONG_S,
-    TIMEOUT_S,
-    RealCluster,
-    id_of,
-    wait_for_state,
-    wait_until,
+from tests.suites.integration.commands import raftudp
+from tests.suites.integration.moved_clusters import (
+    STALE,
+    THREE,
+    booted,
+    disks_in,
+    leave,
+    moved,
+    restart,
+    wait_for_marker,
+    without_stale,
 )
+from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, id_of, wait_for_state
 
 pytestmark = pytest.mark.timeout(300)
-LEAVING = ("--stop-timeout", str(LONG_S), "--on-stop", "leave")
-STALE = "ss-2"
-THREE = ("ss-0", "ss-1", STALE)
-
-
-def disks_in(directory: Path, count: int = 7) -> dict[str, Path]:
-    return {f"ss-{number}": directory / f"data-{number}" for number in range(count)}
-
-
-@contextmanager
-def without_stale(directory: Path, count: int) -> Iterator[RealCluster]:
-    """A cluster with disks, in which `STALE` has just been killed."""
-    with RealCluster(directory, count, options=LEAVING, disks=disks_in(directory)) as cluster:
-        with cluster.client(timeout=TIMEOUT_S) as client:
-            wait_for_voters(client, *cluster.names)
-            revision = client.put("k", "early").revision
-            wait_for(
-                client,
-                "the write on all disks",
-                lambda seen: STALE in seen and seen[STALE].last_applied >= revision,
-            )
-
-        cluster.kill(STALE)
-        yield cluster
-
-
-def leave(cluster: RealCluster, *names: str) -> None:
-    for name in names:
-        cluster.terminate(name)
-        assert cluster.wait_until_ended(name) == 0
-
-
-def wait_for_marker(cluster: RealCluster, members: dict[str, str]) -> None:
-    wait_until(lambda: dict(cluster.marker.read().servers) == members)
 
 
 def shrink_to_three(cluster: RealCluster) -> list[str]:
@@ -133,64 +100,6 @@ def test_the_majority_of_a_smaller_cluster_is_at_another_site(tmp_path: Path) ->
             cluster.resume(name)
         wait_for_state(cluster, STALE, "ready")
         check_nothing_lost(cluster)
-
-
-def restart(cluster: RealCluster) -> None:
-    for name in cluster.names:
-        cluster.kill(name)
-    for name in cluster.names:
-        cluster.start(name)
-
-    with cluster.client(timeout=TIMEOUT_S) as client:
-        wait_for_voters(client, *cluster.names)
-
-
-@contextmanager
-def moved(old: RealCluster, names: tuple[str, ...]) -> Iterator[RealCluster]:
-    """Move the cluster to new addresses and disks. The key and the marker file stay."""
-    directory = old.directory / "new"
-    directory.mkdir()
-    addresses = dict(zip(names, RealCluster(directory, 3).addresses.values(), strict=True))
-    new = RealCluster(directory, addresses, disks=disks_in(directory))
-    new.key_file = old.key_file
-    new.marker_file.symlink_to(old.marker_file)
-
-    try:
-        if STALE not in names:
-            assert shell(old, f"member remove {STALE} --yes").returncode == 0
-
-        members = {name: old.addresses[name] for name in old.running()}
-        for before, name in zip(reversed(THREE), reversed(names), strict=True):
-            if before != STALE:
-                leave(old, before)
-                del members[before]
-
-            members[name] = addresses[name]
-            new.start(name, ",".join(f"{one}={at}" for one, at in members.items()))
-            wait_for_state(new, name, "ready")
-            wait_for_marker(old, members)
-
-        restart(new)  # with the new list, so that nobody contacts the old machines
-        yield new
-    finally:
-        new.end()
-
-
-@contextmanager
-def booted(old: RealCluster, marker: Path) -> Iterator[RealCluster]:
-    """The old machines run again, and read this marker file."""
-    directory = old.directory / "booted"
-    directory.mkdir()
-    again = RealCluster(directory, old.addresses, disks=disks_in(old.directory))
-    again.key_file = old.key_file
-    again.marker_file.symlink_to(marker)
-
-    try:
-        for name in THREE:
-            again.start(name)
-        yield again
-    finally:
-        again.end()
 
 
 @pytest.mark.parametrize(
