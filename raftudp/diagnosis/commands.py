@@ -48,6 +48,8 @@ UNKNOWN_ADDRESS: Final = "HOST:PORT"
 ANOTHER_TERMINAL: Final = "in another terminal (keep this shell open)"
 DEFAULT_NAMESPACE: Final = "default"
 """The default namespace of `kubectl`, which advised commands leave out."""
+_USE_EACH_SERVER: Final = frozenset({"init", "restore"})
+"""The commands that make each listed server a member, so that their list must not be too long."""
 
 
 class CommandLine(str):
@@ -185,7 +187,11 @@ def restore_after_loss(it: Subject) -> CommandLine:
 
 def _after_loss(it: Subject) -> tuple[Site, list[str]]:
     others = [server for server in it.site.servers if server[0] not in it.servers]
-    return Site(others, it.site.places), ["--after-total-loss", _cluster_id(it), *_gone(it)]
+    places = it.site.places
+    if it.servers and places.is_pod_guessed:
+        places = places._replace(known_in_pod=())  # a newer pod may list the servers that are gone
+
+    return Site(others, places), ["--after-total-loss", _cluster_id(it), *_gone(it)]
 
 
 def _cluster_id(it: Subject) -> str:
@@ -211,7 +217,8 @@ def backup(it: Subject, *options: str, file: str = NEW_BACKUP) -> CommandLine:
     """Build the `raftudp backup` command that writes to `file` on the user's machine."""
     servers, places = it.site
     if places.known_in_pod is not None:
-        words = ("exec", places.pod, "--", "raftudp", "backup", *options, "-")
+        listed = _servers_option(servers, places)
+        words = ("exec", places.pod, "--", "raftudp", "backup", *listed, *options, "-")
         return kubectl_command(places.namespace, *words, redirect=f" > {shlex.quote(file)}")
     key = [] if places.key_file is None else ["--key-file", places.key_file]
     return _line(["raftudp", "backup", "--servers", _addresses(servers), *key, *options, file])
@@ -320,18 +327,29 @@ def _in_pod(
     words: Sequence[str],
     redirect: str = "",
 ) -> CommandLine:
-    """Build the `kubectl exec` command that runs `program` in a pod.
+    """Build the `kubectl exec` command that runs `program` in a pod."""
+    is_exact = not _USE_EACH_SERVER.isdisjoint(program)
+    listed = _servers_option(servers, places, is_exact=is_exact)
+    streams = "-i" if redirect else "-ti"  # a terminal changes binary data
+    words = [streams, places.pod, "--", *program, *listed, *words]
+    return kubectl_command(places.namespace, "exec", *words, redirect=redirect)
 
-    It has --servers only if the pod's settings lack one of `servers`. A shorter form of an address
-    in those settings counts as a match.
+
+def _servers_option(
+    servers: NamedAddresses, places: Places, *, is_exact: bool = False
+) -> list[str]:
+    """Return --servers for a command in a pod, or nothing if the pod's settings have all `servers`.
+
+    A shorter form of an address in those settings counts as a match. With `is_exact`, the settings
+    must have no other servers either.
     """
     known = dict(places.known_in_pod or ())
-    if not all(name in known and is_short_form(known[name], at) for name, at in servers):
-        listed = _addresses(servers) if UNKNOWN_NAME in dict(servers) else _named(servers)
-        words = ["--servers", listed, *words]
-    streams = "-i" if redirect else "-ti"  # a terminal changes binary data
-    words = [streams, places.pod, "--", *program, *words]
-    return kubectl_command(places.namespace, "exec", *words, redirect=redirect)
+    has_all = all(name in known and is_short_form(known[name], at) for name, at in servers)
+    has_others = len(known) > len(servers)
+    if has_all and not (is_exact and has_others):
+        return []
+
+    return ["--servers", _addresses(servers) if UNKNOWN_NAME in dict(servers) else _named(servers)]
 
 
 def _command(

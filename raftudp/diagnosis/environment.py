@@ -12,6 +12,7 @@ from raftudp.common.user_files import absolute_path
 from raftudp.diagnosis.places import CLIENT_POD, Places
 from raftudp.errors import ConfigurationError
 from raftudp.system.kubernetes.config_map_names import CONFIG_MAP, namespace_of
+from raftudp.system.kubernetes.pod_names import is_same_set
 from raftudp.system.network.addresses import parse_named_servers
 
 
@@ -44,9 +45,12 @@ def places_of(
 
     names = [name for name, _ in servers]
     this_pod = environment.get("HOSTNAME", "")
+    places = places._replace(known_in_pod=servers, namespace=namespace_of(marker))
+    if this_pod in (CLIENT_POD, *names) or is_same_set(this_pod, names[0]):
+        return places._replace(pod=this_pod)
+
     # The pod of a Job ends with its command.
-    pod = this_pod if this_pod in (CLIENT_POD, *names) else names[0]
-    return places._replace(known_in_pod=servers, namespace=namespace_of(marker), pod=pod)
+    return places._replace(pod=names[0], is_pod_guessed=True)
 
 
 def _absolute(path: str | None) -> str | None:

@@ -279,9 +279,24 @@ class Evidence:
     @cached_property
     def site(self) -> Site:
         """The servers and file paths that advised commands need to reach this cluster. Servers
-        whose names are unknown are omitted.
+        whose names are unknown are omitted, and so are those whose address another name has taken.
         """
-        return Site([(n, at) for n, at in self.addresses.items() if n != at], self.places)
+        owners: dict[str, str] = {}
+        for name in (*self.answers, *self.addresses):
+            owners.setdefault(self.addresses[name], name)
+        servers = [(n, at) for n, at in self.addresses.items() if n != at and owners[at] == n]
+
+        return Site(servers, self.places.with_pod_among(self._usable_pods()))
+
+    def _usable_pods(self) -> Collection[str]:
+        """Return the servers in whose pods advised commands can run."""
+        if self.is_open:
+            return self.answers
+
+        # A pod keeps the list of servers with which it started, which may lack a surviving replica
+        # that was added later. An empty replica has a new pod, and a pod lists all earlier ones.
+        empty = [name for name in self.answers if name not in self.joined]
+        return [*empty, *(answer.name for answer in self.newest[-1:])] or self.answers
 
     @cached_property
     def silent(self) -> list[str]:

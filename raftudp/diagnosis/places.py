@@ -2,8 +2,11 @@
 module.
 """
 
+from collections.abc import Collection
 from enum import Enum
 from typing import Final, NamedTuple
+
+from raftudp.system.kubernetes.pod_names import is_same_set
 
 CLIENT_POD: Final = "c1"
 """The name of the pod that the Kubernetes manifests create for clients. Advised commands use it
@@ -49,6 +52,17 @@ class Places(NamedTuple):
     """Whether the client found a running `raftudp up` by itself, so that its user gave no address
     and no key.
     """
+    is_pod_guessed: bool = False
+    """Whether `pod` is the pod of a replica other than this process's own, and so may not run."""
+
+    def with_pod_among(self, names: Collection[str]) -> "Places":
+        """Return these places with a guessed pod replaced by the first of the servers in `names`,
+        unless it is one of them. Only servers of the same StatefulSet count.
+        """
+        if not self.is_pod_guessed or self.pod in names:
+            return self
+        pods = (name for name in names if is_same_set(name, self.pod))
+        return self._replace(pod=next(pods, self.pod))
 
 
 NOWHERE: Final = Places()

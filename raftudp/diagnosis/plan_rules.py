@@ -62,7 +62,9 @@ def _init(evidence: Evidence, site: Site) -> Finding | None:
     if not evidence.joined and not evidence.silent:
         return _unchanged(data_elsewhere(evidence)) or total_loss(site, marker)
     if marker.state is MarkerState.RECOVERING:
-        survivor = marker.survivor.name
+        survivor, address, *_ = marker.survivor
+        if survivor not in dict(site.servers):
+            site = site._replace(servers=[*site.servers, (survivor, address)])
         cluster_id = marker.cluster.cluster_id
         return advice.INIT_IN_RECOVERY.found(site, survivor=survivor, cluster_id=cluster_id)
     return None

@@ -51,7 +51,7 @@ def explain_failed_request(failed: FailedRequest) -> Finding:
 
     # Each template uses only some of these facts.
     return case.found(
-        Site(servers, failed.places),
+        Site(servers, failed.places.with_pod_among(_names(failed.answered))),
         _names(failed.answered),
         asked=", ".join(server.address for server in failed.asked),
         no_key="" if failed.has_key else NO_KEY,

@@ -29,11 +29,7 @@ def with_missing_pods(evidence: Evidence, without_pod: Collection[str]) -> Evide
         for report in evidence.reports
         if (name := evidence.names[report.server]) not in left
     ]
-
-    # `init` and `restore` need all listed servers, so they can't use the pod's own list.
-    is_listed = evidence.places.known_in_pod is not None and left and not evidence.newest
-    places = evidence.places._replace(known_in_pod=()) if is_listed else evidence.places
-    return replace(evidence, reports=reports, places=places, without_pod=missing, left=left)
+    return replace(evidence, reports=reports, without_pod=missing, left=left)
 
 
 def _members(evidence: Evidence) -> Collection[str]:

@@ -134,6 +134,16 @@ class CommandSettings(NamedTuple):
 DEFAULT_SETTINGS: Final = CommandSettings()
 
 
+def with_running_pod(site: Site, replicas: Replicas) -> Site:
+    """Return `site` with the pod of a server that answers now, if its pod is only a guess."""
+    if not site.places.is_pod_guessed:
+        return site
+
+    outcomes = replicas.ask_status([at for _, at in site.servers], timeout=ASK_TIMEOUT_S)
+    names = [answer.name for answer in status_answers(outcomes).values()]
+    return site._replace(places=site.places.with_pod_among(names))
+
+
 class AdministrativeCommand:
     """One run of an administrator's command."""
 
@@ -160,7 +170,6 @@ class AdministrativeCommand:
             programs = programs_directory()
             self._places = self._places._replace(prompt=settings.prompt, programs=programs)
 
-        self._site = Site(self._expected, self._places)
         self._replicas = replicas
         self._opener = settings.opener or replicas
         self._settings = settings
@@ -175,12 +184,18 @@ class AdministrativeCommand:
         self._send_errors: dict[str, str] = {}
         """The kernel's error for each address to which that round could not be sent."""
 
+    @property
+    def _site(self) -> Site:
+        return Site(self._expected, self._places)
+
     def _refusal(self, case: Case, **facts: Any) -> ClientError:
         """Build the command's error from the advice text of `case`, filled in with `facts`.
 
         See `Case.found`.
         """
         facts = {"site": self._site, "timeout_s": self._settings.timeout_s, **facts}
+        if case.command is not None:  # no server may have been asked yet
+            facts["site"] = with_running_pod(facts["site"], self._replicas)
         return self._error(str(case.found(file=self._marker, **facts)))
 
     def _say(self, line: str) -> None:
@@ -224,6 +239,7 @@ class AdministrativeCommand:
                 )
             answers[name] = outcome.answer
 
+        self._places = self._places.with_pod_among(answers)
         self._replace_stuck([name for name, _ in servers if name not in answers])
         return answers
 

@@ -103,7 +103,8 @@ class _Recovery(AdministrativeCommand):
         if seen is None:
             raise self._refusal(advice.MARKER_MISSING)
         if seen.state is MarkerState.CREATING:
-            raise self._refusal(advice.NEVER_OPEN, cluster_id=seen.cluster.cluster_id)
+            site = self._site._replace(servers=seen.servers)  # `init` accepts no other list
+            raise self._refusal(advice.NEVER_OPEN, site=site, cluster_id=seen.cluster.cluster_id)
         if not self._is_resumed(seen):
             self._check_survivor()
 

@@ -46,6 +46,7 @@ from raftudp.operations.administration.administrative_command import (
     CommandSettings,
     Confirm,
     say_nothing,
+    with_running_pod,
 )
 from raftudp.operations.administration.backup_file import BackupFacts, CheckedBackup
 from raftudp.operations.administration.backup_formats import open_backup
@@ -209,7 +210,7 @@ def restore(
         run = _Run(
             planner,
             created,
-            site,
+            with_running_pod(site, AdminSteps(client)),
             client,
             settings,
             replacement=replacement,

@@ -13,3 +13,10 @@ def set_and_ordinal(pod: str) -> tuple[str, int] | None:
     """
     found = _POD_NAME.fullmatch(pod)
     return None if found is None else (found["set"], int(found["ordinal"]))
+
+
+def is_same_set(one: str, other: str) -> bool:
+    """Whether two names are those of pods of one StatefulSet."""
+    first = set_and_ordinal(one)
+    second = set_and_ordinal(other)
+    return first is not None and second is not None and first[0] == second[0]
