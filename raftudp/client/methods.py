@@ -565,7 +565,8 @@ async def survey(
         return listed
 
     known = await with_known_servers(replace(asked, marker=listed.marker), ask)
-    if known.newest and (known.displaced or known.reports != list(asked.reports)):
+    is_news = known.displaced or known.reports != list(asked.reports)
+    if is_news and (known.newest or known.foreign):
         return await with_details(replace(known, is_extended=True))
 
     # If no server has data, the advice itself names the servers that the user's list lacks.

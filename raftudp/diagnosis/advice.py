@@ -579,8 +579,7 @@ IF_ELSEWHERE = Case(
 )
 FOREIGN = Case(
     "",
-    "Another cluster answers at {addresses}, so {addresses:that address counts|these addresses"
-    " count} as silent.",
+    "Another cluster answers at {addresses}, which counts as no answer.",
     "Leave that cluster as it is.",
 )
 NAMESAKES = Case(
@@ -588,13 +587,12 @@ NAMESAKES = Case(
     "{servers} {servers:answers at another address|answer at other addresses} than {addresses}, and"
     " may be the same {addresses:machine|machines}.",
     "If so, --gone is right for {addresses}, and nothing has to be switched off. Otherwise start"
-    " the {addresses:machine|machines} there.",
+    " the {addresses:machine with that address|machines with these addresses}.",
 )
 FORMER_ADDRESSES = Case(
     "",
     "The marker file has {servers} at {addresses}, where no server of this cluster answers.",
-    "If another machine had {addresses:that address|one of these addresses}, and may still have"
-    " data, start it first.",
+    "{addresses:A machine with that address|Machines with these addresses} may still have data.",
 )
 SEE_PODS = Case("", "", "", "To see the pods", lambda it: _kubectl(it, "get", "pods", "-o", "wide"))
 PING = Case(

@@ -279,9 +279,10 @@ class Evidence:
     @cached_property
     def site(self) -> Site:
         """The servers and file paths that advised commands need to reach this cluster. Servers
-        whose names are unknown are omitted, and so are those whose address another name has taken.
+        whose names are unknown are omitted, and so are those whose address another name or another
+        cluster has taken.
         """
-        owners: dict[str, str] = {}
+        owners: dict[str, str | None] = dict.fromkeys(self.foreign)
         for name in (*self.answers, *self.addresses):
             owners.setdefault(self.addresses[name], name)
         servers = [(n, at) for n, at in self.addresses.items() if n != at and owners[at] == n]

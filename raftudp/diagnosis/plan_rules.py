@@ -10,7 +10,7 @@ from raftudp.diagnosis import advice, plans, versions
 from raftudp.diagnosis.cluster_rules.silent_servers import (
     add_changed_addresses,
     at_addresses,
-    to_start,
+    plainly_silent,
 )
 from raftudp.diagnosis.cluster_rules.without_data import data_elsewhere, replace_without, total_loss
 from raftudp.diagnosis.commands import Site, start_command
@@ -135,7 +135,7 @@ def has_moved(evidence: Evidence, site: Site) -> Finding | None:
 
     found = advice.INIT_HAS_MOVED.found(
         evidence.site,
-        evidence.joined,
+        [answer.name for answer in holding.values()],
         cluster_id=evidence.earlier_cluster,
         addresses=Names(holding),
     )
@@ -145,7 +145,7 @@ def has_moved(evidence: Evidence, site: Site) -> Finding | None:
 def _with_start(case: Case, evidence: Evidence, silent: Sequence[str]) -> Finding:
     """Return the finding of `case` for the `silent` servers, with the advice to start them."""
     found = case.found(servers=silent)
-    if names := Names(to_start(evidence, silent)):
+    if names := Names(plainly_silent(evidence, silent)):
         which = f"{names:it|them}" if len(names) == len(silent) else f"{names}"
         found = found.then(advice.START_SILENT.found(which=which))
     return add_changed_addresses(found, evidence)

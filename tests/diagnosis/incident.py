@@ -44,7 +44,7 @@ HELM_SHELL = "ss-shell-7d9f5-x7k2p"
 REPLICA = "replica"
 USERS = (TERMINAL, "c1", HELM_SHELL, REPLICA)
 FATES = ("newest", "older", "empty", "silent", "pending", "missing")
-MOVES = ("moved", "taken", "renamed", "outdated")
+MOVES = ("moved", "taken", "replaced", "renamed", "outdated")
 MARKERS = ("created", "first-members", "missing", "creating", "recovering")
 
 
@@ -62,6 +62,7 @@ class Incident(NamedTuple):
 
         moved       The empty servers have new addresses.
         taken       The same, and another cluster answers at their old addresses.
+        replaced    The same as `taken`, but the empty servers have new names too.
         renamed     The empty servers have new names.
         outdated    All members have new addresses, and the list has the old ones.
     """
@@ -81,7 +82,7 @@ def random_incident(seed: int) -> Incident:
     user = choose.choice(USERS)
     move = choose.choice(("", *MOVES)) if user == TERMINAL else ""
     marker = choose.choices(MARKERS, (8, 2, 1, 1, 1))[0]
-    if marker == "creating" and move == "renamed":
+    if marker == "creating" and move in ("replaced", "renamed"):
         move = ""  # `init` can't finish a creation whose servers no longer exist
 
     return Incident(" ".join(fates), user, choose.choice((0, 0, -2, 2)), move, marker)
@@ -142,7 +143,7 @@ class Scene:
     def _move(self, server: Server) -> None:
         """Give an empty server its new name or address, also in the user's list."""
         move = self.incident.move
-        if move == "taken":
+        if move in ("taken", "replaced"):
             other = Server(server.name, server.address)
             other.cluster = OTHER_CLUSTER
             other.state = "ready"
@@ -150,9 +151,9 @@ class Scene:
             self.answers[other.address] = other.status()._replace(role="leader")
 
         is_listed = move != "outdated" and self.listed.pop(server.name, None)
-        if move in ("moved", "taken"):
+        if move in ("moved", "taken", "replaced"):
             server.address = _address(server.name, "new")
-        if move == "renamed":
+        if move in ("replaced", "renamed"):
             server.name = server.name.replace("ss", "new")
         if is_listed:
             self.listed = dict(sorted({**self.listed, server.name: server.address}.items()))

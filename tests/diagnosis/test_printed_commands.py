@@ -16,7 +16,15 @@ from click import ClickException
 from raftudp.client.blocking_client import Client
 from raftudp.errors import ConfigurationError
 from raftudp_shell.program.options import client_addresses
-from tests.diagnosis.incident import CLUSTER, HELM_SHELL, REPLICA, Incident, Scene, random_incident
+from tests.diagnosis.incident import (
+    CLUSTER,
+    HELM_SHELL,
+    OTHER_CLUSTER,
+    REPLICA,
+    Incident,
+    Scene,
+    random_incident,
+)
 from tests.marks import thorough
 
 ID = CLUSTER.cluster_id.hex()
@@ -38,6 +46,8 @@ FOUND = (
     Incident("empty empty empty silent empty", HELM_SHELL, surplus=-2),
     Incident("newest newest older", "c1", surplus=2, marker="creating"),
     Incident("newest empty empty", move="renamed"),
+    Incident("newest empty empty", move="replaced"),
+    Incident("empty empty empty", move="replaced"),
     Incident("newest newest newest newest missing", surplus=-2, marker="recovering"),
 )
 """Incidents whose advice once failed."""
@@ -62,6 +72,10 @@ def first_texts(scene: Scene) -> Iterator[tuple[str, str]]:
 
 def follow(scene: Scene, command: str) -> str:
     """Check a printed command, and return what it prints in turn."""
+    for address, answer in scene.answers.items():
+        is_foreign = answer.cluster == OTHER_CLUSTER
+        assert not (is_foreign and address in command.partition("--gone")[0]), f"it lists {address}"
+
     words = shlex.split(command)
     pod = None
     if words[0] == "kubectl":

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from raftudp.common.sentences import Names
 from raftudp.diagnosis import advice
@@ -33,16 +33,16 @@ def about_silent(case: Case, evidence: Evidence, silent: Sequence[str], **facts:
         **facts,
     )
 
-    start = _start(evidence, to_start(evidence, names))
+    start = _start(evidence, plainly_silent(evidence, names))
     if start and case is advice.ONLY_COPY:
         # The text of that case already says to start the servers.
         start = start._replace(problem="")
     return found.then(start)
 
 
-def to_start(evidence: Evidence, silent: Sequence[str]) -> list[str]:
-    """Return the `silent` servers that the user may be told to start. A namesake may run already,
-    and the server at a foreign address belongs to another cluster.
+def plainly_silent(evidence: Evidence, silent: Iterable[str]) -> list[str]:
+    """Return the `silent` servers that the user may be told to start, or to keep off. A namesake
+    may be a machine that answers, and the machine at a foreign address belongs to another cluster.
     """
     others = {*evidence.namesakes, *evidence.foreign}
     return [name for name in silent if evidence.addresses.get(name) not in others]
@@ -98,7 +98,7 @@ def _start_by_hand(evidence: Evidence, silent: Sequence[str], stopped: list[str]
     if stopped:
         names = stopped + unknown
         check = at_addresses(advice.IF_ELSEWHERE, evidence, names)
-        return _add_how_to_start(check, evidence, names)
+        return _add_how_plainly_silent(check, evidence, names)
 
     if unknown:
         check = at_addresses(advice.IF_RUNNING, evidence, unknown)
@@ -106,7 +106,7 @@ def _start_by_hand(evidence: Evidence, silent: Sequence[str], stopped: list[str]
         is_network_suspected = not evidence.answers or evidence.is_heard(unknown[0])
         if is_network_suspected:
             return check
-        return _add_how_to_start(check, evidence, unknown)
+        return _add_how_plainly_silent(check, evidence, unknown)
 
     # All of the servers run, so there is nothing to start.
     if unreached := [name for name in silent if name in evidence.unreached]:
@@ -114,7 +114,7 @@ def _start_by_hand(evidence: Evidence, silent: Sequence[str], stopped: list[str]
     return None
 
 
-def _add_how_to_start(check: Finding, evidence: Evidence, names: Sequence[str]) -> Finding:
+def _add_how_plainly_silent(check: Finding, evidence: Evidence, names: Sequence[str]) -> Finding:
     """Combine the advice in `check` with the advice to start the servers in `names`.
 
     A `raftudp serve` command is offered only if the server's data is not needed. The data directory

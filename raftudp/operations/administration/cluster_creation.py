@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Sequence
 from typing import Final, NamedTuple
 
+from raftudp.client.calls import status_answers
 from raftudp.client.same_replica import ReplicaAddress
 from raftudp.common.sentences import Names, listed
 from raftudp.core.consensus.vocabulary import FIRST_EPOCH, Cluster, Member, Membership
@@ -236,7 +237,11 @@ class _Creation(AdministrativeCommand):
 
         cluster = best[0].cluster
         members = best[0].membership.members
-        asked = {**answers, **self._ask([(member.name, member.address) for member in members])}
+
+        # `_ask` would blame the user's list if another name answers at a member's address.
+        addresses = [member.address for member in members]
+        outcomes = self._replicas.ask_status(addresses, timeout=ASK_TIMEOUT_S)
+        asked = answers | {answer.name: answer for answer in status_answers(outcomes).values()}
         told = [asked[member.name] for member in members if member.name in asked]
         instances = {answer.name: answer.instance_id for answer in told}
 
@@ -452,6 +457,8 @@ class _Creation(AdministrativeCommand):
             known = self._evidence_of_known(answers, content)
             if moved := has_moved(known, self._site):
                 raise FoundingError(str(moved))
+            if known.foreign:  # otherwise the advice would list the other cluster's address
+                evidence = known
 
         self._check(evidence, Init(self._site))
         assert content.state is not MarkerState.RECOVERING, "only `recover` finishes a recovery"

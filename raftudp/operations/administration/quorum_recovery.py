@@ -20,9 +20,10 @@ from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
 from raftudp.client.same_replica import ReplicaAddress
+from raftudp.common.sentences import Names
 from raftudp.core.consensus.vocabulary import Cluster, Member, Membership
 from raftudp.diagnosis import advice
-from raftudp.diagnosis.cluster_rules.silent_servers import about_namesakes
+from raftudp.diagnosis.cluster_rules.silent_servers import about_namesakes, plainly_silent
 from raftudp.diagnosis.evidence import Evidence, log_end
 from raftudp.diagnosis.places import Prompt
 from raftudp.diagnosis.plan_rules import find_objection
@@ -257,17 +258,14 @@ class _Recovery(AdministrativeCommand):
             lines.append(note)
 
         heard = evidence.still_heard(evidence.silent)
-        for name in evidence.silent:
-            if (address := evidence.addresses[name]) in evidence.foreign:
-                hint = advice.HINT_FOREIGN.format(address=address)
-                lines.append(f"- {name} counts as silent: {hint}, and is not changed.")
-                continue
-
+        for name in plainly_silent(evidence, evidence.silent):
             runs = ", but still runs: another server hears it" if name in heard else ""
             lines.append(
                 f"- {name} does not answer{runs}. When it reaches {mine.name}, it gives up its old"
                 " data."
             )
+        if evidence.foreign:
+            lines.append(str(advice.FOREIGN.found(addresses=Names(evidence.foreign))))
         if heard:
             lines.append("Check the firewalls first. The recovery may not be necessary.")
 
@@ -285,11 +283,9 @@ class _Recovery(AdministrativeCommand):
         if self._places.prompt is Prompt.SHELL_OF_UP:
             return ()
 
-        # Another process runs under the name of a namesake, or at a foreign address.
         evidence = self._surveyed
-        others = {*evidence.namesakes, *evidence.foreign}
         warnings = []
-        if names := [name for name in silent if name not in others]:
+        if names := plainly_silent(evidence, silent):
             warnings.append(advice.STAY_OFF.found(servers=names, survivor=self._survivor))
         if doubtful := about_namesakes(advice.STAY_OFF_IF_OTHER, evidence, self._survivor):
             warnings.append(doubtful)

@@ -6,7 +6,6 @@ All commands must find the same servers there, and a diagnosis must only look at
 from __future__ import annotations
 
 import asyncio
-import os
 import re
 import shlex
 import socket
@@ -156,7 +155,7 @@ def servers_in(error: object) -> list[set[str]]:
 
 
 def open_files() -> set[str]:
-    return set(os.listdir("/dev/fd"))  # noqa: PTH208
+    return {path.name for path in Path("/dev/fd").iterdir()}
 
 
 def test_status_does_not_redirect_the_shell(replaced: Neighbours) -> None:
