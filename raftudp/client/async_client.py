@@ -772,11 +772,10 @@ class AsyncClient(ClientBase):
         self._require_open()
         return self._link
 
-    async def _raftudp_ask_apart(self, questions: TimedQuestions) -> dict[str, Value | ClientError]:
-        link = self._raftudp_link
-        async with AsyncClient(link.servers, key=link.key_text) as separate:
-            separate._link.session.address_requests.waits_for_dns = False
-            return await separate._ask_servers(questions)
+    def _raftudp_separate(self) -> AsyncClient:
+        separate = AsyncClient.__new__(AsyncClient)
+        separate._raftudp_open(partial(self._raftudp_link.separate))
+        return separate
 
     async def _ask_servers(self, questions: TimedQuestions) -> dict[str, Value | ClientError]:
         self._require_open()

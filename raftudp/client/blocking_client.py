@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from datetime import timedelta
+from functools import partial
 from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 
 from raftudp.client import calls, methods
@@ -37,7 +38,6 @@ from raftudp.client.locks.thread_keeper import ThreadKeeper
 from raftudp.client.low_level_methods import LowLevelMethods
 from raftudp.client.queues.job_queue import JobQueue
 from raftudp.client.queues.queue_keys import QueueKeys
-from raftudp.client.requests import TimedQuestions
 from raftudp.client.results import (
     Administered,
     Deleted,
@@ -51,7 +51,6 @@ from raftudp.client.results import (
     ServerReport,
     Swapped,
     Transacted,
-    Value,
     Written,
 )
 from raftudp.client.typed.view import TypedView
@@ -776,11 +775,10 @@ class Client(LowLevelMethods):
     def _raftudp_link(self) -> Link:
         return self._thread.link
 
-    async def _raftudp_ask_apart(self, questions: TimedQuestions) -> dict[str, Value | ClientError]:
-        link = self._raftudp_link
-        with Client(link.servers, key=link.key_text) as separate:
-            separate._raftudp_link.session.address_requests.waits_for_dns = False
-            return await separate._ask_servers(questions)
+    def _raftudp_separate(self) -> Client:
+        separate = Client.__new__(Client)
+        separate._raftudp_open(partial(self._raftudp_link.separate))
+        return separate
 
     async def _raftudp_sleep(self, seconds: float) -> None:
         time.sleep(seconds)

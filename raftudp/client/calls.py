@@ -351,6 +351,15 @@ def status_answers(outcomes: Mapping[str, Reported | ClientError]) -> dict[str, 
     return {at: each.answer for at, each in outcomes.items() if isinstance(each, Reported)}
 
 
+def status_outcomes(
+    outcomes: Mapping[str, Reported | ClientError],
+) -> dict[str, StatusAnswer | ClientError]:
+    """The results of `ask_status`, with each answer unpacked."""
+    return {
+        at: each.answer if isinstance(each, Reported) else each for at, each in outcomes.items()
+    }
+
+
 def reported(outcomes: Mapping[str, Value | ClientError]) -> dict[str, Reported | ClientError]:
     """Convert the outcomes of status requests to the result of `Client.ask_status`."""
     return {

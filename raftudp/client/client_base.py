@@ -54,6 +54,7 @@ class ClientBase(NotCopied):
     list: Overridable[Items]
     watch: Callable[..., Any]
     lease: Callable[..., Any]
+    close: Overridable[None]
     delete: Overridable[Deleted]
     compare_and_set: Overridable[Swapped]
     _raftudp_up: FollowedUp | None = None
@@ -97,7 +98,10 @@ class ClientBase(NotCopied):
         if servers is None:
             key, (servers, key_file, marker) = self._raftudp_find(key, key_file, marker)
         self._places = places_of(marker, key_file)._replace(is_found_up=bool(self._raftudp_up))
-        self._open_link = partial(Link, servers, key, self._places, on_recovery=on_recovery)
+        self._raftudp_open(partial(Link, servers, key, self._places, on_recovery=on_recovery))
+
+    def _raftudp_open(self, open_link: partial[Link]) -> None:
+        self._open_link = open_link
         self._own_locks = OwnLocks()
         self._raftudp_work: set[Any] = set()
         """The running calls of a queue's `work`, which `close` must end first."""
@@ -180,9 +184,9 @@ class ClientBase(NotCopied):
         """Send each server its request concurrently, and return the outcomes by server."""
 
     @abstractmethod
-    async def _raftudp_ask_apart(self, questions: TimedQuestions) -> dict[str, Value | ClientError]:
-        """Like `_ask_servers`, but through a new client that is closed afterwards. It has the same
-        servers, which can resolve names for it. It is never an instance of a user's subclass.
+    def _raftudp_separate(self) -> ClientBase:
+        """Create a client for one round of questions to unlisted servers: see `Link.separate`. It
+        is never an instance of a user's subclass. Raises OSError.
         """
 
     @property

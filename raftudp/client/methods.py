@@ -58,8 +58,8 @@ from raftudp.core.store.commands import Delete, Transaction
 from raftudp.core.store.keys.commands import DeletePrefix
 from raftudp.core.store.keys.items import Item
 from raftudp.diagnosis.evidence import Evidence
-from raftudp.diagnosis.reports import Explanation
-from raftudp.errors import ClientError, InvalidRequest, LeaseNotFound
+from raftudp.diagnosis.reports import Explanation, is_foreign_error
+from raftudp.errors import ClientError, InvalidRequest, LeaseNotFound, NotDone
 from raftudp.feature_level import FLOOR
 from raftudp.formats.wire.admin_messages import (
     DiagnosisAnswer,
@@ -442,7 +442,25 @@ async def _ask(client: ClientBase, questions: TimedQuestions) -> dict[str, Value
 
     outcomes = await client._ask_servers(own)
     if others:
-        outcomes |= await client._raftudp_ask_apart(others)
+        outcomes |= await _ask_separately(client, others)
+    return client._directory.without_foreign(outcomes)
+
+
+async def _ask_separately(
+    client: ClientBase, questions: TimedQuestions
+) -> dict[str, Value | ClientError]:
+    """Ask through a new client, which is closed afterwards."""
+    link = client._raftudp_link
+    try:
+        separate = client._raftudp_separate()
+    except OSError as error:
+        raise ClientError(f"can't open a socket to ask further servers: {error}") from error
+
+    try:
+        outcomes = await separate._ask_servers(questions)
+        link.keep_addresses(separate._raftudp_link, outcomes)
+    finally:
+        await awaited(separate.close())
     return outcomes
 
 
@@ -452,8 +470,6 @@ async def status(client: ClientBase, *, timeout: float | None) -> list[ServerRep
     outcomes: dict[str, Value | ClientError] = {}
     while questions := client._directory.questions(outcomes, timeout_s):
         answered = await _ask(client, questions)
-        if outcomes:  # the first round asks the listed servers
-            answered = client._directory.without_foreign(answered, outcomes, client._cluster())
         client._directory.learn(answered)
         outcomes |= answered
     return client._directory.report(outcomes)
@@ -555,9 +571,9 @@ async def survey(
             evidence = await explanation.with_reports(evidence, reader)
         return await awaited(run_slow(partial(explanation.completed, evidence)))
 
-    async def ask(addresses: list[str]) -> Mapping[str, StatusAnswer]:
+    async def ask(addresses: list[str]) -> Mapping[str, StatusAnswer | ClientError]:
         outcomes = await call_override(client, ask_status, _is_status, addresses, timeout=timeout_s)
-        return calls.status_answers(outcomes)
+        return calls.status_outcomes(outcomes)
 
     # Servers that answer, but know no working leader, may be the remains of a moved cluster.
     listed = await with_details(asked)
@@ -695,8 +711,18 @@ async def _find(
     if client._directory.address_of(server) is None:
         await wait_for_answer(client, timeout_s)
     address = client._directory.require_address(server, is_change=is_change)
+    if isinstance(address, ReplicaAddress) and not client._raftudp_link.knows(address):
+        await _require_own_cluster(client, address, min(STATUS_TIMEOUT_S, timeout_s / 4))
+
     left_s = timeout_s - (monotonic_us() - began_us) / 1_000_000
     return address, max(left_s, min(STATUS_TIMEOUT_S, timeout_s / 4))
+
+
+async def _require_own_cluster(client: ClientBase, address: str, timeout_s: float) -> None:
+    """Raise NotDone if another cluster answers at the unlisted address of a member."""
+    outcomes = await _ask(client, _to_each(address, Status(0), timeout_s))
+    if is_foreign_error(outcome := outcomes[address]):
+        raise NotDone(f"not done: {outcome}")
 
 
 def _to_each(servers: Iterable[str], message: Request, timeout_s: float) -> TimedQuestions:

@@ -587,7 +587,7 @@ NAMESAKES = Case(
     "{servers} {servers:answers at another address|answer at other addresses} than {addresses}, and"
     " may be the same {addresses:machine|machines}.",
     "If so, --gone is right for {addresses}, and nothing has to be switched off. Otherwise start"
-    " the {addresses:machine with that address|machines with these addresses}.",
+    " the other {addresses:machine, if it still has its|machines, if they still have their} data.",
 )
 FORMER_ADDRESSES = Case(
     "",

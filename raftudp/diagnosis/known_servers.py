@@ -10,19 +10,20 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import replace
 
 from raftudp.diagnosis.evidence import Evidence
-from raftudp.diagnosis.reports import ServerReport, failure_report, is_foreign
+from raftudp.diagnosis.reports import ServerReport, failure_report, is_foreign, is_foreign_error
+from raftudp.errors import ClientError
 from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.system.network.addresses import is_short_form
 
 
 async def with_known_servers(
     evidence: Evidence,
-    ask: Callable[[list[str]], Awaitable[Mapping[str, StatusAnswer]]],
+    ask: Callable[[list[str]], Awaitable[Mapping[str, StatusAnswer | ClientError]]],
     also: Iterable[tuple[str, str]] = (),
 ) -> Evidence:
     """Return `evidence`, which has the user's list and the marker file, with all known servers.
 
-    `ask` returns the status of those addresses that answer. `also` has the names and addresses of
+    `ask` returns the status or an error for each address. `also` has the names and addresses of
     further servers to ask. An unlisted address at which another cluster answers counts as silent.
     """
     marker = evidence.marker
@@ -32,10 +33,14 @@ async def with_known_servers(
     known = _KnownServers(evidence.reports, [*marker.servers, *also])
     foreign = list(evidence.foreign)
     while unasked := known.unasked():
-        answers = await ask(list(unasked))
-        foreign += [at for at, answer in answers.items() if is_foreign(answer, clusters)]
+        outcomes = await ask(list(unasked))
         for address, name in unasked.items():
-            known.add(address, name, None if address in foreign else answers.get(address))
+            outcome = outcomes[address]
+            answer = outcome if isinstance(outcome, StatusAnswer) else None
+            if is_foreign_error(outcome) or (answer and is_foreign(answer, clusters)):
+                foreign.append(address)
+                answer = None
+            known.add(address, name, answer)
 
     return replace(
         evidence,

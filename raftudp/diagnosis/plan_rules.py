@@ -111,7 +111,9 @@ def _init_after_loss(evidence: Evidence, site: Site) -> Finding | None:
         return _unchanged(elsewhere)
 
     if marker.state is not MarkerState.CREATING:  # otherwise it had no clients, and has no data
-        silent = silent or evidence.may_have_data
+        # Only a member that answers at a listed address need not answer at its old one.
+        unlisted = set(evidence.namesakes.values()) - dict(site.servers).keys() - evidence.gone
+        silent = silent or [*evidence.may_have_data, *sorted(unlisted)]
     if not silent:
         return None
 

@@ -60,6 +60,11 @@ def is_foreign(answer: StatusAnswer, ours: Iterable[Cluster | None]) -> bool:
     return bool(our_ids) and answer.cluster is not None and answer.cluster.cluster_id not in our_ids
 
 
+def is_foreign_error(outcome: object) -> bool:
+    """Whether the outcome of a status request says that another cluster has answered."""
+    return isinstance(outcome, NoAnswer) and outcome.reason == FOREIGN_CAUSE
+
+
 def send_errors_of(reports: Iterable[ServerReport]) -> dict[str, str]:
     """The kernel's error for each server to which no datagram could be sent, by address."""
     return {

@@ -7,7 +7,8 @@ import pytest
 from raftudp.client.requests import Get
 from raftudp.client.results import Found, Written
 from raftudp.client.session.member_discovery import ENOUGH_SERVERS
-from raftudp.client.session.roster import UNANSWERED_MAXIMUM, Roster
+from raftudp.client.session.roster import UNANSWERED_MAXIMUM, AnswerSource, Roster
+from raftudp.core.consensus.vocabulary import Cluster, ServerId
 from raftudp.core.store.commands import Put
 from raftudp.errors import NoAnswer
 from raftudp.formats.wire.client_messages import (
@@ -243,3 +244,18 @@ def test_members_that_are_down_are_asked_rarely() -> None:
 
     world.change("ss-1", "ss-2", is_up=True)
     expect(world.ask(Get(b"a"), 6 * SECOND), Found)
+
+
+def test_a_new_client_does_not_adopt_another_cluster_at_a_members_address() -> None:
+    """The listed server has no leader, and may lose its data."""
+    ours = Cluster(b"o" * 16, 1, bytes(16))
+    roster = Roster(("listed:1",))
+
+    def admits(address: str, cluster: Cluster | None) -> bool:
+        source = AnswerSource(address, ServerId(address, b""), b"", cluster)
+        return roster.admit(source, roster.server_at(address), 0)
+
+    assert admits("listed:1", ours) and admits("listed:1", None)
+
+    assert not admits("member:1", ours._replace(cluster_id=b"x" * 16))
+    assert admits("member:1", ours._replace(epoch=2))

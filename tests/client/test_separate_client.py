@@ -5,22 +5,24 @@ from __future__ import annotations
 import asyncio
 import inspect
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from raftudp import AsyncClient, Client
+from raftudp import AsyncClient, Client, NoAnswer, NotDone
 from raftudp.client.client_base import ClientBase
 from raftudp.client.requests import TimedQuestions
 from raftudp.core.consensus.vocabulary import Cluster, Membership
 from raftudp.formats.wire.client_messages import Status
+from raftudp.formats.wire.keys import KeyRing
 from tests.operations.administration.fake_servers import Server
 
 LISTED = "127.0.0.1:1"
 MEMBER = "127.0.0.1:2"
 STRANGER = "127.0.0.1:3"
-KEY = "ab" * 32
+KEYS = f"{'ab' * 32}\n{'cd' * 32}\n"
 Done = Callable[[Any], Any]
 
 
@@ -40,7 +42,8 @@ class Network:
         for (message, address), _ in questions:
             self.asked.append((client, address))
             if isinstance(message, Status):
-                outcomes[address] = self.servers[address].status()
+                server = self.servers[address]
+                outcomes[address] = server.status() if server.is_up else NoAnswer("no", "silent")
         return outcomes
 
     def askers_of(self, address: str) -> list[ClientBase]:
@@ -70,7 +73,7 @@ def done() -> Iterator[Done]:
 def client(request: pytest.FixtureRequest, done: Done, tmp_path: Path) -> Iterator[Any]:
     """A client of a user's subclass, which can no longer read its key file."""
     key_file = tmp_path / "key"
-    key_file.write_text(KEY)
+    key_file.write_text(KEYS)
     subclass = type("Own", (request.param,), {})
     client = subclass([LISTED], key_file=key_file)
     key_file.unlink()
@@ -98,8 +101,9 @@ def test_a_separate_client_asks_unlisted_addresses(
 
     assert set(network.askers_of(LISTED)) == {client}
     assert {type(asker) for asker in network.askers_of(MEMBER)} == set(type(client).__bases__)
+    key_ids = KeyRing.parse(KEYS).key_ids_hex()
     for link in links:
-        assert link.servers == [LISTED] and link.key_text.strip() == KEY
+        assert link.servers == [LISTED] and link._keys.ring.key_ids_hex() == key_ids
         assert not link.session.address_requests.waits_for_dns
         assert link.socket.fileno() == -1
 
@@ -117,6 +121,29 @@ def test_another_cluster_at_a_members_address_is_not_followed(
     assert report[:3] == (MEMBER, "ss-1", None)
     assert (report.cause, report.error) == ("other-cluster", f"another cluster answers at {MEMBER}")
     assert not network.askers_of(STRANGER)
+
+    network.servers[LISTED].stop()
+    assert done(client.status())[1] == report
+    assert done(client.ask_status([MEMBER], timeout=1))[MEMBER].reason == "other-cluster"
+    for call in (client.stop, client.store):
+        with pytest.raises(NotDone, match="another cluster answers"):
+            done(call("ss-1"))
+
+
+def test_a_separate_client_needs_no_lookup_while_servers_answer(client: Any) -> None:
+    link = client._link if isinstance(client, AsyncClient) else client._raftudp_link
+    known = {"listed.invalid:1": ("127.0.0.1", 1), "member.invalid:2": ("127.0.0.1", 2)}
+    link._addresses.assume({"listed.invalid:1": known["listed.invalid:1"]})
+
+    def next_addresses(outcome: object) -> dict[str, object]:
+        with closing(link.separate(print)) as first:
+            first._addresses.assume(known)
+            link.keep_addresses(first, {"member.invalid:2": outcome})
+        with closing(link.separate(print)) as second:
+            return second._addresses.in_use()
+
+    assert next_addresses("an answer") == known
+    assert next_addresses(NoAnswer("no", "silent")).keys() == {"listed.invalid:1"}
 
 
 def test_a_member_of_a_later_recovery_epoch_is_not_foreign(

@@ -9,7 +9,7 @@ from __future__ import annotations
 import encodings.idna  # noqa: F401  # or the resolver's thread would import it
 import logging
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from random import Random
 from typing import Final
@@ -28,8 +28,8 @@ from raftudp.common.clock import monotonic_us
 from raftudp.core.congestion.path import NEVER
 from raftudp.core.congestion.runs import Run, split_segments
 from raftudp.core.consensus.vocabulary import Cluster, ServerId
-from raftudp.diagnosis.places import Places
-from raftudp.errors import NotDone, RemoteError
+from raftudp.diagnosis.places import NOWHERE, Places
+from raftudp.errors import ClientError, NotDone, RemoteError
 from raftudp.formats.wire.batches import decrypt_batch, encrypt_requests
 from raftudp.formats.wire.client_messages import (
     PROBE,
@@ -133,13 +133,15 @@ class Link:
         on_recovery: Callable[[int], None],
         *,
         inherited: Link | None = None,
+        addresses: Mapping[str, SocketAddress] | None = None,
     ) -> None:
         """Open the socket and create the session. Raises ConfigurationError. `places` has the key
         file, and is used in the commands that errors recommend. `wake` is called from another
         thread when `turn` must be called. `on_recovery` is called within `turn`.
 
         `inherited` is the link of the parent process. Its shared keys are used, because a worker
-        often runs as a user who can't read the key file.
+        often runs as a user who can't read the key file. `addresses` has the IP addresses of
+        servers whose names need no lookup while they answer.
         """
         reuse_large_blocks()
         self._keys: ClientKeys = (
@@ -176,6 +178,9 @@ class Link:
         self.socket = _open_socket()
         self.socket.use_gro()
         self._addresses = ServerAddresses(look_up_for(self.socket.family), wake, _start_look_up)
+        self._addresses.assume(addresses or {})
+        self._separate_addresses: dict[str, SocketAddress] = {}
+        """The addresses at which unlisted servers have answered a `separate` link."""
 
         self.session.roster.resolution_problem = self._addresses.resolution_problem
         self.session.roster.aliases_of = self._addresses.aliases_of
@@ -198,10 +203,31 @@ class Link:
         """The cluster that answered, in its recovery epoch. None before the first answer."""
         return self.session.roster.cluster
 
-    @property
-    def key_text(self) -> str | None:
-        """The present keys, for another client. The key file may no longer be readable."""
-        return None if self._keys.ring is None else self._keys.ring.text()
+    def separate(self, wake: Callable[[], None]) -> Link:
+        """Open a link for one round of questions to servers that this session must not get to know.
+
+        It has the same servers, because they can resolve names for it. It gets the present keys,
+        because the key file may no longer be readable, and the known addresses, because it has no
+        time to wait for DNS.
+        """
+        ring = self._keys.ring
+        key = None if ring is None else ring.text()
+        addresses = self._separate_addresses | self._addresses.in_use()
+
+        link = Link(self.servers, key, NOWHERE, wake, lambda _epoch: None, addresses=addresses)
+        link.session.address_requests.waits_for_dns = False
+        return link
+
+    def keep_addresses(self, separate: Link, outcomes: Mapping[str, object]) -> None:
+        """Keep the addresses at which servers have answered a separate link, for the next one. The
+        name of a silent server is resolved again, because it may have moved.
+        """
+        used = separate._addresses.in_use()
+        for server, outcome in outcomes.items():
+            if server in used and not isinstance(outcome, ClientError):
+                self._separate_addresses[server] = used[server]
+            else:
+                self._separate_addresses.pop(server, None)
 
     def knows(self, server: str) -> bool:
         """Whether the session has this `HOST:PORT` among the servers for its reads and writes."""

@@ -33,6 +33,8 @@ class Directory:
         """
         self._answered_as: dict[str, str] = {}
         """The name of the replica that last answered, by configured address."""
+        self._clusters: dict[str, Cluster] = {}
+        """The cluster that last answered, by configured address."""
         self._members: Sequence[Member] = ()
         """The member list of the latest answer that had one."""
         self._silent: set[str] = set()
@@ -52,25 +54,17 @@ class Directory:
         ]
 
     def without_foreign(
-        self,
-        outcomes: Mapping[str, Value | ClientError],
-        earlier: Mapping[str, Value | ClientError],
-        used: Cluster | None,
+        self, outcomes: Mapping[str, Value | ClientError]
     ) -> dict[str, Value | ClientError]:
-        """Return the `outcomes` of unlisted addresses, with an error where another cluster answers.
-
-        The right cluster is that of the listed servers in `earlier`. If none of them has data, it
-        is the cluster that the client has `used`.
+        """Return `outcomes` with an error for each unlisted address of a member at which another
+        cluster answers than that of the listed servers.
         """
-        listed = (earlier.get(server) for server in self.servers)
-        ours = [each.cluster for each in listed if isinstance(each, StatusAnswer) and each.cluster]
-
         checked = dict(outcomes)
         for address, outcome in outcomes.items():
-            if isinstance(outcome, StatusAnswer) and is_foreign(outcome, ours or [used]):
-                error = NoAnswer(HINT_FOREIGN.format(address=address), FOREIGN_CAUSE)
-                error.finding = Finding(FOREIGN_CAUSE, str(error))
-                checked[address] = error
+            is_members = address not in self.servers and self.name_of(address) is not None
+            if is_members and isinstance(outcome, StatusAnswer):
+                if is_foreign(outcome, self._clusters.values()):
+                    checked[address] = _foreign_error(address)
         return checked
 
     def learn(self, outcomes: Mapping[str, Value | ClientError]) -> None:
@@ -103,6 +97,8 @@ class Directory:
             self._addresses.setdefault(answer.name, server)
         if server in self.servers:
             self._answered_as[server] = answer.name
+            if answer.cluster is not None:
+                self._clusters[server] = answer.cluster
 
         for member in members:
             known = self._addresses.get(member.name, "")
@@ -207,6 +203,12 @@ class Directory:
 def address_of_sender(report: ServerReport) -> ReplicaAddress:
     """The address for further requests to the replica that answered in `report`."""
     return ReplicaAddress(report.server, report.answer.name if report.answer else "")
+
+
+def _foreign_error(address: str) -> NoAnswer:
+    error = NoAnswer(HINT_FOREIGN.format(address=address), FOREIGN_CAUSE)
+    error.finding = Finding(FOREIGN_CAUSE, str(error))
+    return error
 
 
 def _aliases_in(outcome: Value | ClientError) -> frozenset[str]:

@@ -167,6 +167,8 @@ class Roster:
         sets it.
         """
 
+        self._listed_clusters: dict[str, bytes] = {}
+        """The cluster ID that each configured server named last, until the session adopts one."""
         self._is_lost = False
         """Whether a server has reported that all data of the cluster is lost. Only an administrator
         can create another cluster then.
@@ -215,6 +217,9 @@ class Roster:
         Answers from another cluster, or from an epoch older than one already seen, are rejected:
         they are out of date (raftudp/client/README.md#recovery-epochs-and-lost-quorums).
         """
+        if self.cluster is None and server is not None and self._is_stranger(server, source):
+            return False
+
         refusal = self._refusal_of(source.cluster)
         if server is not None:
             server.answered_us = now_us
@@ -228,6 +233,18 @@ class Roster:
             if refusal is not None:
                 self._note(server, refusal)
         return refusal is None
+
+    def _is_stranger(self, server: KnownServer, source: AnswerSource) -> bool:
+        """Whether an unlisted server belongs to another cluster than the listed ones. It has then
+        taken over the address of a member, and counts as silent.
+        """
+        if source.cluster is None:
+            return False
+        if server.configured:
+            self._listed_clusters[server.address] = source.cluster.cluster_id
+
+        ours = self._listed_clusters.values()
+        return bool(ours) and source.cluster.cluster_id not in ours
 
     def note_open(self, cluster: Cluster | None) -> None:
         """Record that a server has reported `cluster` as open to clients. If the session's own

@@ -98,7 +98,7 @@ def _start_by_hand(evidence: Evidence, silent: Sequence[str], stopped: list[str]
     if stopped:
         names = stopped + unknown
         check = at_addresses(advice.IF_ELSEWHERE, evidence, names)
-        return _add_how_plainly_silent(check, evidence, names)
+        return _add_how_to_start(check, evidence, names)
 
     if unknown:
         check = at_addresses(advice.IF_RUNNING, evidence, unknown)
@@ -106,7 +106,7 @@ def _start_by_hand(evidence: Evidence, silent: Sequence[str], stopped: list[str]
         is_network_suspected = not evidence.answers or evidence.is_heard(unknown[0])
         if is_network_suspected:
             return check
-        return _add_how_plainly_silent(check, evidence, unknown)
+        return _add_how_to_start(check, evidence, unknown)
 
     # All of the servers run, so there is nothing to start.
     if unreached := [name for name in silent if name in evidence.unreached]:
@@ -114,7 +114,7 @@ def _start_by_hand(evidence: Evidence, silent: Sequence[str], stopped: list[str]
     return None
 
 
-def _add_how_plainly_silent(check: Finding, evidence: Evidence, names: Sequence[str]) -> Finding:
+def _add_how_to_start(check: Finding, evidence: Evidence, names: Sequence[str]) -> Finding:
     """Combine the advice in `check` with the advice to start the servers in `names`.
 
     A `raftudp serve` command is offered only if the server's data is not needed. The data directory

@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final, NamedTuple, Protocol, TypeAlias
 
-from raftudp.client.calls import status_answers
+from raftudp.client.calls import status_answers, status_outcomes
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.results import Administered, Reported
 from raftudp.common.clock import monotonic_s
@@ -262,8 +262,8 @@ class AdministrativeCommand:
     ) -> Evidence:
         """Like `_evidence`, but first ask the other known servers, and those in `also`."""
 
-        async def ask(addresses: list[str]) -> Mapping[str, StatusAnswer]:
-            return status_answers(self._replicas.ask_status(addresses, timeout=timeout_s))
+        async def ask(addresses: list[str]) -> Mapping[str, StatusAnswer | ClientError]:
+            return status_outcomes(self._replicas.ask_status(addresses, timeout=timeout_s))
 
         known = run_blocking(with_known_servers, self._listed(answers, marker), ask, also)
         return self._with_diagnoses(known)

@@ -94,11 +94,11 @@ class Confirmed(Exception):
     """Ends a command at its confirmation, whose lines it carries."""
 
 
-def init_after_loss(operator: Operator) -> None:
+def init_after_loss(operator: Operator, names: Sequence[str] = THREE) -> None:
     def confirm(_cluster_id: bytes, lines: Sequence[str]) -> None:
         raise Confirmed(*lines)
 
-    listed = [(name, operator[name].address) for name in THREE]
+    listed = [(name, operator[name].address) for name in names]
     arguments = (listed, operator.marker, operator, operator.settings)
     replace_lost_cluster(*arguments, lost=FIRST.cluster_id, confirm=confirm)
 
@@ -322,6 +322,16 @@ def test_a_total_loss_at_new_addresses_needs_no_declaration(old: Diagnosed) -> N
 
     with pytest.raises(Confirmed, match="host-ss-0:1, host-ss-1:1 and host-ss-2:1"):
         init_after_loss(old)
+
+
+def test_an_unlisted_namesake_does_not_hide_a_member_in_a_total_loss(old: Diagnosed) -> None:
+    """Only the machine of ss-2 has data, and it is switched off."""
+    old["ss-2"].stop()
+    old.by_address[old["ss-1"].address] = Server("ss-2", old["ss-1"].address)
+    replace_machine(old, "ss-1")
+
+    with pytest.raises(FoundingError, match=r"--gone ss-2$"):
+        init_after_loss(old, ["ss-0", "ss-1"])
 
 
 @pytest.mark.parametrize("names", [THREE, ["ss-3", "ss-4", "ss-5"]])

@@ -9,6 +9,7 @@ from dataclasses import replace
 from typing import Final
 
 from raftudp.client.async_client import AsyncClient
+from raftudp.client.inspection.directory import SILENT_TIMEOUT_S
 from raftudp.client.inspection.explanation import ELECTION_S
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.client.methods import survey
@@ -68,7 +69,7 @@ class Monitor:
     async def _new_view(self) -> JsonObject:
         evidence = await self._ask()
         faults = None if self._controls is None else self._controls.faults()
-        evidence = await survey(self._client, evidence, asyncio.to_thread, STATUS_TIMEOUT_S)
+        evidence = await survey(self._client, evidence, asyncio.to_thread, SILENT_TIMEOUT_S)
         now_us = monotonic_us()
         chart = chart_data(self._recorder.events(), list(evidence.addresses), 0, now_us)
         chart["start"] = round(time.time_ns() // 1_000 - monotonic_us(), -4)
