@@ -812,7 +812,8 @@ SEPARATE_COPY = Case(
     "To make a separate copy on purpose, give the empty servers and this command a marker file of"
     " their own that does not exist yet. If they have only a copy of the marker file or its"
     " ConfigMap, delete that copy instead.",
-    "Then restart these servers, and run the command without --after-total-loss.",
+    "Then restart all the empty servers at once, on Kubernetes by deleting their pods. Run the"
+    " command without --after-total-loss.",
 )
 INIT_SILENT = Case(
     "",

@@ -122,7 +122,10 @@ def _find(client: Client, member: str, timeout_s: float) -> tuple[str, StatusAns
             return ReplicaAddress(address, answer.name), answer
     if not names:
         raise _not_made(f"no server answers. Check --servers and --key-file. {_FROM_DIRECTORY}")
-    raise _not_made(f"{member} does not answer, only {', '.join(names)}. {_FROM_DIRECTORY}")
+    raise _not_made(
+        f"{member} does not answer, only {', '.join(names)}. If it runs, check that --servers has"
+        f" it. {_FROM_DIRECTORY}"
+    )
 
 
 class _Received:
