@@ -263,6 +263,7 @@ class AsyncClient(ClientBase):
 
     def _begin_anew(self) -> None:
         self._require_open()
+        self._directory.forget_clusters()
         link = self._open_link(self._wake)
         link.session.terms.is_followed = self._link.session.terms.is_followed
         self._abandon(calls.BEGUN_ANEW)

@@ -115,6 +115,7 @@ class Client(LowLevelMethods):
         self._raftudp_thread.join()
 
     def _begin_anew(self) -> None:
+        self._directory.forget_clusters()
         self._thread.renew(self._open_link(self._thread.wake))
 
     # -- keys and values --------------------------------------------------------------------------

@@ -440,10 +440,18 @@ async def _ask(client: ClientBase, questions: TimedQuestions) -> dict[str, Value
     own = [each for each in questions if link.knows(str(each[0].server))]
     others = [each for each in questions if each not in own]
 
-    outcomes = await client._ask_servers(own)
+    outcomes = await _ask_checked(client, client, own)
     if others:
         outcomes |= await _ask_separately(client, others)
-    return client._directory.without_foreign(outcomes)
+    return outcomes
+
+
+async def _ask_checked(
+    client: ClientBase, asker: ClientBase, questions: TimedQuestions
+) -> dict[str, Value | ClientError]:
+    """Ask through `asker`. An answer of another cluster than that of `client` becomes an error."""
+    outcomes = await asker._ask_servers(questions)
+    return client._directory.without_foreign(outcomes, client._cluster())
 
 
 async def _ask_separately(
@@ -457,7 +465,7 @@ async def _ask_separately(
         raise ClientError(f"can't open a socket to ask further servers: {error}") from error
 
     try:
-        outcomes = await separate._ask_servers(questions)
+        outcomes = await _ask_checked(client, separate, questions)
         link.keep_addresses(separate._raftudp_link, outcomes)
     finally:
         await awaited(separate.close())
@@ -711,7 +719,7 @@ async def _find(
     if client._directory.address_of(server) is None:
         await wait_for_answer(client, timeout_s)
     address = client._directory.require_address(server, is_change=is_change)
-    if isinstance(address, ReplicaAddress) and not client._raftudp_link.knows(address):
+    if isinstance(address, ReplicaAddress) and address not in client._directory.servers:
         await _require_own_cluster(client, address, min(STATUS_TIMEOUT_S, timeout_s / 4))
 
     left_s = timeout_s - (monotonic_us() - began_us) / 1_000_000

@@ -384,6 +384,9 @@ class Evidence:
         """Whether a silent server has a process. None if that is not known."""
         if self.processes is not None:
             return name not in self.processes.stopped
+        if self.addresses[name] in self.foreign:
+            return None  # the process at its address is another one
+
         # A firewall that rejects datagrams looks like a port without a process.
         return name in self.unreached or self.listening.get(self.addresses[name])
 

@@ -125,13 +125,32 @@ def test_another_cluster_at_a_members_address_is_not_followed(
     network.servers[LISTED].stop()
     assert done(client.status())[1] == report
     assert done(client.ask_status([MEMBER], timeout=1))[MEMBER].reason == "other-cluster"
+    client._raftudp_link.session.roster.server_at(MEMBER)  # as a failed write does
     for call in (client.stop, client.store):
         with pytest.raises(NotDone, match="another cluster answers"):
             done(call("ss-1"))
 
 
+@pytest.mark.parametrize("has_used_it", [True, False])
+def test_a_new_cluster_is_not_foreign_once_the_client_follows_it(
+    network: Network, client: Any, done: Done, tmp_path: Path, *, has_used_it: bool
+) -> None:
+    """The only listed server has not answered since a total loss."""
+    done(client.status())
+    network.servers[LISTED].stop()
+    new = network.servers[MEMBER].cluster = Cluster(b"n" * 16, 2, bytes(16))
+
+    if has_used_it:
+        client._raftudp_link.session.roster.cluster = new
+    else:
+        (tmp_path / "key").write_text(KEYS)
+        client.begin_anew()
+
+    assert done(client.status())[1].answer.cluster == new
+
+
 def test_a_separate_client_needs_no_lookup_while_servers_answer(client: Any) -> None:
-    link = client._link if isinstance(client, AsyncClient) else client._raftudp_link
+    link = client._raftudp_link
     known = {"listed.invalid:1": ("127.0.0.1", 1), "member.invalid:2": ("127.0.0.1", 2)}
     link._addresses.assume({"listed.invalid:1": known["listed.invalid:1"]})
 

@@ -54,16 +54,17 @@ class Directory:
         ]
 
     def without_foreign(
-        self, outcomes: Mapping[str, Value | ClientError]
+        self, outcomes: Mapping[str, Value | ClientError], used: Cluster | None
     ) -> dict[str, Value | ClientError]:
         """Return `outcomes` with an error for each unlisted address of a member at which another
-        cluster answers than that of the listed servers.
+        cluster answers than that of the listed servers, or the one that the client has `used`.
         """
+        ours = [*self._clusters.values(), used]
         checked = dict(outcomes)
         for address, outcome in outcomes.items():
             is_members = address not in self.servers and self.name_of(address) is not None
             if is_members and isinstance(outcome, StatusAnswer):
-                if is_foreign(outcome, self._clusters.values()):
+                if is_foreign(outcome, ours):
                     checked[address] = _foreign_error(address)
         return checked
 
@@ -79,6 +80,10 @@ class Directory:
     def expect_silence(self, server: str) -> None:
         """Record that a server was told to stop."""
         self._silent.add(server)
+
+    def forget_clusters(self) -> None:
+        """Accept any cluster again, because a new one has replaced the old one."""
+        self._clusters.clear()
 
     def forget_silence(self) -> None:
         """Give each server the full timeout again."""
