@@ -1,4 +1,4 @@
-"""Runs a user's `async def` function in a task that is cancelled once, and always awaited.
+"""Runs a user's `async def` function in a task of its own, and cancels it when it must end.
 
 The task's own `cancelling()` does not show whether the function was told to end. An
 `asyncio.timeout` in the function raises that count for a while, and before Python 3.13 a failed
@@ -9,14 +9,20 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Final, Generic, TypeVar
 
 SLOW_END_S: Final = 10.0
 """Seconds after which a cancelled function that still runs causes a warning."""
+CLEAN_UP_S: Final = 60.0
+"""Seconds after which a cancelled function that still runs is cancelled again, if its lock or job
+is lost. This leaves room for a clean-up with the usual timeouts of 10 or 30 seconds.
+"""
+CANCEL_AGAIN_S: Final = 1.0
+"""Seconds between two further cancellations."""
 _STILL_RUNS: Final = (
     "a function still runs %g s after it was cancelled. It may have swallowed the CancelledError,"
-    " as a failing TaskGroup does before Python 3.13: %r"
+    " or replaced it by another error: %r"
 )
 _LOG: Final = logging.getLogger(__name__)
 
@@ -26,9 +32,20 @@ T = TypeVar("T")
 class FunctionTask(Generic[T]):
     """One call of a user's function: that of a leader, a job, or a mirror's `on_change`."""
 
-    def __init__(self, started: Awaitable[T]) -> None:
+    def __init__(self, started: Awaitable[T], left_s: Callable[[], float] | None = None) -> None:
+        """Start the call. `left_s` returns for how long its lock or job is still held. It is None
+        if the function holds nothing. The caller must call `wait` next.
+        """
+        # Only a shutdown cancels this task. `until` can't show that: it may have a timeout.
+        # It comes first, because an eager task can begin a shutdown as soon as it is created.
+        idle = asyncio.create_task(asyncio.Event().wait())
+        self._helpers: list[asyncio.Task[object]] = [idle]
+        self._caller = asyncio.current_task()
+
         self.task: Final = asyncio.ensure_future(started)
+        self._left_s = left_s
         self._was_told_to_end = False
+        self._timer: asyncio.TimerHandle | None = None
 
     @property
     def has_succeeded(self) -> bool:
@@ -37,36 +54,78 @@ class FunctionTask(Generic[T]):
             return False
         return not self.task.cancelled() and self.task.exception() is None
 
+    def cancel_at_expiry(self) -> None:
+        """Cancel the function as soon as `left_s` is over.
+
+        After a pause of the process, a timer does that before the function wakes. A task that waits
+        for the loss would need several turns of the loop, in which the function would go on.
+        """
+        assert self._left_s is not None, "only a lock or job can expire"
+        if left_s := self._left_s():
+            self._set_timer(left_s, self.cancel_at_expiry)
+        else:
+            self._cancel_once()
+
     async def wait(self, until: Coroutine[Any, Any, object] | None = None) -> None:
         """Wait for the end of the function. Cancel it if `until` ends first, or if the calling task
         is cancelled. Even then it is awaited, because the caller releases its lock or job next.
         """
-        # Only a shutdown cancels this task. `until` can't show that: it may have a timeout.
-        idle = asyncio.create_task(asyncio.Event().wait())
-        helpers: list[asyncio.Task[object]] = [idle]
         if until is not None:
-            helpers.append(asyncio.create_task(until))
+            self._helpers.append(asyncio.create_task(until))
 
         try:
-            await asyncio.wait([self.task, *helpers], return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait([self.task, *self._helpers], return_when=asyncio.FIRST_COMPLETED)
         finally:
-            # A shutdown cancels all tasks. A second cancellation would interrupt the clean-up.
-            tasks = [asyncio.current_task(), self.task, *helpers]
-            is_shutdown = all(_is_cancelling(task) for task in tasks)
-            self._was_told_to_end = is_shutdown or self.task.cancel()
+            # A function that a shutdown has spared may be running that shutdown, and waiting for
+            # the caller. The caller need not wait in turn if it has nothing to release.
+            is_spared = self._is_shutdown and not _is_cancelling(self.task)
+            is_awaited = self._left_s is not None or not is_spared
+            if is_awaited:
+                self._cancel_once()
 
-            for helper in helpers:
+            self._cancel_timer()
+            for helper in self._helpers:
                 helper.cancel()
-            if not self.task.done():
+            if is_awaited and not self.task.done():
                 await self._wait_after_cancellation()
+
+    @property
+    def _is_shutdown(self) -> bool:
+        """Whether the caller and its helpers were cancelled from outside."""
+        return all(_is_cancelling(task) for task in (self._caller, *self._helpers))
+
+    def _cancel_once(self) -> None:
+        if self._was_told_to_end:
+            return
+
+        # A shutdown cancels all tasks. A second cancellation would interrupt the clean-up.
+        is_cancelled = self._is_shutdown and _is_cancelling(self.task)
+        self._was_told_to_end = is_cancelled or self.task.cancel()
+
+    def _cancel_again(self) -> None:
+        """Cancel the function each second, from the time at which its lock or job is lost. Correct
+        programs can lose a cancellation, and would then go on beside the next holder.
+        """
+        if self._left_s is not None and not self._left_s():
+            self.task.cancel()
+        self._set_timer(CANCEL_AGAIN_S, self._cancel_again)
 
     async def _wait_after_cancellation(self) -> None:
         loop = asyncio.get_running_loop()
         warning = loop.call_later(SLOW_END_S, _LOG.warning, _STILL_RUNS, SLOW_END_S, self.task)
+        self._set_timer(CLEAN_UP_S, self._cancel_again)
         try:
             await wait_for_end(self.task)
         finally:
             warning.cancel()
+            self._cancel_timer()
+
+    def _set_timer(self, seconds: float, callback: Callable[[], None]) -> None:
+        self._timer = asyncio.get_running_loop().call_later(seconds, callback)
+
+    def _cancel_timer(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
 
 
 def _is_cancelling(task: object) -> bool:

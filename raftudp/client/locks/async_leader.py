@@ -43,12 +43,15 @@ async def run_as_leader_async(
                 " `Client.run_as_leader`"
             )
 
-        call = FunctionTask(started)
+        call = FunctionTask(started, lambda: held.left_s)
+        call.cancel_at_expiry()
         await call.wait(until=held.lost.wait())
         if call.task.cancelled() and held.lost.is_set():
             return None
         return call.task.result()
 
+    if lock.is_client_closed:
+        await asyncio.sleep(0)  # otherwise a loop around this call would stop the event loop
     return await until_terminated(lambda: _AsyncCandidate(lock).lead(work))
 
 

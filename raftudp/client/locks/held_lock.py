@@ -5,6 +5,7 @@ either client. See also `async_lock`.
 from __future__ import annotations
 
 import inspect
+import sys
 import threading
 from collections.abc import Awaitable, Callable, Mapping
 from datetime import timedelta
@@ -72,6 +73,14 @@ class NotHeld(ClientError, AttributeError):
 
 class HeldByParent(LockLost, AttributeError):
     """A forked process used its parent's lock. This is an AttributeError, as `NotHeld` is."""
+
+
+def interruption() -> BaseException | None:
+    """The cancellation, Ctrl-C or exit that the caller is handling, as in a `finally` clause, or
+    None. `release` must not replace it by `LockLost`, which an `except Exception` would catch.
+    """
+    error = sys.exception()
+    return None if isinstance(error, Exception) else error
 
 
 class _Validity(NotCopied):
@@ -465,13 +474,14 @@ class Lock(LockObject[ThreadKeeper, Held]):
         return run_blocking(self._guard.run_acquire, call, previous, attempt)
 
     def release(self) -> None:
-        """Release the lock after `acquire`. Raises `LockLost` if it was lost before.
+        """Release the lock after `acquire`. Raises `LockLost` if it was lost before, unless that
+        would replace a cancellation, Ctrl-C or an exit.
 
         Any thread may release it, except a caller whose own `acquire` has failed, by an error or
         with False.
         """
         if self._guard.may_release(inspect.currentframe()):
-            self.__exit__(None, None)
+            self.__exit__(None, interruption())
 
     async def _enter(self, who: LockUser, timeout: float | None) -> Held:
         return self._enter_blocking(who, timeout)

@@ -174,7 +174,7 @@ class _Worker(QueueWorker[AsyncLease, T]):
                     " use `Client`"
                 )
 
-            running = FunctionTask(started)
+            running = FunctionTask(started, lambda: lease.left_s)
             task = self._task = running.task
             try:
                 await running.wait(until=self._wait_for_loss(job, task))

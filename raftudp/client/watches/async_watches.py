@@ -85,6 +85,7 @@ class AsyncWatch(WatchState):
 
     async def _ask(self, operation: WatchStep) -> Value | ClientError:
         if self._key.is_closed:
+            await asyncio.sleep(0)  # otherwise a loop around `read` would stop the event loop
             return ClientError(calls.CLOSED)
 
         asked = asyncio.ensure_future(self._result_of(operation, self._timeout_s))

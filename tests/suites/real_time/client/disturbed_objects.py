@@ -7,13 +7,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
-from contextlib import suppress
 from typing import Any
 
+from raftudp.client.function_task import CLEAN_UP_S
 from raftudp.core.store.commands import Put
-from raftudp.errors import ClientError, LockLost
-from tests.suites.real_time.client.stepped_loop import SteppedLoop
-from tests.suites.real_time.client.user_functions import Call
+from raftudp.errors import ClientError
+from tests.suites.real_time.client.stepped_loop import PATIENCE_S, SteppedLoop
+from tests.suites.real_time.client.user_functions import LOSING_CANCELLATION, Call
 
 TTL_S = 3
 FOR_EVER_S = 3_600.0
@@ -48,8 +48,9 @@ class Program:
         self.is_stopping = False
         self.is_client_closed = False
         self.is_lost = False
-        self.losers: list[Call] = []
-        """The calls that were running at the loss."""
+        self.was_paused = False
+        self.wants_shutdown = False
+        """Whether the function must run a shutdown at its next opportunity."""
 
         self.prepare()
         self.use_again()
@@ -59,6 +60,10 @@ class Program:
 
     async def use(self) -> None:
         raise NotImplementedError
+
+    async def call_again(self) -> None:
+        """Make the call that a program may repeat in a loop."""
+        await self.use()
 
     async def check_held(self) -> None:
         """Note a fault if the function's lock, job, lease or key was released."""
@@ -79,12 +84,29 @@ class Program:
         if self.is_exclusive and self.running and not self.is_lost:
             self.faults.append("two calls of the function overlap")
 
-        call = Call(self.work_s, lambda: self.is_stopping, self.check_held)
+        call = Call(self.work_s, lambda: self.is_stopping, self.check_held, self._shut_down_others)
         self.calls.append(call)
         try:
             await self.function(call)
         finally:
             call.has_ended = True
+
+    async def _shut_down_others(self) -> None:
+        """Run the usual shutdown, if it is wanted: cancel all other tasks, and wait for them."""
+        if self.wants_shutdown:
+            self.wants_shutdown = False
+            others = [task for task in self.loop.tasks if task is not asyncio.current_task()]
+            self._cancel(others)
+            await asyncio.gather(*others, return_exceptions=True)
+
+    async def _repeat_call(self, closers: list[asyncio.Task[Any]]) -> None:
+        await asyncio.wait(closers)
+        await self.call_again()  # it may deliver what has arrived earlier
+
+        before_s = self.loop.now_s
+        await self.call_again()
+        if self.loop.now_s == before_s:
+            self.faults.append("a loop around a call would stop the event loop")
 
     def _call(self, work: Coroutine[Any, Any, Any]) -> None:
         self.callers.append(self.loop.start(work))
@@ -112,6 +134,10 @@ class Program:
     def close_client(self) -> None:
         self.is_client_closed = True
         self.closers.append(self.loop.start(self.client.close()))
+
+    def repeat_call(self) -> None:
+        """After a close, each call must suspend or raise an error."""
+        self.closers.append(self.loop.start(self._repeat_call(self.closers.copy())))
 
     # ---- checks
 
@@ -175,11 +201,20 @@ class Holder(Program):
         for key in await self.other.list_names():
             await self.other.delete(key)
 
-    def lose(self) -> None:
+    def _note_loss(self) -> None:
         self.is_lost = True
         self.is_stopping = self.is_stopped_by_loss
-        self.losers = self.running
+        for call in self.running:
+            call.is_loser = True
+
+    def lose(self) -> None:
+        self._note_loss()
         self.closers.append(self.loop.start(self._take_away()))
+
+    def pause(self) -> None:
+        self._note_loss()
+        self.was_paused = True
+        self.loop.pause(2 * TTL_S)
 
     def close_client(self) -> None:
         self.is_stopping |= self.is_stopped_by_loss
@@ -187,14 +222,19 @@ class Holder(Program):
 
     def check_effect(self) -> None:
         if self.is_lost and self.is_stopped_by_loss:
-            self.loop.until(self._have_losers_ended, "the function goes on after the loss")
+            patience_s = PATIENCE_S
+            if self.function in LOSING_CANCELLATION:
+                patience_s += CLEAN_UP_S
+            self.loop.until(
+                self._have_losers_ended, "the function goes on after the loss", patience_s
+            )
         if self.is_client_closed and self.is_stopped_by_loss:
             self.loop.until(lambda: _are_done(self.callers), "a caller goes on after `close`")
 
         self.loop.skip(SETTLE_S)
 
     def _have_losers_ended(self) -> bool:
-        return all(call.has_ended for call in self.losers)
+        return all(call.has_ended for call in self.calls if call.is_loser)
 
     def check_end(self) -> None:
         assert not self.running, "the function has outlived its caller"
@@ -221,8 +261,7 @@ class AcquiredLock(Lock):
         try:
             await self.call_function()
         finally:
-            with suppress(LockLost):  # an error in `finally` would replace the cancellation
-                await self.lock.release()
+            await self.lock.release()
 
 
 class Leader(Lock):
@@ -230,6 +269,12 @@ class Leader(Lock):
 
     async def use(self) -> None:
         await self.client.run_as_leader(KEY, self.call_function, ttl=TTL_S)
+
+    def check_effect(self) -> None:
+        super().check_effect()
+        if self.was_paused:
+            rounds = [call.rounds_after_loss for call in self.calls]
+            assert not any(rounds), "the function has woken after its pause"
 
 
 class Worker(Holder):
@@ -248,6 +293,15 @@ class Worker(Holder):
 
     def stop(self) -> None:
         self.queue.stop()
+
+    def pause(self) -> None:
+        self.is_stopped_by_loss = False  # no other worker claims the job
+        super().pause()
+
+    def check_effect(self) -> None:
+        super().check_effect()
+        if not self.is_stopped_by_loss:
+            assert not any(call.has_ended for call in self.calls), "a pause has ended the job"
 
     def check_end(self) -> None:
         """A job also counts as running while it waits for its next attempt, and while a claim
@@ -340,6 +394,11 @@ class Reader(Program):
         self.is_stopping = True
         self.closers.append(self.loop.start(self._close()))
 
+    def shut_down_inside(self) -> None:
+        self.wants_shutdown = True
+        self.write()
+        self.loop.until(lambda: not self.wants_shutdown, "the function is not called")
+
     def check_effect(self) -> None:
         for _ in range(2):
             self.write()
@@ -361,6 +420,9 @@ class Watch(Reader):
     async def use(self) -> None:
         async with self.object:
             await self._read_all()
+
+    async def call_again(self) -> None:
+        await self.object.read()
 
     async def _read_all(self) -> None:
         async for change in self.object:
@@ -416,6 +478,9 @@ class Mirror(Reader):
     async def use(self) -> None:
         async with self.object:
             await asyncio.sleep(FOR_EVER_S)
+
+    async def call_again(self) -> None:
+        await self.object.sync()
 
     async def _start(self) -> None:
         await self.object

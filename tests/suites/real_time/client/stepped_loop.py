@@ -108,6 +108,9 @@ class SteppedLoop:
         """The tasks that have not ended, the oldest first."""
         return [task for task in self._tasks if not task.done()]
 
+    def forget_ended_tasks(self) -> None:
+        self._tasks = self.tasks
+
     def new_client(self) -> AsyncClient:
         client = DirectClient(self.replicas)
         self._clients.append(client)
@@ -119,9 +122,16 @@ class SteppedLoop:
     def turn(self) -> None:
         self._loop.run_forever()
 
-    def until(self, condition: Callable[[], object], failure: str) -> None:
+    def pause(self, seconds: float) -> None:
+        """Let time pass for the replica, while the loop's process stands still."""
+        self.now_s += seconds
+        self.replicas.run(round(seconds * 1_000_000))
+
+    def until(
+        self, condition: Callable[[], object], failure: str, patience_s: float = PATIENCE_S
+    ) -> None:
         """Run turns until `condition` is met. `failure` is the message if it never is."""
-        end_s = self.now_s + PATIENCE_S
+        end_s = self.now_s + patience_s
         for _ in range(TURNS_MAXIMUM):
             if condition():
                 return
@@ -132,7 +142,7 @@ class SteppedLoop:
 
     def skip(self, seconds: float) -> None:
         end_s = self.now_s + seconds
-        self.until(lambda: self.now_s >= end_s, "the loop is never idle")
+        self.until(lambda: self.now_s >= end_s, "the loop is never idle", seconds + PATIENCE_S)
 
     def run(self, work: Coroutine[Any, Any, Any]) -> Any:
         task = self.start(work)

@@ -16,12 +16,17 @@ import pytest
 from tests.suites.real_time.client import disturbed_objects as objects
 from tests.suites.real_time.client.stepped_loop import SteppedLoop
 from tests.suites.real_time.client.user_functions import (
+    LOSING_CANCELLATION,
     awaits_cancelled_helper,
     cleans_up_slowly,
     handles_failed_group,
     is_in_timeout,
+    may_shut_down,
     outlives_timeout,
+    replaces_cancellation,
+    swallows_cancellation,
     waits,
+    works_in_rounds,
 )
 
 pytestmark = pytest.mark.every_python
@@ -36,7 +41,7 @@ FUNCTIONS = [waits, is_in_timeout, awaits_cancelled_helper, *SLOW, *SELF_CANCELL
 SHUTDOWNS = ["shut_down", "shut_down_backwards"]
 ENDS = ["cancel", *SHUTDOWNS, "close_client", "cancel+close_client"]
 CLOSES = ["close", "close+close", "cancel+close", "close+cancel"]
-OF_HOLDERS = [*ENDS, "lose", "lose+cancel", "use_again", "use_again+cancel"]
+OF_HOLDERS = [*ENDS, "lose", "lose+cancel", "pause+cancel", "use_again", "use_again+cancel"]
 OF_WATCHES = [*ENDS, *CLOSES, "enter", "read", "read+close"]
 OF_MIRRORS = [*ENDS, *CLOSES, "start", "sync", "start+close"]
 HANDOVERS = ["start+cancel", "cancel+start"]
@@ -45,17 +50,24 @@ TABLE = [
     # The object, the functions, and the events.
     (objects.Leader, SLOW, [*ENDS, "lose", "use_again"]),
     (objects.Leader, SELF_CANCELLING, ["lose", "cancel"]),
+    (objects.Leader, [swallows_cancellation], ["pause"]),
+    (objects.Leader, [works_in_rounds, *SLOW], ["pause"]),
+    (objects.Leader, [waits], ["close_client+repeat_call"]),
+    (objects.Worker, [replaces_cancellation], ["lose"]),
+    (objects.Worker, [works_in_rounds], ["pause", "close_client+repeat_call"]),
+    (objects.AcquiredLock, [waits], ["pause+cancel"]),
     (objects.Worker, SLOW, [*SHUTDOWNS, "close_client"]),
     (objects.Worker, SELF_CANCELLING, ["lose", "cancel"]),
     (objects.Lock, SLOW, ["shut_down", "cancel+close_client", "use_again"]),
     (objects.Lease, SLOW, ["shut_down", "cancel+close_client"]),
     (objects.Present, SLOW, ["shut_down", "cancel+close_client"]),
-    (objects.Watch, [waits], ["cancel+close", "read", "read+close"]),
+    (objects.Watch, [waits], ["cancel+close", "read", "read+close", "close+repeat_call"]),
     (objects.BareWatch, [waits], ["enter"]),
     (objects.TypedWatch, [waits], ["cancel+close"]),
     (objects.Mirror, SLOW, [*SHUTDOWNS, "cancel+close", "start"]),
     (objects.Mirror, [awaits_cancelled_helper], ["sync"]),
     (objects.Mirror, SELF_CANCELLING, ["close"]),
+    (objects.Mirror, [may_shut_down], ["shut_down_inside"]),
     (objects.TypedMirror, SLOW, ["start+cancel"]),
 ]
 WHOLE_TABLE = [
@@ -71,6 +83,12 @@ WHOLE_TABLE = [
     (objects.Mirror, FUNCTIONS, OF_MIRRORS),
     (objects.AwaitedMirror, FUNCTIONS, [*OF_MIRRORS, *HANDOVERS]),
     (objects.TypedMirror, FUNCTIONS, [*OF_MIRRORS, *HANDOVERS]),
+    (objects.Leader, LOSING_CANCELLATION, ["lose", "pause"]),
+    (objects.Worker, LOSING_CANCELLATION, ["lose"]),
+    (objects.AwaitedMirror, [may_shut_down], ["shut_down_inside"]),
+    (objects.TypedMirror, [may_shut_down], ["shut_down_inside"]),
+    (objects.BareWatch, [waits], ["close+repeat_call", "close_client+repeat_call"]),
+    (objects.Mirror, [waits], ["close+repeat_call", "close_client+repeat_call"]),
 ]
 
 

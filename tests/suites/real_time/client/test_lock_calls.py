@@ -58,3 +58,22 @@ def test_a_task_is_woken_when_its_lock_is_lost(servers: ScriptedServers) -> None
 
     with pytest.raises(LockLost, match="is lost"):
         asyncio.run(run())
+
+
+@pytest.mark.parametrize("error", [KeyboardInterrupt, SystemExit, OSError])
+def test_release_replaces_only_an_ordinary_error(
+    servers: ScriptedServers, error: type[BaseException]
+) -> None:
+    def fail_without_lock(client: Client) -> None:
+        lock = client.lock("n", ttl=1)
+        lock.acquire()
+        try:
+            client.delete(key_of("n"))
+            lock.held.lost.wait()
+            raise error
+        finally:
+            lock.release()
+
+    expected = LockLost if error is OSError else error
+    with Client(servers.addresses, key=KEY, timeout=LONG_S) as client, pytest.raises(expected):
+        fail_without_lock(client)

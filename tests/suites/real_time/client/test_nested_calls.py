@@ -1,13 +1,19 @@
-"""User functions that use their own mirror, or that ignore their cancellation."""
+"""User functions that use their own mirror, or that lose or ignore their cancellation."""
 
 from __future__ import annotations
 
 import asyncio
+import gc
+import signal
+import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
+from itertools import pairwise
+from weakref import ref
 
 import pytest
 
+from raftudp import LockLost
 from raftudp.client.function_task import SLOW_END_S
 from tests.suites.real_time.client.stepped_loop import DirectClient, SteppedLoop
 
@@ -112,3 +118,139 @@ def test_a_function_that_ignores_its_cancellation_is_logged(
     loop.run(run())
 
     assert caplog.text.count("still runs") == warnings
+
+
+@pytest.mark.parametrize("kind", ["leader", "job"])
+@pytest.mark.parametrize(
+    ("is_lost", "clean_up_s", "finishes"), [(True, 30, True), (True, 65, False), (False, 120, True)]
+)
+def test_only_a_long_clean_up_after_a_loss_is_cancelled_again(
+    loop, client, kind: str, *, is_lost: bool, clean_up_s: float, finishes: bool
+) -> None:
+    events = []
+
+    async def function(_held: object) -> None:
+        events.append("started")
+        try:
+            await asyncio.sleep(600)
+        finally:
+            await asyncio.sleep(clean_up_s)
+            events.append("cleaned up")
+
+    queue = client.queue("jobs/", int, ttl=3)
+    loop.run(queue.put(1))
+    work = client.run_as_leader("n", function, ttl=3) if kind == "leader" else queue.work(function)
+    caller = loop.start(work)
+    loop.until(lambda: events, "the function does not start")
+
+    if is_lost:
+        loop.pause(6)
+    caller.cancel()
+    loop.until(caller.done, "the call goes on", clean_up_s + 1)
+
+    assert events == (["started", "cleaned up"] if finishes else ["started"])
+
+
+def test_further_cancellations_come_each_second(loop, client) -> None:
+    times_s = []
+
+    async def lead(_held: object) -> None:
+        loop.pause(6)
+        while len(times_s) < 4:
+            with suppress(asyncio.CancelledError):
+                await asyncio.sleep(600)
+            times_s.append(loop.now_s)
+
+    loop.start(client.run_as_leader("n", lead, ttl=3))
+    loop.until(lambda: len(times_s) == 4, "the function goes on", 70)
+
+    assert [round(later - earlier) for earlier, later in pairwise(times_s)] == [60, 1, 1]
+
+
+def test_a_renewed_lock_does_not_cancel_its_function(loop, client) -> None:
+    """The timer for its expiry ends with the function, and does not keep the result alive."""
+
+    async def lead(_held: object) -> set[str]:
+        await asyncio.sleep(10)
+        return {"done"}
+
+    async def run() -> ref[set[str]]:
+        return ref(await client.run_as_leader("n", lead, ttl=3))
+
+    result = loop.run(run())
+    loop.forget_ended_tasks()
+    gc.collect()
+
+    assert result() is None
+
+
+def test_a_job_that_catches_its_cancellation_returns_to_the_queue(loop, client) -> None:
+    started = []
+
+    async def work(job: object) -> None:
+        started.append(job)
+        with suppress(asyncio.CancelledError):
+            await asyncio.sleep(600)
+
+    queue = client.queue("jobs/", int)
+    loop.run(queue.put(1))
+    worker = loop.start(queue.work(work))
+    loop.until(lambda: started, "the job does not start")
+
+    worker.cancel()
+    loop.until(worker.done, "the worker goes on")
+
+    assert loop.run(queue.counts()).waiting == 1
+
+
+@pytest.mark.parametrize("error", [asyncio.CancelledError, KeyboardInterrupt, SystemExit, OSError])
+def test_release_replaces_only_an_ordinary_error(loop, client, error: type[BaseException]) -> None:
+    async def fail_without_lock() -> None:
+        lock = client.lock("n", ttl=3)
+        await lock.acquire()
+        try:
+            loop.pause(6)
+            raise error
+        finally:
+            await lock.release()
+
+    async def run() -> None:
+        with pytest.raises(LockLost if error is OSError else error):
+            await fail_without_lock()
+
+    loop.run(run())
+
+
+def test_a_closed_client_lets_other_tasks_run_between_two_elections(loop, client) -> None:
+    """With the program's own handler for SIGTERM, the call needs no task."""
+
+    async def run() -> None:
+        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, print)
+        await client.close()
+
+        before_s = loop.now_s
+        assert await client.run_as_leader("n", asyncio.sleep) is None
+        assert loop.now_s > before_s
+
+    loop.run(run())
+
+
+if sys.version_info >= (3, 12):
+
+    def test_an_eager_callback_can_run_a_shutdown(loop, client) -> None:
+        ended = []
+
+        async def on_change(_contents: object) -> None:
+            others = asyncio.all_tasks() - {asyncio.current_task()}
+            for task in others:
+                task.cancel()
+            await asyncio.gather(*others, return_exceptions=True)
+            ended.append(True)
+
+        async def run() -> None:
+            asyncio.get_running_loop().set_task_factory(asyncio.eager_task_factory)
+            async with client.mirror(on_change=on_change):
+                await asyncio.sleep(600)
+
+        loop.start(run())
+        loop.until(lambda: ended, "the shutdown hangs")

@@ -20,6 +20,10 @@ class Call:
     is_stopping: Callable[[], bool]
     """Whether the test has done something that cancels the function."""
     after_clean_up: Callable[[], Awaitable[None]]
+    shut_down_if_wanted: Callable[[], Awaitable[None]]
+    is_loser: bool = False
+    """Whether the call was running when the test took its lock or job away."""
+    rounds_after_loss: int = 0
     has_ended: bool = False
     was_cancelled: bool = False
     """Whether a cancellation has begun the slow clean-up."""
@@ -81,3 +85,41 @@ async def awaits_cancelled_helper(_call: Call) -> None:
     helper = asyncio.create_task(asyncio.Event().wait())
     helper.cancel()
     await helper
+
+
+async def works_in_rounds(call: Call) -> None:
+    while True:
+        await asyncio.sleep(1)
+        if call.is_loser:
+            call.rounds_after_loss += 1
+
+
+async def swallows_cancellation(call: Call) -> None:
+    """This function loses one cancellation, as `asyncio.wait_for` can on Python 3.11."""
+    try:
+        await waits(call)
+    except asyncio.CancelledError:
+        if not call.is_loser:  # under a lock that is held, it would run for ever
+            raise
+
+    await waits(call)
+
+
+async def replaces_cancellation(call: Call) -> None:
+    """This function's loop goes on, because a rollback fails during the cancellation."""
+    with suppress(Exception):
+        try:
+            await waits(call)
+        finally:
+            if call.is_loser:
+                raise OSError("the rollback has failed")
+
+    await waits(call)
+
+
+async def may_shut_down(call: Call) -> None:
+    await waits(call)
+    await call.shut_down_if_wanted()
+
+
+LOSING_CANCELLATION = [swallows_cancellation, replaces_cancellation]
