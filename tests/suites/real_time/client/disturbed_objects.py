@@ -300,7 +300,7 @@ class Worker(Holder):
 
     def check_effect(self) -> None:
         super().check_effect()
-        if not self.is_stopped_by_loss:
+        if self.was_paused and not self.is_stopping:
             assert not any(call.has_ended for call in self.calls), "a pause has ended the job"
 
     def check_end(self) -> None:
