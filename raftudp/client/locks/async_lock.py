@@ -11,7 +11,7 @@ from math import inf
 from typing import Any, TypeVar
 from weakref import ref
 
-from raftudp.client.locks.held_lock import AsyncHeld, LockJob, LockObject, LockUser, interruption
+from raftudp.client.locks.held_lock import AsyncHeld, LockJob, LockObject, LockUser
 from raftudp.client.locks.keeper_job import GIVEN_UP_S, JobSteps, Pause
 from raftudp.client.locks.release_guard import current_caller
 from raftudp.client.locks.task_keeper import TaskKeeper
@@ -121,10 +121,10 @@ class AsyncLock(LockObject[TaskKeeper, AsyncHeld]):
         try:
             asyncio.get_running_loop()
         except RuntimeError:  # another thread passes the result to `run_coroutine_threadsafe`
-            return self.__aexit__(None, interruption())
+            return self.__aexit__(None, self._interruption())
         who, job = self._find(self._user())
         try:
-            self._end(who, job, interruption())
+            self._end(who, job, self._interruption())
         finally:
             job.keeper.leave_soon(job)
         return _Optional(partial(job.keeper.leave, job, job.end_s))

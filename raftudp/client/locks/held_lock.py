@@ -75,10 +75,8 @@ class HeldByParent(LockLost, AttributeError):
     """A forked process used its parent's lock. This is an AttributeError, as `NotHeld` is."""
 
 
-def interruption() -> BaseException | None:
-    """The cancellation, Ctrl-C or exit that the caller is handling, as in a `finally` clause, or
-    None. `release` must not replace it by `LockLost`, which an `except Exception` would catch.
-    """
+def _handled_interruption() -> BaseException | None:
+    """The cancellation, Ctrl-C or exit that the caller is handling, as in a `finally` clause."""
     error = sys.exception()
     return None if isinstance(error, Exception) else error
 
@@ -226,6 +224,8 @@ class LockJob(KeeperJob, Generic[KeeperT, HeldT]):
         """The thread or task that asked for the lock. The waiting itself may run in another task,
         for example under `asyncio.wait_for`.
         """
+        self.earlier_interruption: Final = _handled_interruption()
+        """The interruption whose handler has asked for the lock, or None."""
 
     @property
     def is_held(self) -> bool:
@@ -441,6 +441,15 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
                 self._inside.pop(fork_count(), None)
             del self._jobs[who]
 
+    def _interruption(self) -> BaseException | None:
+        """The cancellation, Ctrl-C or exit that has ended the work under the lock, or None.
+        `release` must not replace it by `LockLost`, which an `except Exception` would catch.
+        """
+        error = _handled_interruption()
+        job = self._running_job
+        # A clean-up that takes a lock must learn of its loss, as it does from a `with` block.
+        return None if job is not None and error is job.earlier_interruption else error
+
     def _end(
         self, who: LockUser, job: LockJob[KeeperT, HeldT], error: BaseException | None
     ) -> None:
@@ -481,7 +490,7 @@ class Lock(LockObject[ThreadKeeper, Held]):
         with False.
         """
         if self._guard.may_release(inspect.currentframe()):
-            self.__exit__(None, interruption())
+            self.__exit__(None, self._interruption())
 
     async def _enter(self, who: LockUser, timeout: float | None) -> Held:
         return self._enter_blocking(who, timeout)

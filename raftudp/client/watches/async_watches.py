@@ -75,6 +75,9 @@ class AsyncWatch(WatchState):
         return self
 
     async def __anext__(self) -> Change:
+        if self._key.is_closed:
+            await asyncio.sleep(0)  # otherwise a loop around `async for` would stop the event loop
+
         while (change := self._take(StopAsyncIteration)) is None:
             await self._read()
         return change

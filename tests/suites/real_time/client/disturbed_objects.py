@@ -304,12 +304,12 @@ class Worker(Holder):
             assert not any(call.has_ended for call in self.calls), "a pause has ended the job"
 
     def check_end(self) -> None:
-        """A job also counts as running while it waits for its next attempt, and while a claim
-        expires whose request a shutdown has interrupted.
+        """A job also counts as running while it waits for its next attempt, as after its claim has
+        expired in a pause, and while a claim expires whose request a shutdown has interrupted.
         """
         assert not self.running, "the function has outlived its caller"
 
-        if self.calls and self.calls[-1].has_cleaned_up:
+        if self.calls and self.calls[-1].has_cleaned_up and not self.was_paused:
             super().check_end()
 
 
@@ -458,6 +458,9 @@ class BareWatch(Watch):
     """A watch that is read without a block."""
 
     async def use(self) -> None:
+        await self._read_all()
+
+    async def call_again(self) -> None:
         await self._read_all()
 
 

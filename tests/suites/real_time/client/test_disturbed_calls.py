@@ -63,7 +63,7 @@ TABLE = [
     (objects.Present, SLOW, ["shut_down", "cancel+close_client"]),
     (objects.Watch, [waits], ["cancel+close", "read", "read+close", "close+repeat_call"]),
     (objects.BareWatch, [waits], ["enter"]),
-    (objects.TypedWatch, [waits], ["cancel+close"]),
+    (objects.TypedWatch, [waits], ["cancel+close", "close+repeat_call"]),
     (objects.Mirror, SLOW, [*SHUTDOWNS, "cancel+close", "start"]),
     (objects.Mirror, [awaits_cancelled_helper], ["sync"]),
     (objects.Mirror, SELF_CANCELLING, ["close"]),

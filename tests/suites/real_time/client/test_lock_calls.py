@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 
 import pytest
 
@@ -77,3 +78,17 @@ def test_release_replaces_only_an_ordinary_error(
     expected = LockLost if error is OSError else error
     with Client(servers.addresses, key=KEY, timeout=LONG_S) as client, pytest.raises(expected):
         fail_without_lock(client)
+
+
+def test_a_clean_up_learns_that_its_own_lock_was_lost(servers: ScriptedServers) -> None:
+    with Client(servers.addresses, key=KEY, timeout=LONG_S) as client:
+        lock = client.lock("n", ttl=1)
+        try:
+            sys.exit()
+        except SystemExit:
+            lock.acquire()
+            client.delete(key_of("n"))
+            lock.held.lost.wait()
+
+            with pytest.raises(LockLost):
+                lock.release()

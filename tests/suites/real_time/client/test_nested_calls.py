@@ -167,6 +167,66 @@ def test_further_cancellations_come_each_second(loop, client) -> None:
     assert [round(later - earlier) for earlier, later in pairwise(times_s)] == [60, 1, 1]
 
 
+def test_a_lock_can_be_lost_long_after_the_cancellation(loop, client) -> None:
+    async def lead(_held: object) -> None:
+        caller.cancel()
+        with suppress(asyncio.CancelledError):
+            await asyncio.sleep(600)
+        await asyncio.sleep(600)
+
+    caller = loop.start(client.run_as_leader("n", lead, ttl=3))
+    loop.skip(65)
+    assert not caller.done()
+
+    loop.pause(6)
+    loop.until(caller.done, "the function goes on", 2)
+
+
+def test_a_long_clean_up_of_a_callback_finishes(loop, client) -> None:
+    events = []
+
+    async def on_change(_contents: object) -> None:
+        events.append("started")
+        try:
+            await asyncio.sleep(600)
+        finally:
+            await asyncio.sleep(65)
+            events.append("cleaned up")
+
+    mirror = client.mirror(on_change=on_change, wait=False)
+    loop.run(mirror.__aenter__())
+    loop.until(lambda: events, "the function does not start")
+
+    closer = loop.start(mirror.close())
+    loop.until(closer.done, "`close` hangs", 70)
+
+    assert events == ["started", "cleaned up"]
+
+
+def test_a_shutdown_that_spares_the_leader_releases_the_lock_after_it(loop, client) -> None:
+    """Nothing keeps the function's task alive afterwards."""
+    tasks = []
+    holders = []
+
+    async def lead(_held: object) -> None:
+        tasks.append(ref(asyncio.current_task()))
+        for task in asyncio.all_tasks() - {asyncio.current_task()}:
+            task.cancel()
+        with suppress(asyncio.CancelledError):
+            await asyncio.sleep(5)
+
+        await asyncio.sleep(1)
+        holders.append(await client.holder("n"))
+
+    loop.start(client.run_as_leader("n", lead))
+    loop.until(lambda: not loop.tasks, "the call goes on")
+    assert holders and holders[0] is not None
+
+    loop.forget_ended_tasks()
+    gc.collect()
+    assert tasks[0]() is None
+
+
 def test_a_renewed_lock_does_not_cancel_its_function(loop, client) -> None:
     """The timer for its expiry ends with the function, and does not keep the result alive."""
 
