@@ -165,6 +165,32 @@ def test_on_kubernetes_a_stop_waits_for_the_others(monkeypatch: pytest.MonkeyPat
     assert run(cluster, "stop ss-1") is ExitStatus.DONE
 
 
+@pytest.mark.parametrize(
+    ("count", "loss"), [(1, "all data will be lost"), (2, "2 of 2 members are needed")]
+)
+def test_on_kubernetes_a_small_cluster_asks_before_a_stop(
+    capsys: Captured, monkeypatch: pytest.MonkeyPatch, count: int, loss: str
+) -> None:
+    """The list of the client pod may be from before a scale-down."""
+    monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "10.96.0.1")
+    members = Membership(MEMBERSHIP.members[:count])
+    without_pods = {f"ss-{number}" for number in range(count, 3)}
+    line = f"stop ss-{count - 1}"
+
+    in_memory = FakeCluster(membership=members, silent=without_pods)
+    assert run(in_memory, line) is not ExitStatus.DONE
+    assert loss in capsys.readouterr().err and not in_memory.stopped
+
+    assert run(in_memory, f"{line} --yes") is ExitStatus.DONE
+    assert in_memory.stopped
+
+
+def test_on_kubernetes_two_members_wait_for_a_third_pod(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "10.96.0.1")
+    cluster = FakeCluster(membership=Membership(MEMBERSHIP.members[:2]), empty={"ss-2"})
+    assert run(cluster, "stop ss-1") is ExitStatus.DONE
+
+
 def test_start_says_that_the_others_can_not_send_the_data(capsys: Captured) -> None:
     """With the command that helps."""
     processes = FakeProcessManager(ended={"ss-1"})

@@ -12,6 +12,7 @@ from raftudp.diagnosis.commands import start_command
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.plan_rules import find_objection
 from raftudp.diagnosis.plans import Wipe
+from raftudp.diagnosis.voters import SAFE_MEMBERS
 from raftudp.errors import NotDone, OutcomeUnknown
 from raftudp_shell.printing.command_results import CommandResult, failed_action, server_action
 from raftudp_shell.running.context import CommandCode, CommandContext
@@ -50,10 +51,22 @@ def _losing_data(context: CommandContext, names: Sequence[str]) -> dict[str, byt
     instance_ids = {}
     for name in names:
         answer = context.servers.require_answer(name)
-        # A pod waits until others have its data.
-        if answer.durability == "memory" and not _is_restarted_by_kubernetes(context, name):
+        if answer.durability == "memory" and not _waits_for_others(context, name):
             instance_ids[name] = answer.instance_id
     return instance_ids
+
+
+def _waits_for_others(context: CommandContext, name: str) -> bool:
+    """Whether a server is a pod that ends only when the others can continue without it. With fewer
+    than three replicas, they never can, so the pod gives up its wait.
+    """
+    if not _is_restarted_by_kubernetes(context, name):
+        return False
+
+    # After a recovery, the pods that answer are more than the members.
+    seen = Evidence(context.servers.ask())
+    running = [answer for answer in seen.answers.values() if not answer.is_dismissed]
+    return max(len(seen.members), len(running)) >= SAFE_MEMBERS
 
 
 def _is_restarted_by_kubernetes(context: CommandContext, name: str) -> bool:

@@ -1,0 +1,41 @@
+"""`stop` in the client pod asks only where the pod can't wait for the other replicas."""
+
+from __future__ import annotations
+
+import pexpect
+import pytest
+
+from tests.suites.kubernetes.cluster import REGISTRY, TAG, TIMEOUT_S
+from tests.suites.kubernetes.conftest import namespace
+from tests.suites.terminal_process import TerminalProcess
+
+pytestmark = [pytest.mark.release, pytest.mark.timeout(1200), pytest.mark.usefixtures("images")]
+
+
+@pytest.mark.parametrize(
+    ("count", "role", "warning"),
+    [
+        (1, "leader", "all data will be lost"),
+        (2, "follower", "2 of 2 members are needed"),
+        (3, "leader", None),
+    ],
+)
+def test_stop_asks_before_it_loses_data(count: int, role: str, warning: str | None) -> None:
+    with namespace(made=True) as cluster:
+        options = ("--no-build", "--registry", REGISTRY, "--tag", TAG, "--replicas", str(count))
+        cluster.script("deployCluster.sh", *options)
+        cluster.wait_for_voters(*cluster.replicas(count))
+        cluster.shell("put kept yes")
+        name = next(row["name"] for row in cluster.shell("status") if row["role"] == role)
+
+        words = ["--namespace", cluster.namespace, "exec", "-ti", "c1", "--", "raftudp", "stop"]
+        words.append("leader" if role == "leader" else name)
+        with TerminalProcess("kubectl", words, encoding="utf-8", timeout=TIMEOUT_S) as terminal:
+            if warning is not None:
+                terminal.expect_exact("type yes")
+                assert warning in " ".join(terminal.before.split())
+                terminal.sendline("no")
+            terminal.expect(pexpect.EOF)
+            assert terminal.wait() == (0 if warning is None else 1)
+
+        assert cluster.shell("get kept")[0]["value"] == "yes"
