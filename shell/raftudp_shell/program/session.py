@@ -144,7 +144,12 @@ def _run_terminal_as_script(
     context: CommandContext, output: Output, encoding: str | None
 ) -> ExitStatus:
     """Run the lines of a terminal until the first failure, and then drop those that wait."""
-    from raftudp_shell.reading.terminal_script import LINE_BYTES_MAXIMUM, CutLine, TerminalScript
+    from raftudp_shell.reading.terminal_script import (
+        LINE_BYTES_MAXIMUM,
+        CutLine,
+        TerminalScript,
+        UnfinishedLine,
+    )
 
     script = TerminalScript(sys.stdin, output)
     if context.ask is not None:  # otherwise a program reads the output
@@ -160,6 +165,10 @@ def _run_terminal_as_script(
             " Give long values with --file, or the commands through a pipe"
         )
         status = max(shell.exit_status, ExitStatus.WRONG_USAGE)
+    except UnfinishedLine:
+        output.note("")
+        output.error("the last line was not run, because the input ended before its Enter")
+        status = max(shell.exit_status, ExitStatus.FAILED)
 
     if status is not ExitStatus.DONE:
         script.drop_rest()  # the user's own shell would run them

@@ -18,10 +18,15 @@ from raftudp_shell.printing.questions import Question
 
 LINE_BYTES_MAXIMUM: Final = 4_095
 """The length at which Linux cuts a line of a terminal, unless a line editor reads it."""
+WAITING_LINE: Final = "This line has not run yet. Enter runs it; Ctrl-D ends the shell without it."
 
 
 class CutLine(Exception):
     """The terminal may have dropped the end of a line."""
+
+
+class UnfinishedLine(Exception):
+    """The input has ended while a line waited for Enter."""
 
 
 class TerminalScript:
@@ -32,15 +37,25 @@ class TerminalScript:
         self._output = output
         self._lines: deque[bytes] = deque()
         """The lines that were read ahead. An empty one is the end of the input."""
+        self._unfinished = b""
+        """The start of the line that follows `_lines`."""
+        self._needs_enter = False
+        """Whether `_unfinished` has waited behind other output, so that Ctrl-D must not run it."""
 
     def read1(self, _size: int = -1, /) -> bytes:
-        """Return the next line with its end. Raises `CutLine`."""
+        """Return the next line with its end. Raises `CutLine` and `UnfinishedLine`."""
+        while not self._lines and has_input(self._terminal, PASTE_PAUSE_S):
+            self._read()
         if not self._lines:
+            self._show_unfinished_line()
+        while not self._lines:
             self._read()
 
         line = self._lines.popleft()
         if len(line.rstrip(b"\r\n")) >= LINE_BYTES_MAXIMUM:
             raise CutLine
+        if not line and self._needs_enter:
+            raise UnfinishedLine
         return line
 
     def ask(self, question: Question) -> str:
@@ -64,8 +79,17 @@ class TerminalScript:
         with suppress(termios.error):  # the terminal is closed
             termios.tcflush(self._terminal, termios.TCIFLUSH)
 
+    def _show_unfinished_line(self) -> None:
+        """Print the line that waits for its end, if any. The results of earlier lines have followed
+        its echo, so it seems to have run. What the user types next is appended to it.
+        """
+        self._read_unfinished_line()
+        if self._unfinished:
+            self._output.note(WAITING_LINE)
+            self._output.show_input(self._unfinished.decode(errors="replace"))
+
     def _read_unfinished_line(self) -> None:
-        """Keep the end of a paste that has no line end. It would become a part of the answer."""
+        """Take a line without an end from the terminal, such as the last one of a paste."""
         with suppress(termios.error):  # the terminal is closed
             usual = termios.tcgetattr(self._terminal)
             by_bytes = usual.copy()
@@ -77,9 +101,25 @@ class TerminalScript:
             finally:
                 termios.tcsetattr(self._terminal, termios.TCSANOW, usual)
 
+        self._needs_enter = bool(self._unfinished)
+
     def _read(self) -> None:
-        # Lines that were pasted at the prompt of bash end with CR, and arrive together.
         data = b""
         with suppress(BlockingIOError):  # the caller wants only what has arrived
             data = os.read(self._terminal.fileno(), 2 * LINE_BYTES_MAXIMUM)
-        self._lines += data.splitlines(keepends=True) or [b""]
+        if not data:
+            self._note_end()
+            return
+
+        # Lines that were pasted at the prompt of bash end with CR, and arrive together.
+        lines = (self._unfinished + data).splitlines(keepends=True)
+        self._unfinished = b"" if lines[-1].endswith((b"\r", b"\n")) else lines.pop()
+        if lines:
+            self._lines += lines
+            self._needs_enter = False
+
+    def _note_end(self) -> None:
+        if self._unfinished and not self._needs_enter:  # the last line of a script needs no end
+            self._lines.append(self._unfinished)
+        self._unfinished = b""
+        self._lines.append(b"")

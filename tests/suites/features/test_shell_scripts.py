@@ -379,6 +379,41 @@ def test_stop_on_error_takes_no_unfinished_line_for_the_answer(
     assert [item[:2] for item in other.list()] == [(b"b", b"2")]
 
 
+@pytest.mark.parametrize("has_question", [False, True])
+@pytest.mark.parametrize(("typed", "status"), [("\nexit\n", 0), ("\x04", 1)], ids=["enter", "end"])
+def test_stop_on_error_shows_the_line_that_waits_for_enter(
+    other: Client, settings: dict[str, str], typed: str, status: int, has_question: bool
+) -> None:
+    other.put("app/a", "1")
+    first = "del --prefix app/" if has_question else "del app/a"
+
+    with terminal_with(settings, "shell", "--stop-on-error") as terminal:
+        terminal.send(f"{first}\nput mode live")
+        if has_question:
+            terminal.expect_exact("type yes")
+            terminal.sendline("yes")
+        terminal.expect_exact("Enter runs it")
+        terminal.expect_exact("put mode live")
+        assert not other.list()
+
+        terminal.send(typed)
+        terminal.expect(pexpect.EOF)
+        assert terminal.wait() == status
+
+    assert [item.value for item in other.list()] == ([] if status else [b"live"])
+
+
+def test_stop_on_error_runs_the_last_line_of_a_script_without_its_end(
+    other: Client, settings: dict[str, str]
+) -> None:
+    with terminal_with(settings, "shell", "--stop-on-error") as terminal:
+        terminal.send("put a 1\nput b 2\x04\x04")
+        terminal.expect(pexpect.EOF)
+        assert terminal.wait() == 0
+
+    assert other.get("b")
+
+
 @pytest.mark.parametrize(("line_bytes", "status"), [(4_094, 0), (5_000, 2)])
 def test_stop_on_error_stores_no_value_that_the_terminal_has_cut(
     other: Client, settings: dict[str, str], line_bytes: int, status: int
