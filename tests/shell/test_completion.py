@@ -27,6 +27,8 @@ from tests.shell.fakes import FakeCluster, context_for
         ("lea tr ss-1", ["ss-1 "]),
         ("sub r al", ["alpha ", "alpine "]),
         ("store ss-0 alpi", ["alpine "]),
+        ("store dump ", ["ss-0 ", "ss-1 ", "ss-2 "]),
+        ("store dump al", []),
         ("lease rev", ["revoke "]),
         ("lease show ", ["000000000000001f "]),
         ("put a 1 --lease 0", ["000000000000001f "]),

@@ -114,6 +114,11 @@ def test_logs_at_the_prompt_names_the_command_of_this_place(
     assert ("'up'" in told) is place.endswith("up")
 
 
+def test_store_dump_offers_only_servers(capsys: Captured) -> None:
+    rows = printed(capsys, FakeCluster(), "store dump ?").partition("Usage")[0]
+    assert "ss-1" in rows and "PREFIX" not in rows
+
+
 @pytest.mark.parametrize("line", ["help", "help store"])
 def test_help_shows_store_dump(capsys: Captured, line: str) -> None:
     assert "store dump [NAME]" in printed(capsys, FakeCluster(), line)

@@ -158,6 +158,8 @@ class ShellCommand(NamedTuple):
     """The example line that `help` shows for this subcommand. If empty, `help` shows the example in
     the docstring of the `do_*` method.
     """
+    other_form: tuple[Argument, ...] = ()
+    """Other arguments, of which the first is a fixed word that selects them, as in `store dump`."""
 
     @property
     def description(self) -> str:
@@ -247,6 +249,9 @@ class LinePosition(NamedTuple):
         command = self.node.command
         if command is None:
             return ()
+        if command.other_form and self.values[:1] == (command.other_form[0].name,):
+            return command.other_form
+
         replaced = {one.replaces for one in command.options if one.keyword in self.options}
         return tuple(one for one in command.arguments if one.name not in replaced)
 

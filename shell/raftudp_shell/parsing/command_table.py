@@ -349,6 +349,7 @@ _REST = (
         ),
         # `dump` can't be a subcommand: a command with subcommands takes no arguments.
         "each server's data; also: store dump [NAME]",
+        other_form=(_NAME._replace(name="dump"), _NAME._replace(optional=True)),
     ),
     ShellCommand(
         ("log",),
