@@ -72,9 +72,10 @@ def directory_of_up() -> str | None:
 def has_up_moved(directory: str) -> bool:
     """Whether `raftudp up` now runs with another directory than this one."""
     try:
-        return _running_directory() not in (None, directory)
+        running = _running_directory()
     except ConfigurationError:  # none runs, or several do
         return False
+    return running is not None and os.path.realpath(running) != os.path.realpath(directory)
 
 
 def _running_directory() -> str | None:

@@ -20,6 +20,7 @@ from subprocess import DEVNULL, PIPE, Popen, run
 import pytest
 
 from raftudp.cli import log_places
+from raftudp.cli.log_places import has_up_moved
 from raftudp.cli.main import main
 from raftudp.common.connection import recorded
 from raftudp.server.runtime.log.loggers import new_logger
@@ -299,10 +300,10 @@ def folder_with_log(folder: Path) -> Path:
 
 
 @contextmanager
-def following(*names: Path) -> Iterator[Popen[str]]:
+def following(*names: Path, cwd: Path | None = None) -> Iterator[Popen[str]]:
     """Run `raftudp logs --follow`, and wait for its first line."""
     command = [sys.executable, "-m", "raftudp", "logs", "--follow", *map(str, names)]
-    with Popen(command, stdin=DEVNULL, stdout=PIPE, stderr=PIPE, text=True) as process:
+    with Popen(command, stdin=DEVNULL, stdout=PIPE, stderr=PIPE, text=True, cwd=cwd) as process:
         try:
             assert process.stdout and process.stdout.readline()
             yield process
@@ -310,11 +311,13 @@ def following(*names: Path) -> Iterator[Popen[str]]:
             process.kill()
 
 
-def test_following_goes_on_until_all_folders_are_removed(tmp_path: Path) -> None:
+@pytest.mark.parametrize("is_relative", [False, True])
+def test_following_goes_on_until_all_folders_are_removed(tmp_path: Path, is_relative: bool) -> None:
     first = folder_with_log(tmp_path / "first")
     second = folder_with_log(tmp_path / "second")
+    names = (Path(), Path("../second")) if is_relative else (first, second)
 
-    with following(first, second) as process:
+    with following(*names, cwd=first) as process:
         shutil.rmtree(first)
         notice = process.stderr.readline()
         assert f"the folder {first} was removed" in notice and "still followed" in notice
@@ -350,6 +353,20 @@ def test_following_up_ends_when_it_runs_in_another_folder(
 
     assert process.returncode == 1 and errors.endswith("raftudp logs --follow\n")
     assert ("is no longer used" in errors) is not is_named
+
+
+@pytest.mark.parametrize("spelling", ["other/../data", "link"])
+def test_another_spelling_of_the_folder_of_up_is_no_move(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, spelling: str
+) -> None:
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    data = folder_with_log(tmp_path / "data")
+    other = folder_with_log(tmp_path / "other")
+    (tmp_path / "link").symlink_to(data)
+
+    with recorded("127.0.0.1:1", tmp_path / spelling / "key", data / "marker"):
+        assert not has_up_moved(str(data))
+        assert has_up_moved(str(other))
 
 
 @pytest.mark.parametrize("servers", ["", "127.0.0.1:1"])

@@ -66,14 +66,16 @@ class _FollowedFolders:
         self._sources = sources
         self._is_abandoned = is_abandoned
         self._lock = Lock()
-        self._open_files = Counter(map(_folder_of, names))
+        self._folders = {name: _folder_of(name) for name in names}
+        """The folder of each file. It is found once, because the working directory can vanish."""
+        self._open_files = Counter(self._folders.values())
         """How many files of each folder are still read."""
         self._ended: dict[Path | None, str] = {}
         """What has happened to each folder whose logs have ended."""
 
     def has_ended(self, name: str) -> bool:
         """Whether the file's folder gets no more lines."""
-        folder = _folder_of(name)
+        folder = self._folders[name]
         if folder is None:
             return False
 
@@ -85,7 +87,7 @@ class _FollowedFolders:
 
     def note_end(self, name: str) -> None:
         """Record that a file was read to its end, and report its folder after the last file."""
-        folder = _folder_of(name)
+        folder = self._folders[name]
         with self._lock:
             self._open_files[folder] -= 1
             if self._open_files[folder]:
@@ -106,7 +108,9 @@ def _can_grow(file: io.FileIO) -> bool:
 def _folder_of(name: str) -> Path | None:
     if name == "-":
         return None
-    return Path(name).absolute().parent
+
+    # A path with `..` would lead through the working directory.
+    return Path(os.path.normpath(Path(name).absolute())).parent
 
 
 class _FollowedFile(io.RawIOBase):
