@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from raftudp.common.compat.levels import SKIPS
 from raftudp.core.consensus.inputs import EntriesApplied, SkipRequested
 from raftudp.core.consensus.outputs import Proposal, Refusal
@@ -45,6 +47,19 @@ def test_the_leader_skips_without_waiting_for_all_members() -> None:
     assert one.state.commit_index == index
     assert {message.leader_commit for message in one.sent(AppendEntries)} == {index - 1}
     assert one.server.applicable(index - 1) == Applicable()
+
+
+@pytest.mark.parametrize(("named", "skips"), [(2, []), (3, [3]), (4, [])])
+def test_only_a_skip_that_names_the_failed_command_skips_it(named: int, skips: list[int]) -> None:
+    """The command is from an earlier term, so only an administrator can decide."""
+    one = OneServer(level=SKIPS, machine=1)
+    one.receive("b", AppendEntries(2, 1, 1, 1, 3, (command(2), command(2))))
+    one.give(EntriesApplied(2, has_failed=True))
+    one.win()
+
+    one.give(SkipRequested("token", named))
+
+    assert list(one.state.log.skips) == skips
 
 
 def test_a_new_leader_waits_until_a_truncated_skip_cannot_return() -> None:
