@@ -15,8 +15,10 @@ from functools import cache
 from itertools import groupby, zip_longest
 from pathlib import Path
 from textwrap import fill
+from typing import get_args
 
 import raftudp
+from raftudp.formats.wire import replica_states
 from raftudp.limits import INTEGER_MAXIMUM
 from tests.suites.repository.generated import ROOT
 
@@ -126,6 +128,12 @@ def with_types_of_mirror(text: str, kind: type) -> str:
     return re.sub(r"\b[KVT]\b", lambda match: types[match[0]], text).replace("str | str", "str")
 
 
+def with_literals(annotation: str) -> str:
+    """Replace a type such as `ReplicaRole`, which no page defines, by its values."""
+    values = get_args(getattr(replica_states, annotation, None))
+    return f"Literal[{', '.join(map(repr, values))}]" if values else annotation
+
+
 def attributes(body: list[ast.stmt]) -> Iterator[tuple[str, str, str]]:
     """The name, declaration and docstring of each attribute that these statements define."""
     for node, following in zip_longest(body, body[1:]):
@@ -134,6 +142,7 @@ def attributes(body: list[ast.stmt]) -> Iterator[tuple[str, str, str]]:
             name = ast.unparse(target).removeprefix("self.")
             kind = ast.unparse(node.annotation) if isinstance(node, ast.AnnAssign) else ""
             kind = re.sub(r"^Final(?:\[(.*)\])?$", r"\1", kind)
+            kind = with_literals(kind)
             is_text = isinstance(following, ast.Expr) and isinstance(following.value, ast.Constant)
             is_local = name == ast.unparse(target) and node.col_offset > 4
             if name.isidentifier() and not is_local:
