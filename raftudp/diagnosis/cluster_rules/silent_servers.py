@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from functools import reduce
 
 from raftudp.common.sentences import Names
 from raftudp.diagnosis import advice
@@ -49,14 +50,18 @@ def plainly_silent(evidence: Evidence, silent: Iterable[str]) -> list[str]:
 
 
 def add_changed_addresses(found: Finding, evidence: Evidence) -> Finding:
-    """Add to a finding the silent addresses that may have changed their owner."""
+    return reduce(Finding.then, changed_addresses(evidence), found)
+
+
+def changed_addresses(evidence: Evidence) -> Iterator[Finding]:
+    """Yield the notes on silent addresses that may have changed their owner."""
     if evidence.foreign:
-        found = found.then(advice.FOREIGN.found(addresses=Names(evidence.foreign)))
-    if evidence.is_open:
-        return found  # no recovery is at stake
+        yield advice.FOREIGN.found(addresses=Names(evidence.foreign))
 
     case = advice.NAMESAKES if evidence.newest else advice.FORMER_ADDRESSES
-    return found.then(about_namesakes(case, evidence))
+    namesakes = about_namesakes(case, evidence)
+    if namesakes and not evidence.is_open:  # a working cluster needs no --gone
+        yield namesakes
 
 
 def about_namesakes(case: Case, evidence: Evidence, survivor: str | None = None) -> Finding | None:

@@ -20,11 +20,11 @@ from raftudp.client.same_replica import ReplicaAddress
 from raftudp.common.sentences import Names, listed
 from raftudp.core.consensus.vocabulary import FIRST_EPOCH, Cluster, Member, Membership
 from raftudp.diagnosis import advice
-from raftudp.diagnosis.cluster_rules.silent_servers import add_changed_addresses
+from raftudp.diagnosis.cluster_rules.silent_servers import changed_addresses
 from raftudp.diagnosis.commands import Site
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.failed_request import with_errors
-from raftudp.diagnosis.finding import Finding, for_prompt
+from raftudp.diagnosis.finding import for_prompt
 from raftudp.diagnosis.places import Prompt
 from raftudp.diagnosis.plan_rules import find_objection, has_moved
 from raftudp.diagnosis.plans import Init, InitAfterLoss
@@ -367,8 +367,7 @@ class _Creation(AdministrativeCommand):
             "First start every other server that may still have data, also those that joined later."
             " Otherwise that data is lost too."
         )
-        if addresses := str(add_changed_addresses(Finding("", ""), evidence)):
-            lines.append(addresses)
+        lines += map(str, changed_addresses(evidence))
         if self.stays_empty:
             lines.append(CLIENTS_CONTINUE)
         if note:
@@ -453,7 +452,7 @@ class _Creation(AdministrativeCommand):
         # The cluster existed before: never create it again, whatever has happened to it.
         answers = self._ask(self._expected)
         evidence = self._evidence(answers, content)
-        if answers and not evidence.joined:
+        if not evidence.joined and not evidence.silent:
             known = self._evidence_of_known(answers, content)
             if moved := has_moved(known, self._site):
                 raise FoundingError(str(moved))
