@@ -331,6 +331,16 @@ def test_following_goes_on_until_all_folders_are_removed(tmp_path: Path, is_rela
     assert f"the folder {second} was removed" in errors and str(first) not in errors
 
 
+def test_a_folder_behind_a_link_and_two_dots_is_followed(tmp_path: Path) -> None:
+    outer = folder_with_log(tmp_path / "outer")
+    data = folder_with_log(outer / "data")
+    (tmp_path / "link").symlink_to(data)
+
+    with following(tmp_path / "link/../data") as process:
+        shutil.rmtree(data)
+        assert f"the folder {data} was removed" in process.stderr.read()
+
+
 @pytest.mark.parametrize("is_named", [False, True])
 def test_following_up_ends_when_it_runs_in_another_folder(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_named: bool

@@ -109,8 +109,9 @@ def _folder_of(name: str) -> Path | None:
     if name == "-":
         return None
 
-    # A path with `..` would lead through the working directory.
-    return Path(os.path.normpath(Path(name).absolute())).parent
+    # A path with `..` would break with the removal of a folder that it only passes through.
+    folder = Path(name).absolute().parent
+    return folder.resolve() if ".." in folder.parts else folder
 
 
 class _FollowedFile(io.RawIOBase):
