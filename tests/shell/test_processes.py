@@ -190,6 +190,9 @@ def test_on_kubernetes_two_members_wait_for_a_third_pod(monkeypatch: pytest.Monk
     cluster = FakeCluster(membership=Membership(MEMBERSHIP.members[:2]), empty={"ss-2"})
     assert run(cluster, "stop ss-1") is ExitStatus.DONE
 
+    removed = FakeCluster(membership=cluster.membership, dismissed={"ss-2"})
+    assert run(removed, "stop ss-1") is not ExitStatus.DONE
+
 
 def test_start_says_that_the_others_can_not_send_the_data(capsys: Captured) -> None:
     """With the command that helps."""

@@ -281,9 +281,9 @@ class Output:
         """Print a note on standard error."""
         self._say(message, "")
 
-    def show_input(self, text: str) -> None:
-        """Print the start of an input line on standard error, and leave the cursor behind it."""
-        self._errors.write(visible(text))
+    def echo(self, text: str) -> None:
+        """Write to standard error in place of the terminal's echo. Control characters stay."""
+        self._errors.write(text)
 
     def show_traceback(self) -> None:
         """Print the traceback of the exception that is being handled, if the user asks for that."""

@@ -6,12 +6,17 @@ The line editor is not used, because typed lines can't be told from those of a s
 from __future__ import annotations
 
 import os
+import re
 import termios
 import tty
 from collections import deque
-from contextlib import suppress
-from typing import IO, Final
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from typing import IO, Any, Final
 
+from rich.cells import cell_len
+
+from raftudp_shell.parsing.texts import visible
 from raftudp_shell.printing.answers import PASTE_PAUSE_S, drop_input, has_input, is_answer
 from raftudp_shell.printing.output import Output
 from raftudp_shell.printing.questions import Question
@@ -19,6 +24,7 @@ from raftudp_shell.printing.questions import Question
 LINE_BYTES_MAXIMUM: Final = 4_095
 """The length at which Linux cuts a line of a terminal, unless a line editor reads it."""
 WAITING_LINE: Final = "This line has not run yet. Enter runs it; Ctrl-D ends the shell without it."
+_LINE_ENDS: Final = (b"\r", b"\n")
 
 
 class CutLine(Exception):
@@ -39,29 +45,28 @@ class TerminalScript:
         """The lines that were read ahead. An empty one is the end of the input."""
         self._unfinished = b""
         """The start of the line that follows `_lines`."""
-        self._needs_enter = False
-        """Whether `_unfinished` has waited behind other output, so that Ctrl-D must not run it."""
+        self._has_dropped_line = False
+        """Whether the input has ended in a line that the user did not enter."""
 
     def read1(self, _size: int = -1, /) -> bytes:
         """Return the next line with its end. Raises `CutLine` and `UnfinishedLine`."""
-        while not self._lines and has_input(self._terminal, PASTE_PAUSE_S):
-            self._read()
+        self._read_waiting(lambda: bool(self._lines))
+        if not os.get_blocking(self._terminal.fileno()):
+            return self._look_ahead()
+
         if not self._lines:
-            self._show_unfinished_line()
-        while not self._lines:
-            self._read()
+            self._wait_for_line()
 
         line = self._lines.popleft()
         if len(line.rstrip(b"\r\n")) >= LINE_BYTES_MAXIMUM:
             raise CutLine
-        if not line and self._needs_enter:
+        if not line and self._has_dropped_line:
             raise UnfinishedLine
         return line
 
     def ask(self, question: Question) -> str:
         """Return the next line if it is an answer. Otherwise ask the user."""
-        while b"" not in self._lines and has_input(self._terminal, PASTE_PAUSE_S):
-            self._read()
+        self._read_waiting(lambda: b"" in self._lines)
 
         first = self._lines[0].decode(errors="replace") if self._lines else ""
         if is_answer(first) and first.endswith(("\r", "\n")):
@@ -79,47 +84,105 @@ class TerminalScript:
         with suppress(termios.error):  # the terminal is closed
             termios.tcflush(self._terminal, termios.TCIFLUSH)
 
-    def _show_unfinished_line(self) -> None:
-        """Print the line that waits for its end, if any. The results of earlier lines have followed
-        its echo, so it seems to have run. What the user types next is appended to it.
-        """
+    def _look_ahead(self) -> bytes:
+        """Return the next line that has arrived, for a caller that will not run it."""
+        if self._lines:
+            return self._lines.popleft()
+
+        self._read_unfinished_line()
+        line = self._unfinished
+        self._unfinished = b""
+        return line
+
+    def _wait_for_line(self) -> None:
         self._read_unfinished_line()
         if self._unfinished:
-            self._output.note(WAITING_LINE)
-            self._output.show_input(self._unfinished.decode(errors="replace"))
+            self._edit_unfinished_line()
+        while not self._lines:
+            self._read(is_visible=True)
+
+    def _read_waiting(self, is_enough: Callable[[], bool]) -> None:
+        while not is_enough() and has_input(self._terminal, PASTE_PAUSE_S):
+            self._read()
 
     def _read_unfinished_line(self) -> None:
         """Take a line without an end from the terminal, such as the last one of a paste."""
-        with suppress(termios.error):  # the terminal is closed
-            usual = termios.tcgetattr(self._terminal)
-            by_bytes = usual.copy()
-            by_bytes[tty.LFLAG] &= ~termios.ICANON
-            termios.tcsetattr(self._terminal, termios.TCSANOW, by_bytes)
-            try:
-                if has_input(self._terminal, 0):
-                    self._read()
-            finally:
-                termios.tcsetattr(self._terminal, termios.TCSANOW, usual)
+        # The terminal may be closed.
+        with suppress(termios.error), _without_modes(self._terminal, termios.ICANON):
+            if has_input(self._terminal, 0):
+                self._read()
 
-        self._needs_enter = bool(self._unfinished)
+    def _edit_unfinished_line(self) -> None:
+        """Show the unfinished line again, and let the user finish or erase it.
 
-    def _read(self) -> None:
-        data = b""
-        with suppress(BlockingIOError):  # the caller wants only what has arrived
-            data = os.read(self._terminal.fileno(), 2 * LINE_BYTES_MAXIMUM)
-        if not data:
-            self._note_end()
+        The results of earlier lines have followed its echo, so it seems to have run. The terminal
+        no longer has this line, and so can't edit it.
+        """
+        with _without_modes(self._terminal, termios.ICANON | termios.ECHO) as usual:
+            self._output.note(WAITING_LINE)
+            self._output.echo(visible(self._unfinished.decode(errors="replace")))
+
+            while not self._lines or has_input(self._terminal, 0):
+                key = os.read(self._terminal.fileno(), 1)
+                if key in (b"", usual[tty.CC][termios.VEOF]):
+                    self._note_end(is_visible=False)
+                    return
+                self._apply_key(key, usual[tty.CC])
+
+    def _apply_key(self, key: bytes, special_keys: Sequence[bytes]) -> None:
+        before = self._unfinished.decode(errors="ignore")
+        if key in _LINE_ENDS:
+            self._add(key)
+            self._output.echo("\n")
             return
 
+        if key == special_keys[termios.VERASE]:
+            self._unfinished = before[:-1].encode()
+        elif key == special_keys[termios.VWERASE]:
+            self._unfinished = re.sub(r"\S*\s*\Z", "", before, count=1).encode()
+        elif key == special_keys[termios.VKILL]:
+            self._unfinished = b""
+        else:
+            self._unfinished += key
+
+        after = self._unfinished.decode(errors="ignore")
+        erased_columns = cell_len(visible(before[len(after) :]))
+        self._output.echo("\b \b" * erased_columns + visible(after[len(before) :]))
+
+    def _read(self, *, is_visible: bool = False) -> None:
+        """Read once. `is_visible` says that no output has followed the echo of the input."""
+        if data := os.read(self._terminal.fileno(), 2 * LINE_BYTES_MAXIMUM):
+            self._add(data)
+        else:
+            self._note_end(is_visible=is_visible)
+
+    def _add(self, data: bytes) -> None:
         # Lines that were pasted at the prompt of bash end with CR, and arrive together.
         lines = (self._unfinished + data).splitlines(keepends=True)
-        self._unfinished = b"" if lines[-1].endswith((b"\r", b"\n")) else lines.pop()
-        if lines:
-            self._lines += lines
-            self._needs_enter = False
+        self._unfinished = b"" if lines[-1].endswith(_LINE_ENDS) else lines.pop()
+        self._lines += lines
 
-    def _note_end(self) -> None:
-        if self._unfinished and not self._needs_enter:  # the last line of a script needs no end
+    def _note_end(self, *, is_visible: bool) -> None:
+        """Record the end of the input. It runs an unfinished line only if that was just typed."""
+        if self._unfinished and is_visible:
             self._lines.append(self._unfinished)
+        elif self._unfinished:
+            self._has_dropped_line = True
+
         self._unfinished = b""
         self._lines.append(b"")
+
+
+@contextmanager
+def _without_modes(terminal: IO[str], modes: int) -> Iterator[list[Any]]:
+    """Turn off these local modes of a terminal within the block. Yields its usual settings."""
+    usual = termios.tcgetattr(terminal)
+    changed = usual.copy()
+    changed[tty.LFLAG] &= ~modes
+
+    termios.tcsetattr(terminal, termios.TCSANOW, changed)
+    try:
+        yield usual
+    finally:
+        with suppress(termios.error):  # the terminal is closed
+            termios.tcsetattr(terminal, termios.TCSANOW, usual)

@@ -379,11 +379,29 @@ def test_stop_on_error_takes_no_unfinished_line_for_the_answer(
     assert [item[:2] for item in other.list()] == [(b"b", b"2")]
 
 
-@pytest.mark.parametrize("has_question", [False, True])
-@pytest.mark.parametrize(("typed", "status"), [("\nexit\n", 0), ("\x04", 1)], ids=["enter", "end"])
+@pytest.mark.parametrize(
+    ("has_question", "typed", "status", "stored"),
+    [
+        (False, "\n\x04", 0, ["live"]),
+        (True, "\x04", 1, []),
+        (False, "\x7f\x7f\x7fäö\x7f\nexit\n", 0, ["lä"]),
+        *thorough(
+            (False, "\x04", 1, []),
+            (True, "\nexit\n", 0, ["live"]),
+            (False, "\x15exit\n", 0, []),
+            (False, "\x17test\nexit\n", 0, ["test"]),
+        ),
+    ],
+)
 def test_stop_on_error_shows_the_line_that_waits_for_enter(
-    other: Client, settings: dict[str, str], typed: str, status: int, has_question: bool
+    other: Client,
+    settings: dict[str, str],
+    has_question: bool,
+    typed: str,
+    status: int,
+    stored: list[str],
 ) -> None:
+    """The user can edit it with Backspace, Ctrl-U and Ctrl-W."""
     other.put("app/a", "1")
     first = "del --prefix app/" if has_question else "del app/a"
 
@@ -400,18 +418,27 @@ def test_stop_on_error_shows_the_line_that_waits_for_enter(
         terminal.expect(pexpect.EOF)
         assert terminal.wait() == status
 
-    assert [item.value for item in other.list()] == ([] if status else [b"live"])
+    assert [item.value.decode() for item in other.list()] == stored
 
 
-def test_stop_on_error_runs_the_last_line_of_a_script_without_its_end(
-    other: Client, settings: dict[str, str]
+@pytest.mark.parametrize(
+    ("sent", "told", "status"),
+    [
+        ("put a 1\nput b 2\x04\x04", "the last line was not run", 1),
+        ("bogus\nput b 2", "nothing was run from line 2 on", 2),
+    ],
+)
+def test_stop_on_error_names_an_unfinished_line_that_it_drops(
+    other: Client, settings: dict[str, str], sent: str, told: str, status: int
 ) -> None:
     with terminal_with(settings, "shell", "--stop-on-error") as terminal:
-        terminal.send("put a 1\nput b 2\x04\x04")
+        terminal.send(sent)
         terminal.expect(pexpect.EOF)
-        assert terminal.wait() == 0
+        screen = terminal.before.decode()
+        assert told in screen and "Enter runs it" not in screen
+        assert terminal.wait() == status
 
-    assert other.get("b")
+    assert other.get("b") is None
 
 
 @pytest.mark.parametrize(("line_bytes", "status"), [(4_094, 0), (5_000, 2)])

@@ -80,6 +80,25 @@ def test_release_replaces_only_an_ordinary_error(
         fail_without_lock(client)
 
 
+def test_a_second_interruption_of_a_clean_up_is_not_replaced(servers: ScriptedServers) -> None:
+    def clean_up(client: Client) -> None:
+        lock = client.lock("n", ttl=1)
+        lock.acquire()
+        try:
+            client.delete(key_of("n"))
+            lock.held.lost.wait()
+            raise KeyboardInterrupt
+        finally:
+            lock.release()
+
+    with Client(servers.addresses, key=KEY, timeout=LONG_S) as client:
+        try:
+            sys.exit()
+        except SystemExit:
+            with pytest.raises(KeyboardInterrupt):
+                clean_up(client)
+
+
 def test_a_clean_up_learns_that_its_own_lock_was_lost(servers: ScriptedServers) -> None:
     with Client(servers.addresses, key=KEY, timeout=LONG_S) as client:
         lock = client.lock("n", ttl=1)
