@@ -768,14 +768,13 @@ class AsyncClient(ClientBase):
     async def _raftudp_run_slow(self, function: Callable[[], T]) -> T:
         return await asyncio.to_thread(function)
 
-    @property
     def _raftudp_link(self) -> Link:
         self._require_open()
         return self._link
 
     def _raftudp_separate(self) -> AsyncClient:
         separate = AsyncClient.__new__(AsyncClient)
-        separate._raftudp_open(partial(self._raftudp_link.separate))
+        separate._raftudp_open(partial(self._raftudp_link().separate))
         return separate
 
     async def _ask_servers(self, questions: TimedQuestions) -> dict[str, Value | ClientError]:

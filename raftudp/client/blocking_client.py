@@ -772,13 +772,12 @@ class Client(LowLevelMethods):
             self._result_of, self._timeout_s, self._cluster, results_of=self._results_of
         )
 
-    @property
     def _raftudp_link(self) -> Link:
         return self._thread.link
 
     def _raftudp_separate(self) -> Client:
         separate = Client.__new__(Client)
-        separate._raftudp_open(partial(self._raftudp_link.separate))
+        separate._raftudp_open(partial(self._raftudp_link().separate))
         return separate
 
     async def _raftudp_sleep(self, seconds: float) -> None:

@@ -189,7 +189,6 @@ class ClientBase(NotCopied):
         is never an instance of a user's subclass. Raises OSError.
         """
 
-    @property
     @abstractmethod
     def _raftudp_link(self) -> Link:
         """The client's link in this process."""

@@ -436,7 +436,7 @@ async def _ask(client: ClientBase, questions: TimedQuestions) -> dict[str, Value
     A session uses each server that it has asked. So a separate client asks the other addresses,
     which may belong to another cluster by now.
     """
-    link = client._raftudp_link
+    link = client._raftudp_link()
     own = [each for each in questions if link.knows(str(each[0].server))]
     others = [each for each in questions if each not in own]
 
@@ -458,7 +458,7 @@ async def _ask_separately(
     client: ClientBase, questions: TimedQuestions
 ) -> dict[str, Value | ClientError]:
     """Ask through a new client, which is closed afterwards."""
-    link = client._raftudp_link
+    link = client._raftudp_link()
     try:
         separate = client._raftudp_separate()
     except OSError as error:
@@ -466,7 +466,7 @@ async def _ask_separately(
 
     try:
         outcomes = await _ask_checked(client, separate, questions)
-        link.keep_addresses(separate._raftudp_link, outcomes)
+        link.keep_addresses(separate._raftudp_link(), outcomes)
     finally:
         await awaited(separate.close())
     return outcomes

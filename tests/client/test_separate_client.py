@@ -92,7 +92,7 @@ def test_a_separate_client_asks_unlisted_addresses(
 
     def note_link(asker: ClientBase, questions: TimedQuestions) -> dict[str, object]:
         if asker is not client:
-            links.append(asker._raftudp_link)
+            links.append(asker._raftudp_link())
         return answer(asker, questions)
 
     monkeypatch.setattr(network, "answer", note_link)
@@ -125,7 +125,7 @@ def test_another_cluster_at_a_members_address_is_not_followed(
     network.servers[LISTED].stop()
     assert done(client.status())[1] == report
     assert done(client.ask_status([MEMBER], timeout=1))[MEMBER].reason == "other-cluster"
-    client._raftudp_link.session.roster.server_at(MEMBER)  # as a failed write does
+    client._raftudp_link().session.roster.server_at(MEMBER)  # as a failed write does
     for call in (client.stop, client.store):
         with pytest.raises(NotDone, match="another cluster answers"):
             done(call("ss-1"))
@@ -141,7 +141,7 @@ def test_a_new_cluster_is_not_foreign_once_the_client_follows_it(
     new = network.servers[MEMBER].cluster = Cluster(b"n" * 16, 2, bytes(16))
 
     if has_used_it:
-        client._raftudp_link.session.roster.cluster = new
+        client._raftudp_link().session.roster.cluster = new
     else:
         (tmp_path / "key").write_text(KEYS)
         client.begin_anew()
@@ -150,8 +150,8 @@ def test_a_new_cluster_is_not_foreign_once_the_client_follows_it(
 
 
 def test_a_separate_client_needs_no_lookup_while_servers_answer(client: Any) -> None:
-    link = client._raftudp_link
-    known = {"listed.invalid:1": ("127.0.0.1", 1), "member.invalid:2": ("127.0.0.1", 2)}
+    link = client._raftudp_link()
+    known = {"listed.invalid:1": [("127.0.0.1", 1)], "member.invalid:2": [("127.0.0.1", 2)]}
     link._addresses.assume({"listed.invalid:1": known["listed.invalid:1"]})
 
     def next_addresses(outcome: object) -> dict[str, object]:
@@ -159,7 +159,7 @@ def test_a_separate_client_needs_no_lookup_while_servers_answer(client: Any) -> 
             first._addresses.assume(known)
             link.keep_addresses(first, {"member.invalid:2": outcome})
         with closing(link.separate(print)) as second:
-            return second._addresses.in_use()
+            return second._addresses.resolved()
 
     assert next_addresses("an answer") == known
     assert next_addresses(NoAnswer("no", "silent")).keys() == {"listed.invalid:1"}

@@ -133,7 +133,7 @@ class Link:
         on_recovery: Callable[[int], None],
         *,
         inherited: Link | None = None,
-        addresses: Mapping[str, SocketAddress] | None = None,
+        addresses: Mapping[str, list[SocketAddress]] | None = None,
     ) -> None:
         """Open the socket and create the session. Raises ConfigurationError. `places` has the key
         file, and is used in the commands that errors recommend. `wake` is called from another
@@ -179,8 +179,8 @@ class Link:
         self.socket.use_gro()
         self._addresses = ServerAddresses(look_up_for(self.socket.family), wake, _start_look_up)
         self._addresses.assume(addresses or {})
-        self._separate_addresses: dict[str, SocketAddress] = {}
-        """The addresses at which unlisted servers have answered a `separate` link."""
+        self._separate_addresses: dict[str, list[SocketAddress]] = {}
+        """The addresses of the unlisted servers that have answered a `separate` link."""
 
         self.session.roster.resolution_problem = self._addresses.resolution_problem
         self.session.roster.aliases_of = self._addresses.aliases_of
@@ -212,7 +212,7 @@ class Link:
         """
         ring = self._keys.ring
         key = None if ring is None else ring.text()
-        addresses = self._separate_addresses | self._addresses.in_use()
+        addresses = self._separate_addresses | self._addresses.resolved()
 
         link = Link(self.servers, key, NOWHERE, wake, lambda _epoch: None, addresses=addresses)
         link.session.address_requests.waits_for_dns = False
@@ -222,10 +222,10 @@ class Link:
         """Keep the addresses at which servers have answered a separate link, for the next one. The
         name of a silent server is resolved again, because it may have moved.
         """
-        used = separate._addresses.in_use()
+        resolved = separate._addresses.resolved()
         for server, outcome in outcomes.items():
-            if server in used and not isinstance(outcome, ClientError):
-                self._separate_addresses[server] = used[server]
+            if server in resolved and not isinstance(outcome, ClientError):
+                self._separate_addresses[server] = resolved[server]
             else:
                 self._separate_addresses.pop(server, None)
 

@@ -159,17 +159,16 @@ class ServerAddresses:
             self._ask(server, now_us)
         return place.addresses[0] if place.addresses else None
 
-    def in_use(self) -> dict[str, SocketAddress]:
-        """The address in use for each host name that has one. Any thread may call this."""
-        places = self._places.copy()
-        found = {server: place.addresses for server, place in places.items() if not place.is_fixed}
-        return {server: addresses[0] for server, addresses in found.items() if addresses}
+    def resolved(self) -> dict[str, list[SocketAddress]]:
+        """`all_addresses_of` each host name that has an address. Any thread may call this."""
+        names = [server for server, place in self._places.copy().items() if not place.is_fixed]
+        return {server: found for server in names if (found := self.all_addresses_of(server))}
 
-    def assume(self, addresses: Mapping[str, SocketAddress]) -> None:
-        """Take the result of another object's `in_use` as if it came from DNS."""
-        for server, address in addresses.items():
+    def assume(self, resolved: Mapping[str, list[SocketAddress]]) -> None:
+        """Take what another object has `resolved` as if it came from DNS."""
+        for server, addresses in resolved.items():
             place = self._places[server] = _ServerAddress()
-            self._use(server, place, [address])
+            self._use(server, place, addresses)
 
     def all_addresses_of(self, server: str) -> list[SocketAddress]:
         """The known addresses of a server. The one in use comes first."""
