@@ -282,8 +282,11 @@ class Output:
         self._say(message, "")
 
     def echo(self, text: str) -> None:
-        """Write to standard error in place of the terminal's echo. Control characters stay."""
-        self._errors.write(text)
+        """Write where questions appear, in place of the terminal's echo. Control characters
+        stay.
+        """
+        stream = self._out if self.is_terminal else self._errors
+        stream.write(text)
 
     def show_traceback(self) -> None:
         """Print the traceback of the exception that is being handled, if the user asks for that."""

@@ -24,6 +24,7 @@ from raftudp_shell.printing.questions import Question
 LINE_BYTES_MAXIMUM: Final = 4_095
 """The length at which Linux cuts a line of a terminal, unless a line editor reads it."""
 WAITING_LINE: Final = "This line has not run yet. Enter runs it; Ctrl-D ends the shell without it."
+_NO_KEY: Final = b"\0"
 _LINE_ENDS: Final = (b"\r", b"\n")
 
 
@@ -119,7 +120,7 @@ class TerminalScript:
         no longer has this line, and so can't edit it.
         """
         with _without_modes(self._terminal, termios.ICANON | termios.ECHO) as usual:
-            self._output.note(WAITING_LINE)
+            self._output.echo(f"{WAITING_LINE}\n")
             self._output.echo(visible(self._unfinished.decode(errors="replace")))
 
             while not self._lines or has_input(self._terminal, 0):
@@ -175,10 +176,14 @@ class TerminalScript:
 
 @contextmanager
 def _without_modes(terminal: IO[str], modes: int) -> Iterator[list[Any]]:
-    """Turn off these local modes of a terminal within the block. Yields its usual settings."""
+    """Turn off these local modes and Ctrl-Z within the block. Yields the usual settings."""
     usual = termios.tcgetattr(terminal)
     changed = usual.copy()
     changed[tty.LFLAG] &= ~modes
+
+    # After Ctrl-Z and `fg`, the user's own shell would have turned the modes on again.
+    changed[tty.CC] = usual[tty.CC].copy()
+    changed[tty.CC][termios.VSUSP] = _NO_KEY
 
     termios.tcsetattr(terminal, termios.TCSANOW, changed)
     try:

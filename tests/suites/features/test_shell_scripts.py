@@ -388,6 +388,7 @@ def test_stop_on_error_takes_no_unfinished_line_for_the_answer(
         *thorough(
             (False, "\x04", 1, []),
             (True, "\nexit\n", 0, ["live"]),
+            (False, "\x1a\x7f\nexit\n", 0, ["live"]),
             (False, "\x15exit\n", 0, []),
             (False, "\x17test\nexit\n", 0, ["test"]),
         ),
