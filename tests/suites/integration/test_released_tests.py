@@ -42,6 +42,15 @@ _FILES_SINCE_0_11_2 = {
     "suites/real_time": "repeated_signals",
     "suites/integration": "django signals_at_exit",
 }
+_FILES_SINCE_0_11_8 = {
+    "client": "claims counting named_replicas",
+    "suites/features": """
+        address_forms durations shared_host_name shell_class shell_scripts watch_start
+    """,
+    "suites/real_time": "repeated_signals",
+    "suites/real_time/client": "disturbed_calls disturbed_threads nested_calls restarted_up",
+    "suites/integration": "django signals_at_exit",
+}
 LATER_FILES = {
     "0.11.0": {
         "client": "claims counting",
@@ -79,15 +88,8 @@ LATER_FILES = {
         "suites/real_time/client": "restarted_up",
         "suites/integration": "django signals_at_exit",
     },
-    "0.11.8": {
-        "client": "claims counting named_replicas",
-        "suites/features": """
-            address_forms durations shared_host_name shell_class shell_scripts watch_start
-        """,
-        "suites/real_time": "repeated_signals",
-        "suites/real_time/client": "disturbed_calls disturbed_threads nested_calls restarted_up",
-        "suites/integration": "django signals_at_exit",
-    },
+    "0.11.8": _FILES_SINCE_0_11_8,
+    "0.11.9": _FILES_SINCE_0_11_8,
 }
 """By release: its files that the previous release lacks."""
 _SINCE_0_11_6 = {"wanted.letters": "wanted.typed"}

@@ -26,6 +26,7 @@ COMMITS = {
     "0.11.6": "fe5c14f7",
     "0.11.7": "eb1c4c36",
     "0.11.8": "a7a2af96",
+    "0.11.9": "70c480a6",
 }
 RELEASES = tuple(COMMITS)
 PREVIOUS = "0.10.0"
