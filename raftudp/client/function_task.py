@@ -13,16 +13,20 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Final, Generic, TypeVar
 
 SLOW_END_S: Final = 10.0
-"""Seconds after which a cancelled function that still runs causes a warning."""
+"""Seconds after which a function that was told to end, and still runs, causes a warning."""
 CLEAN_UP_S: Final = 60.0
-"""Seconds after which a cancelled function that still runs is cancelled again, if its lock or job
-is lost. This leaves room for a clean-up with the usual timeouts of 10 or 30 seconds.
+"""Seconds after which a function that was told to end, and still runs, is cancelled if its lock or
+job is lost. This leaves room for a clean-up with the usual timeouts of 10 or 30 seconds.
 """
 CANCEL_AGAIN_S: Final = 1.0
 """Seconds between two further cancellations."""
 _STILL_RUNS: Final = (
     "a function still runs %g s after it was cancelled. It may have swallowed the CancelledError,"
     " or replaced it by another error: %r"
+)
+_GOES_ON: Final = (
+    "a function still runs %g s after the loss of its lock. It has awaited `held.lost.wait()`, so"
+    " it must cancel its own tasks and return: %r"
 )
 _LOG: Final = logging.getLogger(__name__)
 
@@ -32,9 +36,17 @@ T = TypeVar("T")
 class FunctionTask(Generic[T]):
     """One call of a user's function: that of a leader, a job, or a mirror's `on_change`."""
 
-    def __init__(self, started: Awaitable[T], left_s: Callable[[], float] | None = None) -> None:
-        """Start the call. `left_s` returns for how long its lock or job is still held. It is None
-        if the function holds nothing. The caller must call `wait` next.
+    def __init__(
+        self,
+        started: Awaitable[T],
+        left_s: Callable[[], float] | None = None,
+        notices_loss: Callable[[asyncio.Future[T]], bool] = lambda _: False,
+    ) -> None:
+        """Start the call. The caller must call `wait` next.
+
+        `left_s` returns for how long the function's lock or job is still held. It is None if the
+        function holds nothing. `notices_loss` gets the function's task, and returns whether that
+        task learns of a loss by itself. Such a function is not cancelled for the loss.
         """
         # Only a shutdown cancels this task. `until` can't show that: it may have a timeout.
         # It comes first, because an eager task can begin a shutdown as soon as it is created.
@@ -44,7 +56,9 @@ class FunctionTask(Generic[T]):
 
         self.task: Final = asyncio.ensure_future(started)
         self._left_s = left_s
+        self._notices_loss = notices_loss
         self._was_told_to_end = False
+        self._slow_end_warning = _STILL_RUNS
         self._timer: asyncio.TimerHandle | None = None
 
     @property
@@ -55,7 +69,7 @@ class FunctionTask(Generic[T]):
         return not self.task.cancelled() and self.task.exception() is None
 
     def cancel_at_expiry(self) -> None:
-        """Cancel the function as soon as `left_s` is over.
+        """Tell the function to end as soon as `left_s` is over.
 
         After a pause of the process, a timer does that before the function wakes. A task that waits
         for the loss would need several turns of the loop, in which the function would go on.
@@ -64,11 +78,11 @@ class FunctionTask(Generic[T]):
         if left_s := self._left_s():
             self._set_timer(left_s, self.cancel_at_expiry)
         else:
-            self._cancel_once()
+            self._tell_to_end()
 
     async def wait(self, until: Coroutine[Any, Any, object] | None = None) -> None:
-        """Wait for the end of the function. Cancel it if `until` ends first, or if the calling task
-        is cancelled. Even then it is awaited, because the caller releases its lock or job next.
+        """Wait for the end of the function. Tell it to end if `until` ends first, or if the calling
+        task is cancelled. Even then it is awaited, because its lock or job is released next.
         """
         if until is not None:
             self._helpers.append(asyncio.create_task(until))
@@ -81,21 +95,29 @@ class FunctionTask(Generic[T]):
             is_spared = self._is_shutdown and not _is_cancelling(self.task)
             is_awaited = self._left_s is not None or not is_spared
             if is_awaited:
-                self._cancel_once()
+                self._tell_to_end()
 
             self._cancel_timer()
             for helper in self._helpers:
                 helper.cancel()
             if is_awaited and not self.task.done():
-                await self._wait_after_cancellation()
+                await self._wait_for_clean_up()
 
     @property
     def _is_shutdown(self) -> bool:
         """Whether the caller and its helpers were cancelled from outside."""
         return all(_is_cancelling(task) for task in (self._caller, *self._helpers))
 
-    def _cancel_once(self) -> None:
+    def _tell_to_end(self) -> None:
+        """Cancel the function, unless it notices a loss by itself. Only the first call decides,
+        because the function may be in its clean-up at the next one.
+        """
         if self._was_told_to_end:
+            return
+
+        if self._notices_loss(self.task):
+            self._was_told_to_end = True
+            self._slow_end_warning = _GOES_ON
             return
 
         # A shutdown cancels all tasks. A second cancellation would interrupt the clean-up.
@@ -110,9 +132,10 @@ class FunctionTask(Generic[T]):
             self.task.cancel()
         self._set_timer(CANCEL_AGAIN_S, self._cancel_again)
 
-    async def _wait_after_cancellation(self) -> None:
+    async def _wait_for_clean_up(self) -> None:
         loop = asyncio.get_running_loop()
-        warning = loop.call_later(SLOW_END_S, _LOG.warning, _STILL_RUNS, SLOW_END_S, self.task)
+        text = self._slow_end_warning
+        warning = loop.call_later(SLOW_END_S, _LOG.warning, text, SLOW_END_S, self.task)
         self._set_timer(CLEAN_UP_S, self._cancel_again)
         try:
             await wait_for_end(self.task)

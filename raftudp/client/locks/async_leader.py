@@ -1,4 +1,6 @@
-"""`run_as_leader` for asyncio: the function is cancelled at a loss of the lock, and at SIGTERM."""
+"""`run_as_leader` for asyncio: the function is cancelled at SIGTERM, and at a loss of the lock
+unless it awaits that loss.
+"""
 
 from __future__ import annotations
 
@@ -13,6 +15,7 @@ from raftudp.client.function_task import FunctionTask, cancellation_count
 from raftudp.client.locks.async_lock import AsyncLock
 from raftudp.client.locks.held_lock import AsyncHeld
 from raftudp.client.locks.leader_loop import Candidate, WrongFunction, check_function
+from raftudp.client.locks.task_keeper import AsyncLostEvent
 from raftudp.client.locks.termination import EARLIER_HANDLER_S, SigtermHandler
 
 T = TypeVar("T")
@@ -43,7 +46,8 @@ async def run_as_leader_async(
                 " `Client.run_as_leader`"
             )
 
-        call = FunctionTask(started, lambda: held.left_s)
+        assert isinstance(held.lost, AsyncLostEvent), "`AsyncHeld` creates it"
+        call = FunctionTask(started, lambda: held.left_s, held.lost.is_noticed_by)
         call.cancel_at_expiry()
         await call.wait(until=held.lost.wait())
         if call.task.cancelled() and held.lost.is_set():

@@ -483,8 +483,8 @@ class Lock(LockObject[ThreadKeeper, Held]):
         return run_blocking(self._guard.run_acquire, call, previous, attempt)
 
     def release(self) -> None:
-        """Release the lock after `acquire`. Raises `LockLost` if it was lost before, unless that
-        would replace a cancellation, Ctrl-C or an exit.
+        """Release the lock after `acquire`. Raises `LockLost` if it was lost before, unless the
+        error that the caller is handling is a cancellation, Ctrl-C or an exit.
 
         Any thread may release it, except a caller whose own `acquire` has failed, by an error or
         with False.

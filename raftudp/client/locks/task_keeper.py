@@ -9,7 +9,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Literal
+from typing import Any, Literal
+from weakref import WeakSet
 
 from raftudp.client.locks.keeper import Keeper, Submit
 from raftudp.client.locks.keeper_job import GIVEN_UP_S, KeeperJob
@@ -94,6 +95,8 @@ class AsyncLostEvent(asyncio.Event):
     def __init__(self, left_s: Callable[[], float]) -> None:
         super().__init__()
         self._left_s = left_s
+        self._listeners: WeakSet[asyncio.Task[Any]] = WeakSet()
+        """The tasks in which a call of `wait` is running, or has returned."""
 
     def is_set(self) -> bool:
         """Whether the lock or lease is lost."""
@@ -101,8 +104,23 @@ class AsyncLostEvent(asyncio.Event):
 
     async def wait(self) -> Literal[True]:
         """Wait until the lock or lease is lost."""
+        task = asyncio.current_task()
+        assert task is not None, "a coroutine of asyncio runs in a task"
+
+        self._listeners.add(task)
+        try:
+            await self._wait_for_loss()
+        except BaseException:
+            self._listeners.discard(task)
+            raise
+        return True
+
+    def is_noticed_by(self, task: asyncio.Future[Any]) -> bool:
+        """Whether the lock or lease is lost, and `task` learns that from its own call of `wait`."""
+        return task in self._listeners and self.is_set()
+
+    async def _wait_for_loss(self) -> None:
         while not self.is_set():
             with suppress(TimeoutError):
                 async with asyncio.timeout(self._left_s()):
                     await super().wait()
-        return True

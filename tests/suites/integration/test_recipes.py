@@ -10,6 +10,7 @@ import re
 import shlex
 import signal
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -40,7 +41,7 @@ def test_the_pages_need_no_internal_terms() -> None:
     """And this file knows each of their recipes."""
     for recipe in RECIPES.values():
         assert not re.findall("(?i)marker|epoch|session", recipe.page.read_text()), recipe.page
-    assert len(RECIPES) == 17
+    assert len(RECIPES) == 18
 
 
 def test_the_nightly_job_is_repeated_until_it_is_done(
@@ -65,9 +66,10 @@ def test_the_nightly_job_is_repeated_until_it_is_done(
         (COMMANDS["raftudp"], "beat", "Sending due task"),
         ("python worker.py", "worker", "working"),
         ("python scheduler.py", "scheduler", "tick"),
+        ("python async_scheduler.py", "scheduler", "tick"),
         (COMMANDS["uvicorn"] + " --port 0", "clean-up", "cleaning up"),
     ],
-    ids=["celery", "worker", "apscheduler", "fastapi"],
+    ids=["celery", "worker", "apscheduler", "async-apscheduler", "fastapi"],
 )
 def test_one_of_two_processes_works(
     start: Start, client: Client, command: str, lock: str, sign: str
@@ -260,6 +262,62 @@ def test_leaders_stop_without_a_cluster_and_start_again(
     for leader in leaders:
         leader.expect("sync' was lost", 2)
         assert leader.stop() == 0 and not re.search("Traceback|not reached", leader.output)
+
+
+WAITING_LEADERS = """
+import asyncio
+from raftudp import AsyncClient
+
+async def stop(name):
+    await asyncio.sleep(0.2)
+    print(name, "has stopped")
+
+async def plain_call(held):
+    print("started")
+    await held.lost.wait()
+    print("plain_call has stopped")
+
+async def in_finally(held):
+    print("started")
+    try:
+        await held.lost.wait()
+    finally:
+        await stop("in_finally")
+
+async def awaited_call(held):
+    print("started")
+    await held.lost.wait()
+    await stop("awaited_call")
+
+async def main():
+    async with AsyncClient() as client, asyncio.TaskGroup() as leaders:
+        for function in (plain_call, in_finally, awaited_call):
+            leaders.create_task(client.run_as_leader(function.__name__, function, ttl=2))
+
+asyncio.run(main())
+"""
+
+
+@pytest.mark.parametrize("loss", ["outage", "deleted key"])
+def test_a_leader_that_awaits_its_loss_stops_its_service(
+    start: Start, client: Client, raftudp_shared_cluster: LocalCluster, loss: str
+) -> None:
+    names = ("plain_call", "in_finally", "awaited_call")
+    program = start(f"python -c {shlex.quote(WAITING_LEADERS)}")
+    program.expect("started", len(names))
+
+    with ExitStack() as stack:
+        if loss == "outage":
+            stack.enter_context(paused(raftudp_shared_cluster))
+        else:
+            for name in names:
+                client.delete(f"raftudp/lock/{name}")
+
+        for name in names:
+            program.expect(f"{name} has stopped")
+
+    program.expect("started", 2 * len(names))
+    assert program.stop() == 0
 
 
 def test_a_leader_keeps_its_lock_while_it_stops(
