@@ -560,8 +560,8 @@ class AsyncClient(ClientBase):
         owner: str | None = None,
     ) -> T | None:
         """Wait for the lock `name`, and run `function(held)`, like `Client.run_as_leader`. The
-        function is cancelled if SIGTERM arrives. It is also cancelled if the lock is lost or the
-        client is closed, unless its own task awaits `held.lost.wait()`.
+        function is cancelled if SIGTERM arrives while the lock is held. It is also cancelled if the
+        lock is lost or the client is closed, unless its own task awaits `held.lost.wait()`.
         """
         return await run_as_leader_async(self.lock(name, ttl=ttl, owner=owner), function)
 

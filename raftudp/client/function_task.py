@@ -40,12 +40,12 @@ class FunctionTask(Generic[T]):
         self,
         started: Awaitable[T],
         left_s: Callable[[], float] | None = None,
-        notices_loss: Callable[[asyncio.Future[T]], bool] = lambda _: False,
+        awaits_loss: Callable[[asyncio.Future[T]], bool] = lambda _: False,
     ) -> None:
         """Start the call. The caller must call `wait` next.
 
         `left_s` returns for how long the function's lock or job is still held. It is None if the
-        function holds nothing. `notices_loss` gets the function's task, and returns whether that
+        function holds nothing. `awaits_loss` gets the function's task, and returns whether that
         task learns of a loss by itself. Such a function is not cancelled for the loss.
         """
         # Only a shutdown cancels this task. `until` can't show that: it may have a timeout.
@@ -56,7 +56,7 @@ class FunctionTask(Generic[T]):
 
         self.task: Final = asyncio.ensure_future(started)
         self._left_s = left_s
-        self._notices_loss = notices_loss
+        self._awaits_loss = awaits_loss
         self._was_told_to_end = False
         self._slow_end_warning = _STILL_RUNS
         self._timer: asyncio.TimerHandle | None = None
@@ -78,14 +78,16 @@ class FunctionTask(Generic[T]):
         if left_s := self._left_s():
             self._set_timer(left_s, self.cancel_at_expiry)
         else:
-            self._tell_to_end()
+            self._tell_to_end(is_lost=True)
 
     async def wait(self, until: Coroutine[Any, Any, object] | None = None) -> None:
         """Wait for the end of the function. Tell it to end if `until` ends first, or if the calling
         task is cancelled. Even then it is awaited, because its lock or job is released next.
         """
+        loss = None
         if until is not None:
-            self._helpers.append(asyncio.create_task(until))
+            loss = asyncio.create_task(until)
+            self._helpers.append(loss)
 
         try:
             await asyncio.wait([self.task, *self._helpers], return_when=asyncio.FIRST_COMPLETED)
@@ -95,7 +97,8 @@ class FunctionTask(Generic[T]):
             is_spared = self._is_shutdown and not _is_cancelling(self.task)
             is_awaited = self._left_s is not None or not is_spared
             if is_awaited:
-                self._tell_to_end()
+                is_lost = loss is not None and loss.done() and not loss.cancelled()
+                self._tell_to_end(is_lost=is_lost)
 
             self._cancel_timer()
             for helper in self._helpers:
@@ -108,14 +111,14 @@ class FunctionTask(Generic[T]):
         """Whether the caller and its helpers were cancelled from outside."""
         return all(_is_cancelling(task) for task in (self._caller, *self._helpers))
 
-    def _tell_to_end(self) -> None:
-        """Cancel the function, unless it notices a loss by itself. Only the first call decides,
-        because the function may be in its clean-up at the next one.
+    def _tell_to_end(self, *, is_lost: bool) -> None:
+        """Cancel the function, unless the cause is a loss that it awaits. Only the first call
+        decides, because the function may be in its clean-up at the next one.
         """
         if self._was_told_to_end:
             return
 
-        if self._notices_loss(self.task):
+        if is_lost and self._awaits_loss(self.task):
             self._was_told_to_end = True
             self._slow_end_warning = _GOES_ON
             return

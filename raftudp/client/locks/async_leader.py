@@ -47,7 +47,7 @@ async def run_as_leader_async(
             )
 
         assert isinstance(held.lost, AsyncLostEvent), "`AsyncHeld` creates it"
-        call = FunctionTask(started, lambda: held.left_s, held.lost.is_noticed_by)
+        call = FunctionTask(started, lambda: held.left_s, held.lost.is_awaited_by)
         call.cancel_at_expiry()
         await call.wait(until=held.lost.wait())
         if call.task.cancelled() and held.lost.is_set():

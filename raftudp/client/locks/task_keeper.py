@@ -107,6 +107,9 @@ class AsyncLostEvent(asyncio.Event):
         task = asyncio.current_task()
         assert task is not None, "a coroutine of asyncio runs in a task"
 
+        if task in self._listeners:  # otherwise a loop around this call would stop the event loop
+            await asyncio.sleep(0)
+
         self._listeners.add(task)
         try:
             await self._wait_for_loss()
@@ -115,9 +118,9 @@ class AsyncLostEvent(asyncio.Event):
             raise
         return True
 
-    def is_noticed_by(self, task: asyncio.Future[Any]) -> bool:
-        """Whether the lock or lease is lost, and `task` learns that from its own call of `wait`."""
-        return task in self._listeners and self.is_set()
+    def is_awaited_by(self, task: asyncio.Future[Any]) -> bool:
+        """Whether `task` learns of a loss from its own call of `wait`."""
+        return task in self._listeners
 
     async def _wait_for_loss(self) -> None:
         while not self.is_set():

@@ -139,6 +139,14 @@ async def wait_then_await(held: AsyncHeld, service: Service) -> None:
     await service.stop()
 
 
+async def wait_except(held: AsyncHeld, service: Service) -> None:
+    try:
+        await held.lost.wait()
+    except asyncio.CancelledError:
+        await service.stop()
+        raise
+
+
 async def wait_for_loop(held: AsyncHeld, service: Service) -> None:
     try:
         while not held.lost.is_set():

@@ -11,7 +11,7 @@ The time of the loss is that at which the program can first know of it. For a ca
 is that of the cancellation. A good cell is `done - 2s`, or `done - 0s` for a plain call. The others
 have these causes:
 
-- A cancellation skips a stop that is not in `finally`.
+- A stop that is not in `finally` runs either after a cancellation or without one, but not in both.
 - After a pause, a task of the function, or its own timeout, can wake before it learns of the loss.
 - A closed client ends a watch, so the stop has begun when the cancellation arrives.
 - A function that goes on after its wait is cancelled after a minute, and then each second.
@@ -19,6 +19,7 @@ have these causes:
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import ExitStack
 
@@ -51,6 +52,7 @@ loop_then_stop  | skipped - 0s  | skipped - 0s  | skipped - 0s  | skipped - 0s  
 wait_finally    | done - 2s     | done - 2s     | done - 2s     | done - 2s     | done - 2s
 wait_then_call  | done - 0s     | done - 0s     | done - 0s     | done - 0s     | skipped - 0s
 wait_then_await | done - 2s     | done - 2s     | done - 2s     | done - 2s     | skipped - 0s
+wait_except     | skipped - 0s  | skipped - 0s  | skipped - 0s  | skipped - 0s  | done - 2s
 wait_for_loop   | done - 2s     | done - 2s     | done - 2s     | done - 2s     | done - 2s
 timeout_loop    | done - 2s     | done - 2s     | done - 2s     | done - 2s     | done - 2s
 timeout_no_test | done - 2s     | done 1 2s     | done - 2s     | done - 2s     | done - 2s
@@ -151,14 +153,68 @@ def test_a_cell_of_the_table(shape: str, event: str, expected: str) -> None:
         assert not leader.loop.errors
 
 
-@pytest.mark.parametrize(("shape", "warnings"), [("wait_in_group", 1), ("wait_and_cancel", 0)])
-def test_a_function_that_goes_on_after_its_wait_causes_a_warning(
-    shape: str, warnings: int, caplog: pytest.LogCaptureFixture
+def test_a_cancelled_caller_cancels_although_the_client_is_closed_next() -> None:
+    async def shut_down() -> None:
+        leader.cancelled_caller()
+        await leader.client.close()
+
+    with ExitStack() as stack:
+        leader = Leader(stack, leader_shapes.wait_in_group)
+        leader.loop.start(shut_down())
+
+        assert leader.cell() == "done - 2s"
+
+
+@pytest.mark.parametrize("turns", range(1, 6))
+def test_a_caller_that_is_cancelled_just_after_a_loss_leaves_the_stop_alone(turns: int) -> None:
+    """For example, a `TaskGroup` cancels it, because the closed client has ended another task."""
+    with ExitStack() as stack:
+        leader = Leader(stack, leader_shapes.wait_finally)
+        leader.closed_client()
+        for _ in range(turns):
+            leader.loop.turn()
+        leader.cancelled_caller()
+
+        assert leader.cell() == "done - 2s"
+
+
+def test_a_loop_around_the_wait_does_not_stop_the_event_loop() -> None:
+    """Otherwise neither SIGTERM nor the cancellation after a minute could end it."""
+
+    async def wait_repeatedly(held: AsyncHeld, service: Service) -> None:
+        for _ in range(3):
+            await held.lost.wait()
+            service.work()
+
+    with ExitStack() as stack:
+        leader = Leader(stack, wait_repeatedly)
+        leader.outage()
+        leader.cell()
+
+        assert len(set(leader.service.round_times)) == 3
+
+
+async def stops_slowly(_held: AsyncHeld, _service: Service) -> None:
+    try:
+        await asyncio.Event().wait()
+    finally:
+        await asyncio.sleep(2 * SLOW_END_S)
+
+
+@pytest.mark.parametrize(
+    ("shape", "cause"),
+    [
+        (leader_shapes.wait_in_group, "must cancel its own tasks and return"),
+        (stops_slowly, "after it was cancelled"),
+    ],
+)
+def test_the_warning_says_why_a_function_may_still_run(
+    shape: Shape, cause: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     with ExitStack() as stack:
-        leader = Leader(stack, getattr(leader_shapes, shape))
+        leader = Leader(stack, shape)
         leader.outage()
         leader.loop.skip(TTL_S + SLOW_END_S + 1)
 
-        assert caplog.text.count("must cancel its own tasks and return") == warnings
-        assert "after it was cancelled" not in caplog.text
+        (warning,) = [text for text in caplog.messages if "still runs" in text]
+        assert cause in warning
