@@ -5,7 +5,7 @@ These coroutines use no asyncio, and wait only through the client that they are 
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import timedelta
 from functools import partial
@@ -430,14 +430,21 @@ async def leases(client: ClientBase, *, timeout: float | None) -> list[int]:
 # ---- servers
 
 
-async def _ask(client: ClientBase, questions: TimedQuestions) -> dict[str, Value | ClientError]:
-    """Send each server its question, without changing where the client's reads and writes go.
+async def _ask(
+    client: ClientBase, questions: TimedQuestions, members: Collection[str] = ()
+) -> dict[str, Value | ClientError]:
+    """Send each server its question, without leading the client's reads and writes elsewhere.
 
-    A session uses each server that it has asked. So a separate client asks the other addresses,
-    which may belong to another cluster by now.
+    A session uses each server that it has asked. So it asks only those that it knows, and the
+    current `members` of its cluster. A separate client asks the other addresses, which may belong
+    to another cluster by now.
     """
     link = client._raftudp_link()
-    own = [each for each in questions if link.knows(str(each[0].server))]
+
+    def is_own(question: Question) -> bool:
+        return question.server in members or link.knows(str(question.server))
+
+    own = [each for each in questions if is_own(each[0])]
     others = [each for each in questions if each not in own]
 
     outcomes = await _ask_checked(client, client, own)
@@ -477,7 +484,9 @@ async def status(client: ClientBase, *, timeout: float | None) -> list[ServerRep
     timeout_s = calls.call_timeout(timeout, client._timeout_s)
     outcomes: dict[str, Value | ClientError] = {}
     while questions := client._directory.questions(outcomes, timeout_s):
-        answered = await _ask(client, questions)
+        # The session must learn the members' IP addresses while a server can still report them.
+        members = client._directory.members_of_ready(outcomes)
+        answered = await _ask(client, questions, members)
         client._directory.learn(answered)
         outcomes |= answered
     return client._directory.report(outcomes)

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.client.requests import Get
+from raftudp.client.requests import Get, Question
 from raftudp.client.results import Found, Written
 from raftudp.client.session.member_discovery import ENOUGH_SERVERS
 from raftudp.client.session.roster import UNANSWERED_MAXIMUM, AnswerSource, Roster
-from raftudp.core.consensus.vocabulary import Cluster, ServerId
+from raftudp.core.consensus.vocabulary import Cluster, Member, Membership, ServerId
 from raftudp.core.store.commands import Put
 from raftudp.errors import NoAnswer
 from raftudp.formats.wire.client_messages import (
@@ -18,10 +18,20 @@ from raftudp.formats.wire.client_messages import (
     Read,
     RefusalReason,
     Status,
+    StatusAnswer,
     Write,
 )
 from raftudp.limits import MEMBERS_MAXIMUM
-from tests.client.world import NOBODY, SECOND, SessionWorld, expect, for_kind, ignores, refuses
+from tests.client.world import (
+    FOREIGN,
+    NOBODY,
+    SECOND,
+    SessionWorld,
+    expect,
+    for_kind,
+    ignores,
+    refuses,
+)
 
 
 def without_the_given_server() -> SessionWorld:
@@ -259,3 +269,39 @@ def test_a_new_client_does_not_adopt_another_cluster_at_a_members_address() -> N
 
     assert not admits("member:1", ours._replace(cluster_id=b"x" * 16))
     assert admits("member:1", ours._replace(epoch=2))
+
+
+def test_a_single_round_waits_for_dns_if_a_listed_name_is_a_short_form() -> None:
+    """In a copy of the cluster, `host-0` would give its own address for the original's name."""
+    world = SessionWorld(1)
+    requests = world.session.address_requests
+    requests.waits_for_dns = False
+    roster = world.session.roster
+
+    def ask(server: str) -> list[str]:
+        requests.ask(server, world.now_us)
+        world.run_for(SECOND)
+        return [request.server for request in world.received(AddressRequest)]
+
+    assert ask("host-1.original:6000") == ["host-1.original:6000"]
+    assert "host-0.original:6000" not in ask("host-0.original:6000")
+
+    roster.went_unanswered(roster.server_at("host-0.original:6000"))
+    assert "host-0.original:6000" in ask("host-0.original:6000")
+
+
+@pytest.mark.parametrize("has_written", [False, True])
+def test_another_cluster_at_a_members_address_does_not_replace_the_members(
+    has_written: bool,
+) -> None:
+    world = SessionWorld(configured=("host-0:6000",))
+    world.report_members("ss-0")
+    stranger = Member("ss-0", "elsewhere:6000", b"i" * 16)
+    world.change("ss-1", cluster=FOREIGN, membership=Membership((stranger,)))
+    if has_written:
+        expect(world.ask(Put(b"a", b"1")), Written)
+
+    for server in ("host-0:6000", "host-1:6000"):
+        expect(world.ask(Question(Status(0), server)), StatusAnswer)
+
+    assert world.session.roster.members == tuple(world.by_address)

@@ -1,4 +1,6 @@
-"""A call that only looks at the servers never adds one to those of the client's session."""
+"""A call that only looks at the servers adds only the members of a listed, ready server to those of
+the client's session.
+"""
 
 from __future__ import annotations
 
@@ -106,6 +108,23 @@ def test_a_separate_client_asks_unlisted_addresses(
         assert link.servers == [LISTED] and link._keys.ring.key_ids_hex() == key_ids
         assert not link.session.address_requests.waits_for_dns
         assert link.socket.fileno() == -1
+
+
+def test_the_client_itself_asks_the_members_of_a_listed_server_that_is_ready(
+    network: Network, client: Any, done: Done
+) -> None:
+    """A server that only an unlisted one names is still left to a separate client."""
+    further = network.servers[STRANGER] = Server("ss-2", STRANGER)
+    member = network.servers[MEMBER]
+    member.membership = Membership((member.member, further.member))
+    for server in network.servers.values():
+        server.state = "ready"
+
+    done(client.status())
+
+    assert network.askers_of(MEMBER) == [client]
+    (asker,) = network.askers_of(STRANGER)
+    assert asker is not client
 
 
 def test_another_cluster_at_a_members_address_is_not_followed(

@@ -31,6 +31,7 @@ from raftudp.formats.wire.client_messages import (
 )
 from tests.client.world import (
     CLUSTER,
+    FOREIGN,
     MS,
     NOBODY,
     RECOVERED,
@@ -331,6 +332,80 @@ def test_a_client_continues_after_a_total_loss() -> None:
     assert isinstance(world.completed[write], OutcomeUnknown)
     assert world.session.cluster_id == REPLACEMENT.cluster_id
     assert world.recovered == [1]
+
+
+def after_loss_at_listed_server() -> SessionWorld:
+    """The client lists ss-0, and knows all members. Only ss-0 has run to report the loss."""
+    world = SessionWorld(configured=("host-0:6000",))
+    world.report_members("ss-0")
+    expect(world.ask(Put(b"first", b"1")), Written)
+    world.run_for(SECOND)
+    world.session.roster.add_members()
+
+    lose_all_data(world)
+    world.change("ss-1", "ss-2", is_up=False)
+    expect(world.ask(Get(b"first")), NoAnswer, reason="total-loss")
+    return world
+
+
+@pytest.mark.parametrize("silent_us", [0, 500 * MS])
+def test_a_client_does_not_follow_another_cluster_at_a_members_address(silent_us: int) -> None:
+    """Even if the server that reports the loss misses some requests."""
+    world = after_loss_at_listed_server()
+    world.change("ss-1", is_up=True, is_open=True, cluster=FOREIGN, script=lambda _: None)
+    world.state.leader = "ss-1"
+
+    if silent_us:
+        world["ss-0"].is_up = False
+        assert is_passing(expect(world.ask(Put(b"k", b"v"), silent_us), NotDone))
+        world["ss-0"].is_up = True
+
+    refused = expect(world.ask(Put(b"k", b"v")), NotDone, "Total loss")
+    assert "host-1" not in str(refused)
+    assert world.session.cluster_id == CLUSTER.cluster_id
+
+    world.run_for(10 * MS)  # the last refusals arrive
+    replace_cluster(world)
+    world["ss-1"].cluster = FOREIGN
+    expect(world.ask(Put(b"k", b"v")), Written)
+    assert world.session.cluster_id == REPLACEMENT.cluster_id
+
+
+@pytest.mark.parametrize("has_reported", [False, True])
+def test_a_client_follows_at_an_unlisted_address_without_its_listed_server(
+    has_reported: bool,
+) -> None:
+    """It does so at once if that address has reported the loss too, and otherwise after a while."""
+    world = after_loss_at_listed_server()
+    if has_reported:
+        world["ss-1"].is_up = True
+        expect(world.ask(Get(b"first")), NoAnswer, reason="total-loss")
+
+    replace_cluster(world)
+    world.state.leader = "ss-1"
+    world["ss-0"].is_up = False
+    world["ss-1"].is_up = True
+    if not has_reported:
+        world.run_for(SECOND)
+
+    expect(world.ask(Put(b"k", b"v")), Written)
+    assert world.session.cluster_id == REPLACEMENT.cluster_id
+
+
+def test_a_client_follows_at_a_listed_address_that_has_not_reported_the_loss() -> None:
+    world = opened()
+    lose_all_data(world)
+    world.change("ss-0", "ss-1", is_up=False)
+    expect(world.ask(Get(b"first")), NoAnswer, reason="total-loss")
+
+    replace_cluster(world)
+    world.change("ss-0", "ss-1", is_up=True)
+    world.change("ss-2", cluster=None, is_open=False)
+    refuse_hellos(world, RefusalReason.TOTAL_LOSS, "ss-2")
+    world.state.leader = "ss-0"
+
+    expect(world.ask(Get(b"first")), Found)
+    assert world.session.cluster_id == REPLACEMENT.cluster_id
 
 
 def test_a_client_does_not_follow_to_another_cluster_without_a_loss() -> None:

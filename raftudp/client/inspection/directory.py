@@ -14,6 +14,7 @@ from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.reports import FOREIGN_CAUSE, failure_report, is_foreign
 from raftudp.errors import ClientError, InvalidRequest, NoAnswer, NotDone
 from raftudp.formats.wire.client_messages import LeaderHint, Status, StatusAnswer
+from raftudp.formats.wire.replica_states import READY
 
 SILENT_TIMEOUT_S = 0.3
 """The longest timeout, in seconds, of a status request to a server that did not answer the previous
@@ -52,6 +53,15 @@ class Directory:
             for server in dict.fromkeys(self._addresses.values() if asked else self.servers)
             if server not in asked
         ]
+
+    def members_of_ready(self, outcomes: Mapping[str, Value | ClientError]) -> set[str]:
+        """The addresses of the members of each configured server that is ready in `outcomes`."""
+        addresses: set[str] = set()
+        for server in self.servers:
+            answer = outcomes.get(server)
+            if isinstance(answer, StatusAnswer) and answer.state == READY:
+                addresses.update(member.address for member in answer.membership.members)
+        return addresses
 
     def without_foreign(
         self, outcomes: Mapping[str, Value | ClientError], used: Cluster | None

@@ -11,6 +11,7 @@ from typing import Final, NamedTuple, TypeVar
 from raftudp.client.session.pending import PendingRequests
 from raftudp.client.session.roster import AnswerSource
 from raftudp.formats.wire.client_messages import AddressAnswer, AddressRequest
+from raftudp.system.network.addresses import is_short_form
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -60,6 +61,11 @@ class AddressRequests:
         # A new client first waits for DNS. After a timeout, it also asks servers that it has not
         # tried yet.
         is_silent = wanted is not None and wanted.unanswered_count > 0
+        if not (is_silent or self.waits_for_dns) and self._has_listed_short_form(server):
+            # The listed server would give its own address, even if it only has the same short name
+            # in another namespace.
+            return
+
         asks_untried = is_silent or not self.waits_for_dns
         answering = [
             known
@@ -76,6 +82,11 @@ class AddressRequests:
             number = self._requests.send_once(known.address, message, now_us)
             _remember(self._asked, number, server)
             _remember(self._asked_us, server, now_us)
+
+    def _has_listed_short_form(self, server: str) -> bool:
+        servers = self._requests.roster.servers.values()
+        listed = (known.address for known in servers if known.configured)
+        return any(address != server and is_short_form(address, server) for address in listed)
 
     def receive(self, source: AnswerSource, answer: AddressAnswer) -> None:
         """Keep the address for `take_reported`, unless it is empty or was not asked for."""

@@ -265,7 +265,7 @@ class Session:
         """Process an authentic answer that is already decoded."""
         server = self._server_of(source, answer)
         if isinstance(answer, HelloAnswer) and answer.is_open:
-            self.roster.note_open(source.cluster)
+            self.roster.note_open(source.cluster, server, now_us)
 
         scope = scope_of(type(answer))
         if not self.roster.admit(source, server, now_us):
@@ -363,7 +363,8 @@ class Session:
             self.address_requests.receive(source, answer)
         elif isinstance(answer, StatusAnswer):
             self._note_process(source, now_us)
-            self._member_discovery.receive(answer)
+            if server is None or not self.roster.is_taken_over(server, source):
+                self._member_discovery.receive(answer)
             self.terms.receive(server, answer, now_us)
 
     def _server_of(self, source: AnswerSource, answer: Answer) -> KnownServer | None:

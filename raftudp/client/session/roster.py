@@ -169,9 +169,9 @@ class Roster:
 
         self._listed_clusters: dict[str, bytes] = {}
         """The cluster ID that each configured server named last, until the session adopts one."""
-        self._is_lost = False
-        """Whether a server has reported that all data of the cluster is lost. Only an administrator
-        can create another cluster then.
+        self._loss_reporters: set[str] = set()
+        """The addresses of the servers that have reported that all data of the cluster is lost.
+        Only an administrator can create another cluster then.
         """
         self._replacement: Cluster | None = None
         """The cluster that was created after the session's cluster lost all data, until the session
@@ -246,9 +246,17 @@ class Roster:
         ours = self._listed_clusters.values()
         return bool(ours) and source.cluster.cluster_id not in ours
 
-    def note_open(self, cluster: Cluster | None) -> None:
-        """Record that a server has reported `cluster` as open to clients. If the session's own
-        cluster was reported lost, `cluster` will replace it, as a new recovery epoch would.
+    def is_taken_over(self, server: KnownServer, source: AnswerSource) -> bool:
+        """Whether `server` is unlisted, and its answer comes from another cluster."""
+        if server.configured:
+            return False
+        if self.cluster is None:
+            return self._is_stranger(server, source)
+        return self._refusal_of(source.cluster) is Condition.OTHER_CLUSTER
+
+    def note_open(self, cluster: Cluster | None, server: KnownServer | None, now_us: int) -> None:
+        """Record that `server` has reported `cluster` as open to clients. If the session's own
+        cluster was reported lost, `cluster` may replace it, as a new recovery epoch would.
 
         Without a report of the loss, the session keeps its cluster, because the addresses may be
         wrong.
@@ -256,11 +264,27 @@ class Roster:
         if self.cluster is None or cluster is None:
             return
         if cluster.cluster_id == self.cluster.cluster_id:
-            self._is_lost = False
-        elif self._is_lost:
-            self._replacement = cluster
-        else:
+            self._loss_reporters.clear()
+        elif not self._loss_reporters:
             self._foreign = cluster
+        elif self._may_have_replacement(server, now_us):
+            self._replacement = cluster
+
+    def _may_have_replacement(self, server: KnownServer | None, now_us: int) -> bool:
+        """Whether the cluster of `server` counts as the replacement of the lost one.
+
+        The former address of a member may belong to another cluster with the same key. So it counts
+        only if the servers that have reported the loss can no longer show the replacement.
+        """
+        if server is not None and self._is_listed_or_reporter(server):
+            return True
+
+        # A server that the roster has dropped was silent for long.
+        reporters = (one for one in self.servers.values() if one.address in self._loss_reporters)
+        return all(reporter.has_fallen_silent(now_us) for reporter in reporters)
+
+    def _is_listed_or_reporter(self, server: KnownServer) -> bool:
+        return server.configured or server.address in self._loss_reporters
 
     def _refusal_of(self, cluster: Cluster | None) -> Condition | None:
         ours = self.cluster
@@ -283,7 +307,7 @@ class Roster:
             return False
         is_new_epoch = self.cluster is not None
         self.cluster = cluster
-        self._is_lost = False
+        self._loss_reporters.clear()
         self._replacement = None
         if is_new_epoch:
             for server in self.servers.values():
@@ -324,7 +348,9 @@ class Roster:
 
     def note_refusal(self, server: KnownServer, reason: RefusalReason, hint: LeaderHint) -> None:
         """Record what a refusal shows about the server, for `explain`."""
-        self._is_lost |= reason is RefusalReason.TOTAL_LOSS
+        if reason is RefusalReason.TOTAL_LOSS:
+            self._loss_reporters.add(server.address)
+
         if reason is RefusalReason.NOT_LEADER and hint.name:
             server.told_leader = hint
             self._note(server, Condition.SERVING)
@@ -529,6 +555,14 @@ class Roster:
     def explain(self, since_us: int) -> NoAnswer:
         """Why a request that was sent at `since_us` was not answered."""
         asked = list(self.servers.values())
+        if self._loss_reporters:  # a cluster at a member's former address must not hide the loss
+            asked = [
+                server
+                for server in asked
+                if server.condition is not Condition.OTHER_CLUSTER
+                or self._is_listed_or_reporter(server)
+            ]
+
         answered = [s for s in asked if s.answered_us is not None and s.answered_us >= since_us]
         answered = [s for s in answered if not s.has_fallen_silent(self.timer_us)]
         error = self._error(asked, answered, leaderless_us=_leaderless_us(answered, since_us))
