@@ -305,3 +305,15 @@ def test_another_cluster_at_a_members_address_does_not_replace_the_members(
         expect(world.ask(Question(Status(0), server)), StatusAnswer)
 
     assert world.session.roster.members == tuple(world.by_address)
+
+
+def test_another_cluster_at_a_listed_address_still_gives_its_members() -> None:
+    """The user has chosen that address, and errors name the members that are found there."""
+    world = SessionWorld()
+    expect(world.ask(Put(b"a", b"1")), Written)
+    world.change(cluster=FOREIGN)
+    world.report_members("ss-0")
+
+    expect(world.ask(Question(Status(0), "host-0:6000")), StatusAnswer)
+
+    assert world.session.roster.members == tuple(world.by_address)

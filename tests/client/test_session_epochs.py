@@ -392,6 +392,50 @@ def test_a_client_follows_at_an_unlisted_address_without_its_listed_server(
     assert world.session.cluster_id == REPLACEMENT.cluster_id
 
 
+@pytest.mark.parametrize("is_listed_up", [True, False])
+def test_a_report_of_the_loss_does_not_pass_to_the_next_instance_at_its_address(
+    is_listed_up: bool,
+) -> None:
+    """Without the listed server, that instance is all that the client can follow."""
+    world = after_loss_at_listed_server()
+    world["ss-1"].is_up = True
+    expect(world.ask(Get(b"first")), NoAnswer, reason="total-loss")
+
+    world.change("ss-1", is_open=True, cluster=FOREIGN, script=lambda _: None, name="next")
+    world.replicas["next"] = world["ss-1"]
+    world.state.leader = "next"
+    world["ss-0"].is_up = is_listed_up
+    world.run_for(SECOND)
+
+    world.ask(Get(b"first"))
+    assert world.session.roster.cluster == (CLUSTER if is_listed_up else FOREIGN)
+
+
+def test_one_reporter_of_the_loss_that_answers_keeps_the_client_from_another_cluster() -> None:
+    world = after_loss_at_listed_server()
+    world["ss-2"].is_up = True
+    expect(world.ask(Get(b"first")), NoAnswer, reason="total-loss")
+
+    world["ss-0"].is_up = False
+    world.change("ss-1", is_up=True, is_open=True, cluster=FOREIGN, script=lambda _: None)
+    world.state.leader = "ss-1"
+    world.run_for(2 * SECOND)
+
+    expect(world.ask(Get(b"first")), NoAnswer, reason="total-loss")
+
+
+def test_a_reported_loss_allows_only_one_replacement() -> None:
+    world = opened()
+    lose_all_data(world)
+    expect(world.ask(Get(b"first")), NoAnswer, reason="total-loss")
+    replace_cluster(world)
+    world.change("ss-1", "ss-2", is_up=False)  # so no further answer names the replacement
+    expect(world.ask(Get(b"first")), Found)
+
+    world.change(cluster=FOREIGN, is_up=True)
+    expect(world.ask(Get(b"first")), NoAnswer, reason="other-cluster")
+
+
 def test_a_client_follows_at_a_listed_address_that_has_not_reported_the_loss() -> None:
     world = opened()
     lose_all_data(world)

@@ -265,7 +265,7 @@ class Session:
         """Process an authentic answer that is already decoded."""
         server = self._server_of(source, answer)
         if isinstance(answer, HelloAnswer) and answer.is_open:
-            self.roster.note_open(source.cluster, server, now_us)
+            self.roster.note_open(source, server, now_us)
 
         scope = scope_of(type(answer))
         if not self.roster.admit(source, server, now_us):

@@ -69,6 +69,13 @@ class KnownServer:
         another replica can answer there, and `name` is then that replica's.
         """
 
+        self.identity: ServerId | None = None
+        """The instance that sent the latest answer."""
+        self.loss_reporter: ServerId | None = None
+        """The instance that has reported at this address that all data of the session's cluster is
+        lost, or None.
+        """
+
         self.process: bytes | None = None
         self.is_open = False
         self.condition = Condition.SILENT
@@ -109,6 +116,13 @@ class KnownServer:
         its shutdown.
         """
         return not self.unanswered_count and self.ended_process is None
+
+    @property
+    def is_listed_or_reporter(self) -> bool:
+        """Whether the user has listed the server, or it has reported a total loss. Only such a
+        server is expected to have the cluster that replaces the lost one.
+        """
+        return self.configured or self.loss_reporter is not None
 
     def has_fallen_silent(self, now_us: int) -> bool:
         """Whether the server has missed several requests, and its latest answer is outdated."""
@@ -169,9 +183,9 @@ class Roster:
 
         self._listed_clusters: dict[str, bytes] = {}
         """The cluster ID that each configured server named last, until the session adopts one."""
-        self._loss_reporters: set[str] = set()
-        """The addresses of the servers that have reported that all data of the cluster is lost.
-        Only an administrator can create another cluster then.
+        self._is_lost = False
+        """Whether a server has reported that all data of the cluster is lost. Only an administrator
+        can create another cluster then.
         """
         self._replacement: Cluster | None = None
         """The cluster that was created after the session's cluster lost all data, until the session
@@ -226,6 +240,7 @@ class Roster:
             server.unanswered_count = 0
             server.told_cluster = source.cluster
             server.name = source.identity.name
+            server.identity = source.identity
             if server.checked_process != source.process:
                 server.checked_process = None
             if server.ended_process != source.process:
@@ -254,18 +269,23 @@ class Roster:
             return self._is_stranger(server, source)
         return self._refusal_of(source.cluster) is Condition.OTHER_CLUSTER
 
-    def note_open(self, cluster: Cluster | None, server: KnownServer | None, now_us: int) -> None:
-        """Record that `server` has reported `cluster` as open to clients. If the session's own
-        cluster was reported lost, `cluster` may replace it, as a new recovery epoch would.
+    def note_open(self, source: AnswerSource, server: KnownServer | None, now_us: int) -> None:
+        """Record that a server has reported its cluster as open to clients. If the session's own
+        cluster was reported lost, that cluster may replace it, as a new recovery epoch would.
 
         Without a report of the loss, the session keeps its cluster, because the addresses may be
         wrong.
         """
+        cluster = source.cluster
         if self.cluster is None or cluster is None:
             return
+
+        if server is not None and not server.configured and server.loss_reporter != source.identity:
+            server.loss_reporter = None  # another instance has taken over the address
+
         if cluster.cluster_id == self.cluster.cluster_id:
-            self._loss_reporters.clear()
-        elif not self._loss_reporters:
+            self._forget_loss()
+        elif not self._is_lost:
             self._foreign = cluster
         elif self._may_have_replacement(server, now_us):
             self._replacement = cluster
@@ -276,15 +296,16 @@ class Roster:
         The former address of a member may belong to another cluster with the same key. So it counts
         only if the servers that have reported the loss can no longer show the replacement.
         """
-        if server is not None and self._is_listed_or_reporter(server):
+        if server is not None and server.is_listed_or_reporter:
             return True
 
-        # A server that the roster has dropped was silent for long.
-        reporters = (one for one in self.servers.values() if one.address in self._loss_reporters)
+        reporters = (one for one in self.servers.values() if one.loss_reporter is not None)
         return all(reporter.has_fallen_silent(now_us) for reporter in reporters)
 
-    def _is_listed_or_reporter(self, server: KnownServer) -> bool:
-        return server.configured or server.address in self._loss_reporters
+    def _forget_loss(self) -> None:
+        self._is_lost = False
+        for server in self.servers.values():
+            server.loss_reporter = None
 
     def _refusal_of(self, cluster: Cluster | None) -> Condition | None:
         ours = self.cluster
@@ -307,7 +328,7 @@ class Roster:
             return False
         is_new_epoch = self.cluster is not None
         self.cluster = cluster
-        self._loss_reporters.clear()
+        self._forget_loss()
         self._replacement = None
         if is_new_epoch:
             for server in self.servers.values():
@@ -349,7 +370,8 @@ class Roster:
     def note_refusal(self, server: KnownServer, reason: RefusalReason, hint: LeaderHint) -> None:
         """Record what a refusal shows about the server, for `explain`."""
         if reason is RefusalReason.TOTAL_LOSS:
-            self._loss_reporters.add(server.address)
+            self._is_lost = True
+            server.loss_reporter = server.identity
 
         if reason is RefusalReason.NOT_LEADER and hint.name:
             server.told_leader = hint
@@ -555,12 +577,11 @@ class Roster:
     def explain(self, since_us: int) -> NoAnswer:
         """Why a request that was sent at `since_us` was not answered."""
         asked = list(self.servers.values())
-        if self._loss_reporters:  # a cluster at a member's former address must not hide the loss
+        if self._is_lost:  # a cluster at a member's former address must not hide the loss
             asked = [
                 server
                 for server in asked
-                if server.condition is not Condition.OTHER_CLUSTER
-                or self._is_listed_or_reporter(server)
+                if server.condition is not Condition.OTHER_CLUSTER or server.is_listed_or_reporter
             ]
 
         answered = [s for s in asked if s.answered_us is not None and s.answered_us >= since_us]
