@@ -9,6 +9,7 @@ import pytest
 from raftudp.client.inspection import explanation
 from raftudp.core.consensus.vocabulary import Membership
 from raftudp.diagnosis.places import Places
+from raftudp.diagnosis.scaled_down import with_missing_pods
 from raftudp_shell.printing.command_results import ExitStatus
 from raftudp_shell.running.commands import stop
 from tests.shell.fakes import (
@@ -183,6 +184,23 @@ def test_on_kubernetes_a_small_cluster_asks_before_a_stop(
 
     assert run(in_memory, f"{line} --yes") is ExitStatus.DONE
     assert in_memory.stopped
+
+
+@pytest.mark.parametrize(("without_pods", "asks"), [(["ss-2"], True), ([], False)])
+def test_on_kubernetes_a_stop_does_not_count_a_member_that_was_scaled_away(
+    capsys: Captured, monkeypatch: pytest.MonkeyPatch, without_pods: list[str], asks: bool
+) -> None:
+    """A silent member whose pod exists, even as Pending, can still return."""
+    monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "10.96.0.1")
+    monkeypatch.setattr(
+        explanation, "_with_pods", lambda seen: with_missing_pods(seen, without_pods)
+    )
+    cluster = FakeCluster(silent={"ss-2"})
+
+    status = run(cluster, "stop ss-1")
+
+    assert ("2 of 3 members are needed" in capsys.readouterr().err) is asks
+    assert (status is ExitStatus.DONE) is bool(cluster.stopped) is not asks
 
 
 def test_on_kubernetes_two_members_wait_for_a_third_pod(monkeypatch: pytest.MonkeyPatch) -> None:

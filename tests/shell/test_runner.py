@@ -328,7 +328,8 @@ def test_stop_on_kubernetes_says_that_the_replica_restarts(
 ) -> None:
     """It does so in the same container, without the pause before a container restarts."""
     monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "10.96.0.1")
-    assert "It starts again at once" in printed(capsys, FakeCluster(), "stop ss-1")
+    told = " ".join(printed(capsys, FakeCluster(), "stop ss-1").split())
+    assert "ss-1 is stopping. It ends when the others can continue without it, and then" in told
 
 
 def test_json_is_all_that_is_on_standard_output(capsys: Captured) -> None:

@@ -92,7 +92,8 @@ LATER_FILES = {
     "0.11.9": _FILES_SINCE_0_11_8,
 }
 """By release: its files that the previous release lacks."""
-_SINCE_0_11_6 = {"wanted.letters": "wanted.typed"}
+_SINCE_0_11_9 = {"It starts again at once": "It ends when the others can continue"}
+_SINCE_0_11_6 = _SINCE_0_11_9 | {"wanted.letters": "wanted.typed"}
 _SINCE_0_11_1 = _SINCE_0_11_6 | {
     # These tests fake a terminal.
     'setenv("FORCE_COLOR", "1")': 'setattr("raftudp_shell.printing.output.is_terminal", bool)',
@@ -121,6 +122,9 @@ MOVED = {
     "0.11.4": _SINCE_0_11_6,
     "0.11.5": _SINCE_0_11_6 | {" and spinner.called != is_data": ""},
     "0.11.6": _SINCE_0_11_6,
+    "0.11.7": _SINCE_0_11_9,
+    "0.11.8": _SINCE_0_11_9,
+    "0.11.9": _SINCE_0_11_9,
 }
 """By release: replacements in the old tests, for internal parts and the wording of advice."""
 _UP_TO_0_11_1 = {

@@ -39,3 +39,21 @@ def test_stop_asks_before_it_loses_data(count: int, role: str, warning: str | No
             assert terminal.wait() == (0 if warning is None else 1)
 
         assert cluster.shell("get kept")[0]["value"] == "yes"
+
+
+def test_stop_does_not_count_a_member_that_a_scale_down_has_left_without_a_pod() -> None:
+    with namespace(made=True) as cluster:
+        cluster.script("deployCluster.sh", "--no-build", "--registry", REGISTRY, "--tag", TAG)
+        cluster.wait_for_voters(*cluster.replicas(3))
+
+        # A frozen replica can't leave the cluster.
+        cluster.signal("ss-2", "STOP")
+        cluster.kubectl("scale", "statefulset/ss", "--replicas=2")
+        cluster.kubectl("delete", "pod", "ss-2", "--grace-period=1", "--ignore-not-found")
+        cluster.wait_for("two pods", cluster.pods, lambda pods: len(pods) == 2)
+        cluster.leader()
+
+        told = " ".join(cluster.in_client("raftudp", "stop", "ss-1").split())
+
+        assert "2 of 3 members are needed" in told and "--yes" in told
+        assert "is stopping" not in told

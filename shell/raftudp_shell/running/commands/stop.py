@@ -63,10 +63,13 @@ def _waits_for_others(context: CommandContext, name: str) -> bool:
     if not _is_restarted_by_kubernetes(context, name):
         return False
 
+    # A member that a scale-down has left without a pod does not return.
+    seen = evidence_of(context)
+    members = [name for name in seen.members if name not in seen.without_pod]
+
     # After a recovery, the pods that answer are more than the members.
-    seen = Evidence(context.servers.ask())
     running = [answer for answer in seen.answers.values() if not answer.is_dismissed]
-    return max(len(seen.members), len(running)) >= SAFE_MEMBERS
+    return max(len(members), len(running)) >= SAFE_MEMBERS
 
 
 def _is_restarted_by_kubernetes(context: CommandContext, name: str) -> bool:
@@ -98,7 +101,10 @@ def _stop(context: CommandContext, name: str) -> str:
     # Only the shell of `raftudp up` has the servers' processes, and can see them end.
     if context.processes is None:
         if _is_restarted_by_kubernetes(context, name):
-            after = "It starts again at once, in the same container. 'status' shows when it is back"
+            after = (
+                "It ends when the others can continue without it, and then starts again in the same"
+                " container. 'status' shows when it is back"
+            )
         else:
             after = "If a service manager runs it, it starts again, and 'status' shows it"
         return f"{name} is stopping. {after}"
