@@ -131,24 +131,27 @@ class TerminalScript:
                 self._apply_key(key, usual[tty.CC])
 
     def _apply_key(self, key: bytes, special_keys: Sequence[bytes]) -> None:
-        before = self._unfinished.decode(errors="ignore")
         if key in _LINE_ENDS:
             self._add(key)
             self._output.echo("\n")
             return
 
+        # A byte that is not UTF-8 must stay in the line, so that the line is refused.
+        before = self._unfinished
+        text = before.decode(errors="surrogateescape")
         if key == special_keys[termios.VERASE]:
-            self._unfinished = before[:-1].encode()
+            self._unfinished = text[:-1].encode(errors="surrogateescape")
         elif key == special_keys[termios.VWERASE]:
-            self._unfinished = re.sub(r"\S*\s*\Z", "", before, count=1).encode()
+            kept = re.sub(r"\S*\s*\Z", "", text, count=1)
+            self._unfinished = kept.encode(errors="surrogateescape")
         elif key == special_keys[termios.VKILL]:
             self._unfinished = b""
         else:
             self._unfinished += key
 
-        after = self._unfinished.decode(errors="ignore")
-        erased_columns = cell_len(visible(before[len(after) :]))
-        self._output.echo("\b \b" * erased_columns + visible(after[len(before) :]))
+        erased = before[len(self._unfinished) :].decode(errors="replace")
+        added = self._unfinished.decode(errors="ignore")[len(before.decode(errors="ignore")) :]
+        self._output.echo("\b \b" * cell_len(visible(erased)) + visible(added))
 
     def _read(self, *, is_visible: bool = False) -> None:
         """Read once. `is_visible` says that no output has followed the echo of the input."""
@@ -177,6 +180,10 @@ class TerminalScript:
 @contextmanager
 def _without_modes(terminal: IO[str], modes: int) -> Iterator[list[Any]]:
     """Turn off these local modes and Ctrl-Z within the block. Yields the usual settings."""
+    # In the background, the terminal has the modes of the user's own shell. This stops the job until
+    # `fg`, as any change of the modes would.
+    termios.tcdrain(terminal)
+
     usual = termios.tcgetattr(terminal)
     changed = usual.copy()
     changed[tty.LFLAG] &= ~modes

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import select
+import shlex
+import shutil
 import sys
 import termios
 import tty
@@ -457,3 +459,51 @@ def test_stop_on_error_stores_no_value_that_the_terminal_has_cut(
 
     stored = [item.value for item in other.list("a")]
     assert stored == ([] if status else [value.encode()])
+
+
+@pytest.mark.parametrize(
+    ("typed", "stored"), [("\x7f", []), ("\x17", []), ("\x7f\x7f\x7fe", [b"cafe"])]
+)
+def test_erasing_in_the_waiting_line_keeps_a_byte_that_is_not_utf_8(
+    other: Client, settings: dict[str, str], typed: str, stored: list[bytes]
+) -> None:
+    """The line is refused, as any line with that byte is, unless the user erases the byte."""
+    with terminal_with(settings, "shell", "--stop-on-error") as terminal:
+        terminal.send(b"get a\nput a caf\xe9 x")
+        terminal.expect_exact("Enter runs it")
+
+        terminal.send(f"{typed}\nexit\n")
+        terminal.expect(pexpect.EOF)
+        assert (terminal.wait() == 0) is bool(stored)
+
+    assert [item.value for item in other.list()] == stored
+
+
+@pytest.mark.skipif(shutil.which("bash") is None, reason="bash is not installed")
+def test_stop_on_error_keeps_the_terminals_modes_after_bg_and_fg(
+    other: Client, settings: dict[str, str]
+) -> None:
+    """While the shell is in the background, the terminal has the modes of bash's line editor."""
+    environment = settings | {"TERM": "xterm", "PS1": "bash> ", "HISTFILE": os.devnull}
+    command = shlex.join([sys.executable, "-m", "raftudp", "shell", "--stop-on-error"])
+
+    with TerminalProcess("bash", ["--norc", "-ib"], env=environment, timeout=4 * TIMEOUT_S) as bash:
+        bash.sendline(command)
+        bash.expect_exact("Enter commands")
+        bash.sendline("watch go --count 1")
+        bash.expect_exact("keys at revision")
+
+        bash.sendcontrol("z")
+        bash.expect("Stopped.*bash> ")
+        bash.sendline("bg")
+        bash.expect("&.*bash> ")
+        other.put("go", "1")
+        bash.expect_exact("Stopped")  # the shell has tried to use the terminal
+
+        bash.sendline("fg")
+        bash.expect_exact("--stop-on-error\r\n")
+        bash.sendline("put a 12\x7f3")
+        bash.expect_exact("done: a")
+
+        assert other.get("a").value == b"13"
+        assert bash.getecho()
