@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from raftudp.core.consensus.inputs import OpenRequested
 from raftudp.core.consensus.reading import ROUND_WAIT_US
+from raftudp.core.consensus.trace import Action
 from tests.core.consensus.leading import Leading
 from tests.core.consensus.one_server import OneServer
 
@@ -88,3 +89,17 @@ def test_the_deadline_of_an_answered_read_has_no_effect() -> None:
     one.read("t")
     assert asked(one) == "bc"
     assert one.server.next_deadline() == one.state.as_leader.heartbeat_deadline_us
+
+
+def test_an_earlier_answer_of_a_follower_that_lost_data_confirms_no_read() -> None:
+    """With its data, b may have lost its vote for a later leader."""
+    one = Leading("abcde")
+    one.read("r")
+    assert one.acknowledge("b").reads == []
+
+    one.time_out()
+    one.receive("b", one.rejection(one.state.log.last_index, hint=0, hint_term=0))
+    assert Action.EVICT in one.actions
+
+    assert one.acknowledge("c").reads == []
+    assert [grant.token for grant in one.acknowledge("d").reads] == ["r"]

@@ -62,6 +62,22 @@ def test_an_interrupted_backup_starts_again(tmp_path: Path, error: ClientError |
     assert told[0].startswith("The backup could not be made yet, and is tried again. ")
 
 
+def test_a_shorter_second_attempt_leaves_nothing_of_the_first(tmp_path: Path) -> None:
+    """Most keys are deleted before the second attempt."""
+    path = tmp_path / "backup"
+    large = stream(held=[item._replace(value=bytes(1_000)) for item in ITEMS])
+    blocks = len(large) // BLOCK_BYTES
+    source = Source(*[None] * (blocks - 1), BackupGone("gone"), data=large)
+
+    def delete_keys(_text: str) -> None:
+        source.data = stream(held=ITEMS[:1])
+
+    facts = backed_up(source, path, delete_keys)
+
+    assert facts == verify(path)
+    assert list(items(path)) == ITEMS[:1]
+
+
 @pytest.mark.parametrize(
     "script", [[NoAnswer("no leader", "no-leader")] * 999, [b""] * 9999, [NotDone("not now")]]
 )
