@@ -11,6 +11,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from typing import IO, TYPE_CHECKING, NoReturn, TextIO
 
 from raftudp.common.start import end_at_once_by_interrupts, raise_interrupts
+from raftudp.common.working_directory import explaining_deleted_directory
 
 if TYPE_CHECKING:
     from _typeshed import ReadableBuffer
@@ -22,13 +23,15 @@ def run_guarded(main: Callable[[], object], name: str) -> NoReturn:
     """Run `main` as the program `name`. If standard output can't be written, the program prints a
     one-line error and exits with status 1.
 
-    If the output is a closed pipe, it prints nothing, because its reader wants no more text.
+    If the output is a closed pipe, it prints nothing, because its reader wants no more text. Any
+    other failure also says if the working directory was deleted.
     """
     _guard_streams()
     try:
         try:
             raise_interrupts()
-            main()
+            with explaining_deleted_directory(name):
+                main()
         finally:
             sys.stdout.flush()
             end_at_once_by_interrupts()

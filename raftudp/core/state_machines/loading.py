@@ -7,9 +7,9 @@ import traceback
 from collections.abc import Callable
 from importlib import import_module
 from importlib.util import find_spec
-from pathlib import Path
 from typing import Any, Final
 
+from raftudp.common.working_directory import working_directory
 from raftudp.core.state_machines.protocol import StateMachine
 from raftudp.errors import ConfigurationError
 
@@ -27,8 +27,8 @@ def find_machine(name: str) -> Callable[[], StateMachine]:
 
     # The working directory comes last, so that a file such as queue.py does not replace a module of
     # Python.
-    here = str(Path.cwd())
-    if here not in sys.path:
+    here = working_directory()
+    if here is not None and here not in sys.path:
         sys.path.append(here)
 
     module = _import(module_name)
@@ -51,8 +51,10 @@ def _import(name: str) -> object:
             return import_module(name)
     except (Exception, SystemExit) as error:
         raise ConfigurationError(f"{name} can't be imported: {explained(error)}") from error
+
+    here = working_directory() or "the working directory"
     raise ConfigurationError(
-        f"there is no module {name} in {Path.cwd()} or in PYTHONPATH; run this in the directory of"
+        f"there is no module {name} in {here} or in PYTHONPATH; run this in the directory of"
         f" {name.partition('.')[0]}.py, or set PYTHONPATH to it"
     )
 

@@ -15,6 +15,7 @@ from typing import IO, NamedTuple
 from raftudp import native
 from raftudp.common.clock import monotonic_s
 from raftudp.common.machine_memory import default_data_bytes_maximum, memory_maximum
+from raftudp.common.working_directory import working_directory
 from raftudp.errors import ConfigurationError, RaftudpError
 from raftudp.operations.local import kept_directory
 from raftudp.operations.local.partition import Partition
@@ -350,7 +351,7 @@ def import_path_options() -> tuple[str, ...]:
     the working directory. They are omitted in a checkout that is not installed, which must be
     imported from there.
     """
-    is_checkout = Path(__file__).parents[3] == Path.cwd()
+    is_checkout = str(Path(__file__).parents[3]) == working_directory()
     return () if is_checkout else ("-P",)
 
 

@@ -202,7 +202,7 @@ class Operator(SimulatedCaller):
         self._wait()
 
     def __str__(self) -> str:
-        return "marker"
+        return "/marker"  # a relative path would need the working directory
 
     def read(self) -> MarkerContent | None:
         """Read the marker file.

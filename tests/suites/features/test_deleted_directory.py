@@ -1,0 +1,75 @@
+"""Commands whose working directory was deleted."""
+
+from __future__ import annotations
+
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.marks import thorough
+from tests.suites.integration.replicas import TIMEOUT_S, clean_environment, free_ports
+from tests.suites.manual import block
+
+DELETED = "working directory no longer exists"
+UP = "up --base-port {port} --gateway-port 0 --replicas 1"
+CLUSTER = "--servers 127.0.0.1:1 --timeout 0.1"
+
+
+def run_without_directory(tmp_path: Path, words: str) -> subprocess.CompletedProcess[str]:
+    """Run `raftudp WORDS`. Only modules in `tmp_path` and installed ones can be imported."""
+    directory = tmp_path / "deleted"
+    directory.mkdir()
+    environment = clean_environment() | {
+        "PYTHONPATH": str(tmp_path),
+        "TMPDIR": str(tmp_path),
+        "XDG_RUNTIME_DIR": str(tmp_path),
+    }
+
+    (port,) = free_ports(1)
+    command = ["sh", "-c", 'rmdir "$PWD" && exec "$@"', "sh", sys.executable, "-m", "raftudp"]
+    return subprocess.run(
+        [*command, *shlex.split(words.format(port=port))],
+        input="put a 1\n",
+        cwd=directory,
+        env=environment,
+        capture_output=True,
+        text=True,
+        timeout=4 * TIMEOUT_S,
+        check=False,
+    )
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        f"{UP} --data-directory data",
+        "keygen key",
+        f"get a {CLUSTER} --key-file key",
+        *thorough(
+            f"{UP} --machine bank:Bank",
+            "inspect backup",
+            f"put a --file value {CLUSTER}",
+            "serve --name a --servers a=127.0.0.1:1 --marker marker",
+        ),
+    ],
+)
+def test_a_command_that_needs_the_directory_says_so(tmp_path: Path, words: str) -> None:
+    done = run_without_directory(tmp_path, words)
+
+    assert done.returncode != 0
+    assert DELETED in done.stderr and "Traceback" not in done.stderr
+
+
+@pytest.mark.parametrize(
+    "words",
+    [UP, f"{UP} --machine bank:Bank", *thorough("simulate --seeds 1", "get --help")],
+)
+def test_a_command_that_does_not_need_the_directory_works(tmp_path: Path, words: str) -> None:
+    (tmp_path / "bank.py").write_text(block("guides/python/state-machines.md", "class Bank").text)
+    done = run_without_directory(tmp_path, words)
+
+    assert done.returncode == 0, done.stderr
+    assert DELETED not in done.stderr
