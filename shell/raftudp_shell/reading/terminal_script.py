@@ -131,14 +131,14 @@ class TerminalScript:
                 self._apply_key(key, usual[tty.CC])
 
     def _apply_key(self, key: bytes, special_keys: Sequence[bytes]) -> None:
+        before = self._unfinished.decode(errors="replace")
         if key in _LINE_ENDS:
             self._add(key)
             self._output.echo("\n")
             return
 
         # A byte that is not UTF-8 must stay in the line, so that the line is refused.
-        before = self._unfinished
-        text = before.decode(errors="surrogateescape")
+        text = self._unfinished.decode(errors="surrogateescape")
         if key == special_keys[termios.VERASE]:
             self._unfinished = text[:-1].encode(errors="surrogateescape")
         elif key == special_keys[termios.VWERASE]:
@@ -149,9 +149,13 @@ class TerminalScript:
         else:
             self._unfinished += key
 
-        erased = before[len(self._unfinished) :].decode(errors="replace")
-        added = self._unfinished.decode(errors="ignore")[len(before.decode(errors="ignore")) :]
-        self._output.echo("\b \b" * cell_len(visible(erased)) + visible(added))
+        after = self._unfinished.decode(errors="replace")
+        same = len(before)
+        while not after.startswith(before[:same]):
+            same -= 1
+
+        erased_columns = cell_len(visible(before[same:]))
+        self._output.echo("\b \b" * erased_columns + visible(after[same:]))
 
     def _read(self, *, is_visible: bool = False) -> None:
         """Read once. `is_visible` says that no output has followed the echo of the input."""
@@ -180,8 +184,8 @@ class TerminalScript:
 @contextmanager
 def _without_modes(terminal: IO[str], modes: int) -> Iterator[list[Any]]:
     """Turn off these local modes and Ctrl-Z within the block. Yields the usual settings."""
-    # In the background, the terminal has the modes of the user's own shell. This stops the job until
-    # `fg`, as any change of the modes would.
+    # In the background, the terminal has the modes of the user's own shell. This stops the job
+    # until `fg`, as any change of the modes would.
     termios.tcdrain(terminal)
 
     usual = termios.tcgetattr(terminal)

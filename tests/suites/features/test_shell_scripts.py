@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import select
 import shlex
 import shutil
@@ -477,6 +478,20 @@ def test_erasing_in_the_waiting_line_keeps_a_byte_that_is_not_utf_8(
         assert (terminal.wait() == 0) is bool(stored)
 
     assert [item.value for item in other.list()] == stored
+
+
+def test_the_waiting_line_shows_what_it_stores(other: Client, settings: dict[str, str]) -> None:
+    with terminal_with(settings, "shell", "--stop-on-error") as terminal:
+        terminal.send("get a\nput a cafe")
+        terminal.expect("Enter runs it.*?\n")
+
+        terminal.send(b"\xe9\x7f" + "ö\n".encode())
+        terminal.expect_exact("\r\n")
+        shown = terminal.before.decode()
+        terminal.expect_exact("done")
+
+    assert re.sub(".\b \b", "", shown) == "put a cafeö"
+    assert other.get("a").value.decode() == "cafeö"
 
 
 @pytest.mark.skipif(shutil.which("bash") is None, reason="bash is not installed")
