@@ -48,8 +48,8 @@ def test_stop_does_not_count_a_member_that_a_scale_down_has_left_without_a_pod()
 
         # A frozen replica can't leave the cluster.
         cluster.signal("ss-2", "STOP")
+        cluster.kubectl("delete", "pod", "ss-2", "--grace-period=5", "--wait=false")
         cluster.kubectl("scale", "statefulset/ss", "--replicas=2")
-        cluster.kubectl("delete", "pod", "ss-2", "--grace-period=1", "--ignore-not-found")
         cluster.wait_for("two pods", cluster.pods, lambda pods: len(pods) == 2)
         cluster.leader()
 
