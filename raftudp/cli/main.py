@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 from difflib import get_close_matches
 from importlib import import_module
 from typing import Final, NamedTuple, NoReturn
@@ -12,6 +13,7 @@ import click
 from raftudp.cli.misspelt_settings import misspelt_settings
 from raftudp.common.program import SETTINGS, run
 from raftudp.common.start import loading, start_collecting
+from raftudp.common.working_directory import is_due_to_deleted_directory
 from raftudp.version import VERSION_MESSAGE, __version__
 from raftudp_shell.parsing.command_table import command_tree
 from raftudp_shell.parsing.other_tools import about_other_tool
@@ -127,6 +129,18 @@ class Commands(click.Group):
             return "List all commands of the shell."
         text = command_tree(with_start=False).children[name].commands()[0].help
         return f"{text[0].upper()}{text[1:]}."
+
+    def invoke(self, ctx: click.Context) -> object:
+        """Run the subcommand. An error that a deleted working directory has caused says so."""
+        try:
+            return super().invoke(ctx)
+        except click.ClickException as error:
+            if not is_due_to_deleted_directory(error):
+                raise
+
+            # click's own exit has no link to the error, in which `run_guarded` finds the cause.
+            error.show()
+            sys.exit(error.exit_code)
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]

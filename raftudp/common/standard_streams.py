@@ -23,14 +23,14 @@ def run_guarded(main: Callable[[], object], name: str) -> NoReturn:
     """Run `main` as the program `name`. If standard output can't be written, the program prints a
     one-line error and exits with status 1.
 
-    If the output is a closed pipe, it prints nothing, because its reader wants no more text. Any
-    other failure also says if the working directory was deleted.
+    If the output is a closed pipe, it prints nothing, because its reader wants no more text. A
+    failure that a deleted working directory has caused says so.
     """
     _guard_streams()
     try:
         try:
             raise_interrupts()
-            with explaining_deleted_directory(name):
+            with explaining_deleted_directory():
                 main()
         finally:
             sys.stdout.flush()

@@ -1,4 +1,7 @@
-"""The working directory, which another program may have deleted."""
+"""The working directory, which another program may have deleted.
+
+The system's error for it is "No such file or directory", which does not show that cause.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +11,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
-_DELETED: Final = "the working directory no longer exists"
+_DELETED: Final = (
+    "The working directory no longer exists. Change to another one, or use absolute paths."
+)
 
 
 def working_directory() -> str | None:
@@ -19,19 +24,34 @@ def working_directory() -> str | None:
         return None
 
 
-@contextmanager
-def explaining_deleted_directory(name: str) -> Iterator[None]:
-    """If the program `name` fails in this block, and its working directory was deleted, say so.
+def with_deleted_directory(text: str, error: BaseException) -> str:
+    """Return the `text` of an error, with a further line if the deleted directory has caused it."""
+    return f"{text}\n{_DELETED}" if is_due_to_deleted_directory(error) else text
 
-    The system's own error is "No such file or directory", which does not show that cause.
-    """
+
+@contextmanager
+def explaining_deleted_directory() -> Iterator[None]:
+    """If a program fails in this block because its working directory was deleted, say so."""
     try:
         yield
-    except FileNotFoundError:
-        if working_directory() is not None:
-            raise
-        sys.exit(f"{name}: {_DELETED}; change to another directory")
-    except SystemExit as end:
-        if end.code and working_directory() is None:
-            sys.stderr.write(f"Note: {_DELETED}. If the command needs it, change to another one.\n")
+    except FileNotFoundError as error:
+        if is_due_to_deleted_directory(error):
+            sys.exit(f"Error: {_DELETED}")
         raise
+    except SystemExit as end:
+        if end.code and is_due_to_deleted_directory(end):
+            sys.stderr.write(f"{_DELETED}\n")
+        raise
+
+
+def is_due_to_deleted_directory(error: BaseException | None) -> bool:
+    """Whether the working directory was deleted, and `error` or an earlier one has needed it."""
+    if working_directory() is not None:
+        return False
+
+    while error is not None:
+        # The error of `os.getcwd` names no file.
+        if isinstance(error, FileNotFoundError) and not str(error.filename).startswith("/"):
+            return True
+        error = error.__context__
+    return False

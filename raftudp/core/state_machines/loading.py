@@ -52,9 +52,11 @@ def _import(name: str) -> object:
     except (Exception, SystemExit) as error:
         raise ConfigurationError(f"{name} can't be imported: {explained(error)}") from error
 
-    here = working_directory() or "the working directory"
+    places = "PYTHONPATH, and the working directory no longer exists"
+    if (here := working_directory()) is not None:
+        places = f"{here} or in PYTHONPATH"
     raise ConfigurationError(
-        f"there is no module {name} in {here} or in PYTHONPATH; run this in the directory of"
+        f"there is no module {name} in {places}; run this in the directory of"
         f" {name.partition('.')[0]}.py, or set PYTHONPATH to it"
     )
 

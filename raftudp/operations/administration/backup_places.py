@@ -134,7 +134,7 @@ class NewFile:
         if not self._may_replace and self._path.exists():
             raise FileExistsError(errno.EEXIST, os.strerror(errno.EEXIST))
         self._aside.replace(self._path)
-        sync(self._path.absolute().parent)
+        sync(self._path.parent)
 
     def abandon(self) -> None:
         """Remove the file that is not complete."""

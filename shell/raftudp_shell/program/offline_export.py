@@ -9,6 +9,7 @@ from functools import partial
 import click
 
 from raftudp.common.start import start_collecting
+from raftudp.common.working_directory import with_deleted_directory
 from raftudp.errors import RaftudpError
 from raftudp_shell.parsing.arguments import CommandCall, WrongUsage
 from raftudp_shell.printing.command_results import CommandResult, ExitStatus, FailedCommand
@@ -44,8 +45,9 @@ def run_export(call: CommandCall, *, as_json: bool) -> ExitStatus:
             result = export.Export(streams, *call.values, **call.keywords).from_backup()
     except (RaftudpError, WrongUsage) as error:
         status = ExitStatus.WRONG_USAGE if isinstance(error, WrongUsage) else ExitStatus.FAILED
-        fields = export.failed_fields(FailedCommand(str(error), status))
-        result = CommandResult(None, [{**fields, "error": str(error)}], status, str(error))
+        text = with_deleted_directory(str(error), error)
+        fields = export.failed_fields(FailedCommand(text, status))
+        result = CommandResult(None, [{**fields, "error": text}], status, text)
 
     output.show(result)
     return result.status

@@ -12,6 +12,7 @@ from typing import TypeAlias
 from raftudp.client.blocking_client import Client
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.common.user_text import unusual_characters
+from raftudp.common.working_directory import with_deleted_directory
 from raftudp.errors import NotDone, OutcomeUnknown, RaftudpError
 from raftudp_shell.parsing.arguments import (
     ArgumentKind,
@@ -320,10 +321,11 @@ class Runner:
             text = self._text_of(error)
             return self._failed(call, text, ExitStatus.UNKNOWN, error.request_id or None)
         except RaftudpError as error:
-            text = self._text_of(error)
+            text = with_deleted_directory(self._text_of(error), error)
             return self._failed(call, text, ExitStatus.FAILED)
         except WrongUsage as error:
-            return self._failed(call, str(error), ExitStatus.WRONG_USAGE)
+            text = with_deleted_directory(str(error), error)
+            return self._failed(call, text, ExitStatus.WRONG_USAGE)
         except Exception as error:  # one line for the user, and the shell continues
             self.output.show_traceback()
             text = (

@@ -9,8 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from raftudp.common.working_directory import explaining_deleted_directory
 from tests.marks import thorough
-from tests.suites.integration.replicas import TIMEOUT_S, clean_environment, free_ports
+from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, clean_environment, free_ports
 from tests.suites.manual import block
 
 DELETED = "working directory no longer exists"
@@ -47,12 +48,14 @@ def run_without_directory(tmp_path: Path, words: str) -> subprocess.CompletedPro
     [
         f"{UP} --data-directory data",
         "keygen key",
+        f"backup saved {CLUSTER}",
         f"get a {CLUSTER} --key-file key",
+        f"shell {CLUSTER} -c 'put a --file value'",
         *thorough(
             f"{UP} --machine bank:Bank",
             "inspect backup",
-            f"put a --file value {CLUSTER}",
-            "serve --name a --servers a=127.0.0.1:1 --marker marker",
+            "export --from backup",
+            "serve --name a --listen 127.0.0.1:{port} --servers a=127.0.0.1:1 --marker marker",
         ),
     ],
 )
@@ -65,7 +68,7 @@ def test_a_command_that_needs_the_directory_says_so(tmp_path: Path, words: str) 
 
 @pytest.mark.parametrize(
     "words",
-    [UP, f"{UP} --machine bank:Bank", *thorough("simulate --seeds 1", "get --help")],
+    [UP, f"{UP} --machine bank:Bank", "simulate --seeds 1", "keygen ../key"],
 )
 def test_a_command_that_does_not_need_the_directory_works(tmp_path: Path, words: str) -> None:
     (tmp_path / "bank.py").write_text(block("guides/python/state-machines.md", "class Bank").text)
@@ -73,3 +76,35 @@ def test_a_command_that_does_not_need_the_directory_works(tmp_path: Path, words:
 
     assert done.returncode == 0, done.stderr
     assert DELETED not in done.stderr
+
+
+@pytest.mark.parametrize("words", ["keygen /absent/key", "get --bogus"])
+def test_another_failure_does_not_blame_the_directory(tmp_path: Path, words: str) -> None:
+    done = run_without_directory(tmp_path, words)
+
+    assert done.returncode != 0
+    assert DELETED not in done.stderr
+
+
+def test_a_directory_that_exists_is_not_blamed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+
+    with pytest.raises(FileNotFoundError), explaining_deleted_directory():
+        Path("absent").read_text()
+
+
+def test_an_export_replaces_a_file_with_an_absolute_path(
+    tmp_path: Path, cluster: RealCluster
+) -> None:
+    file = tmp_path / "keys"
+    file.write_text("earlier")
+    connection = ["--servers", cluster.servers, "--key-file", str(cluster.key_file)]
+
+    done = run_without_directory(
+        tmp_path, shlex.join(["export", "--file", str(file), "--yes", *connection])
+    )
+
+    assert done.returncode == 0, done.stderr
+    assert file.read_text() != "earlier"

@@ -26,7 +26,7 @@ def create_key_file(path: Path, text: str | None = None) -> None:
             file.write(text or new_key_text())
             file.flush()
             os.fsync(descriptor)
-        sync(path.absolute().parent)
+        sync(path.parent)
     except OSError:
         path.unlink()
         raise

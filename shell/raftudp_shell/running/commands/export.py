@@ -151,7 +151,7 @@ class Export:
                 raise NotDone(
                     f"{file} is not a regular file; name another one, or leave out --file"
                 )
-            if path == backup.resolve():
+            if self._backup and path == backup.resolve():
                 raise WrongUsage(f"{file} is the backup itself; give --file another name")
 
         if not is_confirmed:
