@@ -5,6 +5,7 @@ The line editor is not used, because typed lines can't be told from those of a s
 
 from __future__ import annotations
 
+import codecs
 import os
 import re
 import termios
@@ -121,7 +122,7 @@ class TerminalScript:
         """
         with _without_modes(self._terminal, termios.ICANON | termios.ECHO) as usual:
             self._output.echo(f"{WAITING_LINE}\n")
-            self._output.echo(visible(self._unfinished.decode(errors="replace")))
+            self._output.echo(visible(_text_to_show(self._unfinished)))
 
             while not self._lines or has_input(self._terminal, 0):
                 key = os.read(self._terminal.fileno(), 1)
@@ -131,7 +132,7 @@ class TerminalScript:
                 self._apply_key(key, usual[tty.CC])
 
     def _apply_key(self, key: bytes, special_keys: Sequence[bytes]) -> None:
-        before = self._unfinished.decode(errors="replace")
+        before = _text_to_show(self._unfinished)
         if key in _LINE_ENDS:
             self._add(key)
             self._output.echo("\n")
@@ -149,7 +150,7 @@ class TerminalScript:
         else:
             self._unfinished += key
 
-        after = self._unfinished.decode(errors="replace")
+        after = _text_to_show(self._unfinished)
         same = len(before)
         while not after.startswith(before[:same]):
             same -= 1
@@ -179,6 +180,12 @@ class TerminalScript:
 
         self._unfinished = b""
         self._lines.append(b"")
+
+
+def _text_to_show(line: bytes) -> str:
+    """Decode a line, without a last character whose other bytes may still arrive."""
+    decoder = codecs.getincrementaldecoder("utf-8")(errors="replace")
+    return decoder.decode(line)
 
 
 @contextmanager

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 import select
 import shlex
 import shutil
@@ -485,12 +484,12 @@ def test_the_waiting_line_shows_what_it_stores(other: Client, settings: dict[str
         terminal.send("get a\nput a cafe")
         terminal.expect("Enter runs it.*?\n")
 
-        terminal.send(b"\xe9\x7f" + "ö\n".encode())
+        terminal.send(b"\xe9\x7f\xff\x7f" + "ö\n".encode())
         terminal.expect_exact("\r\n")
         shown = terminal.before.decode()
         terminal.expect_exact("done")
 
-    assert re.sub(".\b \b", "", shown) == "put a cafeö"
+    assert shown == "put a cafe\N{REPLACEMENT CHARACTER}\b \bö"
     assert other.get("a").value.decode() == "cafeö"
 
 
