@@ -43,9 +43,9 @@ def logged_events() -> set[str]:
 
 
 def test_the_index_links_to_each_page() -> None:
-    """So each is at most two clicks away from the README. A new user does not need old releases."""
+    """So each is at most two clicks away from the README."""
     linked = {target.partition("#")[0] for target in LINK.findall(PAGES["README.md"])}
-    assert PAGES.keys() - linked == {"README.md", "reference/older-releases.md"}
+    assert PAGES.keys() - linked == {"README.md"}
 
 
 def test_each_log_event_is_described() -> None:
