@@ -90,6 +90,18 @@ LATER_FILES = {
     },
     "0.11.8": _FILES_SINCE_0_11_8,
     "0.11.9": _FILES_SINCE_0_11_8,
+    "0.11.10": {
+        "client": "claims counting named_replicas",
+        "suites/features": """
+            address_forms deleted_directory durations shared_host_name shell_class shell_scripts
+            watch_start
+        """,
+        "suites/real_time": "repeated_signals",
+        "suites/real_time/client": """
+            disturbed_calls disturbed_threads leader_table nested_calls restarted_up
+        """,
+        "suites/integration": "django short_lists signals_at_exit",
+    },
 }
 """By release: its files that the previous release lacks."""
 _SINCE_0_11_9 = {"It starts again at once": "It ends when the others can continue"}

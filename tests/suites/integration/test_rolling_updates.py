@@ -109,6 +109,7 @@ def restart_with(release: str, cluster: RealCluster, client: Client) -> None:
         pytest.param("0.11.6", "0.11.6", "disk", LASTING_TIMES, marks=pytest.mark.release),
         pytest.param("0.11.7", "0.11.7", "disk", LASTING_TIMES, marks=pytest.mark.release),
         pytest.param("0.11.8", "0.11.8", "disk", LASTING_TIMES, marks=pytest.mark.release),
+        pytest.param("0.11.9", "0.11.9", "disk", LASTING_TIMES, marks=pytest.mark.release),
         pytest.param(LATEST, LATEST, "memory", LASTING_TIMES, marks=pytest.mark.release),
     ],
 )

@@ -27,6 +27,7 @@ COMMITS = {
     "0.11.7": "eb1c4c36",
     "0.11.8": "a7a2af96",
     "0.11.9": "70c480a6",
+    "0.11.10": "76f9e72c",
 }
 RELEASES = tuple(COMMITS)
 PREVIOUS = "0.10.0"
