@@ -486,9 +486,8 @@ async def status(client: ClientBase, *, timeout: float | None) -> list[ServerRep
     while questions := client._directory.questions(outcomes, timeout_s):
         # The session must learn the members' IP addresses while a server can still report them.
         members = client._directory.members_of_ready(outcomes)
-        answered = await _ask(client, questions, members)
-        client._directory.learn(answered)
-        outcomes |= answered
+        outcomes |= await _ask(client, questions, members)
+        client._directory.learn(outcomes)
     return client._directory.report(outcomes)
 
 

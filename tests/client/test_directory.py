@@ -5,12 +5,17 @@ from __future__ import annotations
 import pytest
 
 from raftudp.client.inspection.directory import SILENT_TIMEOUT_S, Directory
-from raftudp.core.consensus.vocabulary import Membership
-from raftudp.errors import InvalidRequest, NoAnswer, NotDone
+from raftudp.core.consensus.vocabulary import Member, Membership
+from raftudp.errors import ClientError, InvalidRequest, NoAnswer, NotDone
+from raftudp.formats.wire.client_messages import LeaderHint, StatusAnswer
 from tests.shell.fakes import FakeCluster
 
 A = "127.0.0.1:6000"
 B = "127.0.0.1:6001"
+C = "127.0.0.1:6002"
+NEW = "127.0.0.1:7001"
+BEFORE = {"ss-0": A, "ss-1": B, "ss-2": C}
+AFTER = {"ss-0": A, "ss-1": NEW, "ss-2": C}
 ANSWER = FakeCluster().status()[0].answer
 
 
@@ -76,3 +81,93 @@ def test_a_name_is_only_called_wrong_if_some_server_answered() -> None:
     directory.learn({A: ANSWER})
     with pytest.raises(InvalidRequest):
         directory.require_address("ss-7", is_change=True)
+
+
+def replicas(
+    members: dict[str, str], leader: str = "ss-0", **fields: object
+) -> dict[str, StatusAnswer]:
+    """The answer of each member, by address. `members` has their addresses by name."""
+    membership = Membership(tuple(Member(name, at, name.encode()) for name, at in members.items()))
+    common = ANSWER._replace(membership=membership, leader=LeaderHint(leader, members[leader]))
+    common = common._replace(**fields)
+    return {at: common._replace(name=name, instance_id=at.encode()) for name, at in members.items()}
+
+
+def status(directory: Directory, answers: dict[str, StatusAnswer]) -> list[tuple[str, str, bool]]:
+    """The rows of one `status`: each name, its address, and whether it has answered."""
+    outcomes: dict[str, StatusAnswer | ClientError] = {}
+    while asked := timeouts(directory, *outcomes):
+        for server in asked:
+            outcomes[server] = answers.get(server) or NoAnswer("no", "silent")
+        directory.learn(outcomes)
+
+    reports = directory.report(outcomes)
+    return [(report.name, report.server, report.answer is not None) for report in reports]
+
+
+def informed(*servers: str) -> Directory:
+    """A directory with these listed servers, which has seen all members at their first address."""
+    directory = Directory(servers)
+    status(directory, replicas(BEFORE))
+    return directory
+
+
+@pytest.mark.parametrize("leader", ["ss-0", "ss-1"])
+def test_the_first_status_finds_a_member_that_has_moved(leader: str) -> None:
+    rows = status(informed(A), replicas(AFTER, leader))
+
+    assert rows == [("ss-0", A, True), ("ss-1", NEW, True), ("ss-2", C, True)]
+
+
+def test_a_moved_leader_is_found_before_the_membership_has_its_address() -> None:
+    answers = replicas(BEFORE)
+    answers = {at: one._replace(leader=LeaderHint("ss-1", NEW)) for at, one in answers.items()}
+    answers[NEW] = answers.pop(B)
+
+    assert ("ss-1", NEW, True) in status(informed(A), answers)
+
+
+def test_a_moved_member_is_found_while_the_listed_server_is_down() -> None:
+    answers = replicas(AFTER, "ss-2")
+    del answers[A]
+
+    rows = status(informed(A), answers)
+
+    assert rows == [("ss-0", A, False), ("ss-1", NEW, True), ("ss-2", C, True)]
+
+
+def test_a_replica_that_is_not_ready_changes_no_address() -> None:
+    """Its membership may be outdated."""
+    rows = status(informed(A), replicas(AFTER, state="no-quorum"))
+
+    assert ("ss-1", B, False) in rows
+
+
+def test_a_listed_address_stays_when_its_member_has_moved() -> None:
+    """The user must learn that the list is outdated."""
+    rows = status(informed(A, B), replicas(AFTER))
+
+    assert ("ss-1", B, False) in rows
+
+
+def test_an_address_that_still_answers_stays() -> None:
+    """The replica may run twice."""
+    answers = replicas(BEFORE) | replicas(AFTER)
+
+    assert ("ss-1", B, True) in status(informed(A), answers)
+
+
+def test_a_removed_replica_is_still_asked() -> None:
+    """It may return, and form a second cluster."""
+    directory = informed(A)
+    remaining = replicas({"ss-0": A, "ss-2": C})
+    assert ("ss-1", B, False) in status(directory, remaining)
+
+    returned = replicas({"ss-1": B}, "ss-1")
+    assert ("ss-1", B, True) in status(directory, remaining | returned)
+
+
+def test_a_second_cluster_does_not_take_the_place_of_a_silent_member() -> None:
+    answers = replicas(AFTER, "ss-2") | {A: replicas(BEFORE)[A]}
+
+    assert ("ss-1", B, False) in status(informed(A), answers)

@@ -79,13 +79,21 @@ class Directory:
         return checked
 
     def learn(self, outcomes: Mapping[str, Value | ClientError]) -> None:
-        """Process the results of status requests."""
+        """Process the results of status requests. `outcomes` may include those of earlier rounds
+        of the same call, so that their answers apply to addresses that have since been silent.
+        """
         for server, outcome in outcomes.items():
             if isinstance(outcome, StatusAnswer):
                 self._silent.discard(server)
                 self._learn_names(server, outcome)
             else:
                 self._silent.add(server)
+
+        for outcome in outcomes.values():
+            if isinstance(outcome, StatusAnswer) and outcome.state == READY:
+                # Configured servers come first. A later answer may be from a second cluster.
+                self._follow_moved_members(outcome)
+                break
 
     def expect_silence(self, server: str) -> None:
         """Record that a server was told to stop."""
@@ -124,6 +132,23 @@ class Directory:
             self._addresses.setdefault(answer.leader.name, self._as_given(answer.leader, members))
         for member in members:
             self._addresses.setdefault(member.name, self._as_given(member, members))
+
+    def _follow_moved_members(self, answer: StatusAnswer) -> None:
+        """Replace each member's silent, unlisted address with the one in a ready replica's answer.
+
+        Replicas that are no members keep their addresses, because they may form a second cluster.
+        """
+        members = answer.membership.members
+        for member in members:
+            known = self._addresses.get(member.name)
+            if known not in self._silent or known in self.servers:
+                continue
+
+            if member.name == answer.leader.name:
+                # A replica knows the leader's new address before its membership has it.
+                self._addresses[member.name] = self._as_given(answer.leader, members)
+            else:
+                self._addresses[member.name] = self._as_given(member, members)
 
     def _as_given(self, member: Member | LeaderHint, members: Sequence[Member]) -> str:
         """Return the configured address that means this member, or else the member's own address.
@@ -199,10 +224,14 @@ class Directory:
 
     def _is_further_address(self, server: str, outcomes: Mapping[str, Value | ClientError]) -> bool:
         """Whether the silent address `server` belongs to a replica that is listed at another one:
-        it is a form of that member's address, or both lead to the same IP address and port.
+        the replica has moved away from it, it is a form of that member's address, or both lead to
+        the same IP address and port.
         """
         if self.name_of(server) is not None:
             return False
+        if server not in self.servers:
+            return True  # an unlisted address is asked only while it is that of a replica
+
         return self._member_at(server) is not None or any(
             other in _aliases_in(outcomes[server]) or server in _aliases_in(outcome)
             for other, outcome in outcomes.items()

@@ -1,0 +1,43 @@
+"""A client that lists one server follows the other members to new addresses."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from raftudp import Client
+from tests.suites.integration.cluster_status import wait_for, wait_for_voters
+from tests.suites.integration.moved_clusters import THREE, new_addresses
+from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_for_state
+
+
+def replace(cluster: RealCluster, name: str) -> None:
+    """Replace a member by an empty replica at a new address, as the guide on members does."""
+    cluster.kill(name)
+    cluster.addresses.update(new_addresses(name))
+    cluster.start(name)
+
+    with cluster.client(timeout=TIMEOUT_S) as administrator:
+        wait_for_voters(administrator, *THREE)
+
+
+def addresses_in_status(client: Client) -> list[tuple[str | None, str]]:
+    return [(report.name, report.server) for report in client.status()]
+
+
+def test_status_and_the_diagnosis_follow_moved_members(tmp_path: Path) -> None:
+    with RealCluster(tmp_path, 3) as cluster, cluster.client_of("ss-0") as client:
+        wait_for_voters(client, *THREE)
+
+        replace(cluster, "ss-1")
+        replace(cluster, "ss-2")
+        with cluster.client(timeout=TIMEOUT_S) as administrator:
+            if cluster.leader(administrator) == "ss-0":  # a moved member must lead
+                administrator.transfer("ss-1")
+
+        wait_for_state(cluster, "ss-0", "ready")
+        assert addresses_in_status(client) == list(cluster.addresses.items())
+        assert client.explain().cause != "member-down"
+
+        cluster.kill("ss-0")
+
+        wait_for(client, "both moved members", lambda seen: seen.keys() == {"ss-1", "ss-2"})
