@@ -11,7 +11,6 @@ from itertools import accumulate
 from typing import Final, NamedTuple
 
 from prometheus_client import (
-    CONTENT_TYPE_LATEST,
     CollectorRegistry,
     Gauge,
     Histogram,
@@ -32,6 +31,10 @@ from raftudp.gateways.shared.gateway_log import STALLED
 from raftudp.gateways.shared.quota import Memory
 from raftudp.gateways.shared.routes import open_route
 
+METRICS_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
+"""The content type of `/metrics`. Every collector accepts this version of Prometheus' text format,
+and a later one may be sent only to a collector that asks for it.
+"""
 BOUNDS_S: Final = Histogram.DEFAULT_BUCKETS
 """The upper bounds of the buckets in the histogram of request durations. The last is infinite."""
 
@@ -202,4 +205,4 @@ class Probes:
         )
 
     async def _metrics(self, _request: Request) -> Response:
-        return Response(generate_latest(self._registry), media_type=CONTENT_TYPE_LATEST)
+        return Response(generate_latest(self._registry), media_type=METRICS_TYPE)
