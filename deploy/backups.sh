@@ -22,7 +22,7 @@ BACKUP is a name that 'list' shows, or 'latest'.
 
   --namespace NAME    of the cluster (default: $namespace)
   --name NAME         if the namespace has several clusters: such as orders-raftudp
-  --timeout SECONDS   how long to wait for the pod (default: $timeout)
+  --timeout SECONDS   how long to wait for the pod, such as 90s or 5m (default: $timeout)
   --help              this
 
 Example: deploy/backups.sh --namespace raft restore latest
@@ -54,7 +54,14 @@ case $action in
   *) wrong 'say list, fetch or restore' ;;
 esac
 [[ $action == list || $backup =~ ^[A-Za-z0-9][A-Za-z0-9._-]*$ ]] || wrong "$backup is no name of a backup"
-[[ $timeout =~ ^[1-9][0-9]{0,4}$ ]] || wrong "--timeout $timeout: a number of seconds"
+# A copy of this script works without the rest of its folder, unless the timeout has units.
+if [[ ! $timeout =~ ^[1-9][0-9]{0,4}$ ]]; then
+  doing='loading durations.bash, which must be beside this script'
+  # shellcheck source=deploy/durations.bash
+  source "$(dirname "${BASH_SOURCE[0]}")/durations.bash"
+  seconds=$(seconds_of "$timeout") || wrong "--timeout $timeout: a whole number of seconds up to 99999, such as 300, 90s or 5m"
+  timeout=$seconds
+fi
 command -v kubectl >/dev/null || die 'kubectl is not installed'
 kubectl_here() { kubectl --namespace "$namespace" "$@"; }
 

@@ -35,7 +35,7 @@ So does a memory limit that is higher than that of the manifests.
                       Also upgrade one or two replicas without volumes, which lose their data,
                       start fewer replicas than the cluster on the volumes has members,
                       and skip the check of the version that the replicas run
-  --timeout SECONDS   how long to wait for the cluster (default: $timeout)
+  --timeout SECONDS   how long to wait for the cluster, such as 90s or 5m (default: $timeout)
   --help              this
 
 DOCKER_BUILD_OPTIONS in the environment are further words for docker build.
@@ -68,7 +68,10 @@ while (($#)); do
 done
 [[ -z $replicas || $replicas =~ ^[1-7]$ ]] || wrong "--replicas $replicas: a number from 1 to 7"
 [[ $log_format =~ ^(json|text)?$ ]] || wrong "--log-format $log_format: json or text"
-[[ $timeout =~ ^[1-9][0-9]{0,4}$ ]] || wrong "--timeout $timeout: a number of seconds"
+# shellcheck source=deploy/durations.bash
+source "$here/durations.bash"
+seconds=$(seconds_of "$timeout") || wrong "--timeout $timeout: a whole number of seconds up to 99999, such as 300, 90s or 5m"
+timeout=$seconds
 [[ $namespace =~ ^[a-z0-9]([a-z0-9-]*[a-z0-9])?$ ]] || wrong "--namespace $namespace: no name of a namespace"
 [[ -z $storage_class$volume_size || -n $volumes ]] || wrong 'a storage class or size needs --volumes'
 command -v kubectl >/dev/null || die 'kubectl is not installed'

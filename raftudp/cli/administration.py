@@ -13,8 +13,8 @@ import click
 
 from raftudp.client.blocking_client import Client
 from raftudp.common.program import (
+    Duration,
     cluster_option,
-    duration,
     json_option,
     key_file_option,
     option,
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 PROGRESS_TIMEOUT_HELP: Final = "Fail after this time without progress."
 overdue_option = option(
     "--overdue-after",
-    type=duration(1, 365 * 86_400),
+    type=Duration(1, 365 * 86_400),
     metavar="DURATION",
     help="For regular backups: `status` and `why` show the age of the last one, and report it if it"
     " is older than this, such as 26h.",

@@ -18,6 +18,7 @@ from rich.progress import BarColumn, Progress, TextColumn, TimeRemainingColumn
 from raftudp.client.calls import TIMEOUT_S
 from raftudp.common.clock import monotonic_us
 from raftudp.common.program import (
+    Duration,
     examples,
     json_option,
     key_file_option,
@@ -82,7 +83,8 @@ def parse_outstanding(text: str) -> tuple[int, ...]:
 @option(
     "--seconds",
     default=5.0,
-    type=click.FloatRange(0.1, BENCHMARK_SECONDS_MAXIMUM),
+    type=Duration(0.1, BENCHMARK_SECONDS_MAXIMUM),
+    metavar="SECONDS",
     help="How long each number is measured.",
 )
 @option(

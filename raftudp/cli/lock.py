@@ -17,7 +17,7 @@ from raftudp.client.calls import LOCK_TTL_S, TIMEOUT_S, TIMEOUT_S_MAXIMUM
 from raftudp.client.locks.held_lock import Held
 from raftudp.client.locks.leader_loop import wait_for
 from raftudp.client.locks.lock_progress import key_of
-from raftudp.common.program import duration, examples, key_file_option, option, some_servers_option
+from raftudp.common.program import Duration, examples, key_file_option, option, some_servers_option
 from raftudp.common.system import IS_LINUX
 from raftudp.errors import ConfigurationError, InvalidRequest, LockHeld, RaftudpError
 from raftudp.limits import TTL_MS_MAXIMUM, TTL_MS_MINIMUM
@@ -44,7 +44,7 @@ _LEASE_S_MAXIMUM: Final = TTL_MS_MAXIMUM / 1_000
 @option(
     "--ttl",
     default=LOCK_TTL_S,
-    type=duration(TTL_MS_MINIMUM / 1_000, _LEASE_S_MAXIMUM),
+    type=Duration(TTL_MS_MINIMUM / 1_000, _LEASE_S_MAXIMUM),
     metavar="SECONDS",
     help="If this machine fails, another one gets the lock within about this time plus 20%.",
 )
@@ -52,16 +52,16 @@ _LEASE_S_MAXIMUM: Final = TTL_MS_MAXIMUM / 1_000
     "--hold",
     default=0.0,
     show_default=False,
-    type=duration(0.0, _LEASE_S_MAXIMUM),
+    type=Duration(0.0, _LEASE_S_MAXIMUM),
     metavar="SECONDS",
     help="The lock stays taken for at least this time from the start of the command, also if the"
     " command or this machine fails. So a machine that starts a little later does not repeat it."
-    " Write 10m for ten minutes; --ttl and --wait take this too.",
+    " Write 10m for ten minutes.",
 )
 @option(
     "--wait",
     default=0.0,
-    type=duration(0.0, TIMEOUT_S_MAXIMUM),
+    type=Duration(0.0, TIMEOUT_S_MAXIMUM),
     metavar="SECONDS",
     help="How long to wait if another process has the lock.",
 )

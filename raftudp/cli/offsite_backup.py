@@ -16,6 +16,7 @@ from raftudp.cli.administration import (
 from raftudp.client.blocking_client import Client
 from raftudp.client.steps import AdminSteps
 from raftudp.common.program import (
+    Duration,
     examples,
     key_file_option,
     option,
@@ -46,7 +47,7 @@ from raftudp_shell.program.options import client_addresses
 @option("--replaces", metavar="CLUSTER-ID", help="Take over the repository of this lost cluster.")
 @option(
     "--repository-timeout",
-    type=click.IntRange(1, 86_400),
+    type=Duration(1, 86_400, is_whole=True),
     default=120,
     metavar="SECONDS",
     help="Fail if the repository can't be opened in this time.",

@@ -19,7 +19,7 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, T
 from raftudp import native
 from raftudp.cli.hash_order import hash_order_problem
 from raftudp.cli.timeline import write_page
-from raftudp.common.program import Option, examples, json_option, option
+from raftudp.common.program import Duration, Option, examples, json_option, option
 from raftudp.errors import ConfigurationError
 from raftudp.limits import VOTERS_MAXIMUM
 from raftudp.simulation.bug_timeline import bug_timeline, catch, has_timeline
@@ -116,7 +116,8 @@ class _ServersOption(Option):
 @option(
     "--seconds",
     default=Settings().seconds,
-    type=click.IntRange(1, 3600),
+    type=Duration(1, 3600, is_whole=True),
+    metavar="SECONDS",
     help="Simulated seconds with faults in each run.",
 )
 @option(
@@ -167,7 +168,7 @@ class _ServersOption(Option):
 )
 @option(
     "--time-limit",
-    type=click.IntRange(1),
+    type=Duration(1, is_whole=True),
     metavar="SECONDS",
     help="Start no more runs after this time.",
 )

@@ -22,7 +22,8 @@ def parse_duration(text: str) -> float:
         parts = _PART.findall(text)
         units = [unit for _, unit in parts]
         if len(set(units)) == len(units):
-            return sum(float(number) * _UNITS_S[unit] for number, unit in parts)
+            seconds = sum(float(number) * _UNITS_S[unit] for number, unit in parts)
+            return round(seconds, 9)  # otherwise 1.1h would not be a whole number of seconds
     try:
         return float(text)
     except ValueError:

@@ -96,21 +96,63 @@ def _possible_path_in_variable(
     return path
 
 
-def duration(minimum_s: float, maximum_s: float) -> Callable[[str | float], float]:
-    """The type of an option that takes a length of time, such as `30`, `10m` or `1h30m`."""
+class Duration(click.FloatRange):
+    """The type of an option that takes a length of time, such as `30`, `10m` or `1h30m`. Its value
+    is in seconds. Help shows the range, as for the base class.
+    """
 
-    def convert(value: str | float) -> float:
+    name = "duration"
+
+    def __init__(
+        self,
+        minimum_s: float,
+        maximum_s: float | None = None,
+        *,
+        min_open: bool = False,
+        is_whole: bool = False,
+    ) -> None:
+        """Create the type. `min_open` excludes `minimum_s` itself from the range. With `is_whole`,
+        fractions of a second are refused, and the value is an `int`.
+        """
+        super().__init__(minimum_s, maximum_s, min_open=min_open)
+        self._minimum_s = minimum_s
+        self._is_whole = is_whole
+
+    def convert(
+        self, value: Any, param: click.Parameter | None, ctx: click.Context | None
+    ) -> float:
+        """Return the seconds of a text, or of the option's default."""
         try:
-            seconds = parse_duration(value) if isinstance(value, str) else value
+            seconds = parse_duration(str(value))
         except ValueError as error:
-            raise click.BadParameter(str(error)) from None
-        if not minimum_s <= seconds <= maximum_s:  # also if it is not a number
-            raise click.BadParameter(
-                f"{value!r} is not in the range of {minimum_s:,.0f} to {maximum_s:,.0f} seconds"
-            )
-        return seconds
+            self.fail(str(error), param, ctx)
 
-    return convert
+        if not self._is_in_range(seconds):
+            self.fail(f"{value!r} is not in the range of {self._range_text()}", param, ctx)
+        if not self._is_whole:
+            return seconds
+
+        if not seconds.is_integer():
+            self.fail(f"{value!r} is not a whole number of seconds", param, ctx)
+        return int(seconds)
+
+    def _is_in_range(self, seconds: float) -> bool:
+        if self.max is not None and seconds > self.max:
+            return False
+
+        # Both comparisons are false if `seconds` is not a number.
+        if self.min_open:
+            return seconds > self._minimum_s
+        return seconds >= self._minimum_s
+
+    def _range_text(self) -> str:
+        lowest = f"{self._minimum_s:,g}"
+        if self.min_open:
+            lowest = f"more than {lowest}"
+
+        if self.max is None:
+            return f"{lowest} or more seconds"
+        return f"{lowest} to {self.max:,.0f} seconds"
 
 
 def _find_servers(context: click.Context, _option: click.Parameter, servers: str | None) -> str:
@@ -150,11 +192,11 @@ key_file_option = option(
 
 
 def timeout_option(default: float, help_text: str) -> Callable[[FC], FC]:
-    """The option `--timeout`: how long to wait, in seconds."""
+    """The option `--timeout`: how long to wait. Its value is in seconds."""
     return option(
         "--timeout",
         default=default,
-        type=click.FloatRange(0.0, TIMEOUT_OPTION_S_MAXIMUM, min_open=True),
+        type=Duration(0.0, TIMEOUT_OPTION_S_MAXIMUM, min_open=True),
         metavar="SECONDS",
         help=help_text,
     )

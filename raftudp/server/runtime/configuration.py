@@ -4,13 +4,13 @@ reported at once.
 
 from __future__ import annotations
 
-import math
 import os
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, TypeVar
 
+from raftudp.common.durations import parse_duration
 from raftudp.common.machine_memory import default_data_bytes_maximum, memory_maximum
 from raftudp.common.program import variable
 from raftudp.common.sizes import parse_size, size_text
@@ -297,8 +297,8 @@ class _Checker:
             heartbeat_ms=self._heartbeat(election_timeout_ms[0]),
             election_timeout_ms_minimum=election_timeout_ms[0],
             election_timeout_ms_maximum=election_timeout_ms[1],
-            stop_timeout_s=self._number("stop_timeout", 0, STOP_TIMEOUT_S_LIMIT),
-            last_copy_timeout_s=self._number("last_copy_timeout", 0, LAST_COPY_TIMEOUT_S_LIMIT),
+            stop_timeout_s=self._seconds("stop_timeout", STOP_TIMEOUT_S_LIMIT),
+            last_copy_timeout_s=self._seconds("last_copy_timeout", LAST_COPY_TIMEOUT_S_LIMIT),
             on_stop=self._choice("on_stop", ON_STOP),
             marker=self._marker(),
             own_marker=self._own_marker(),
@@ -490,22 +490,26 @@ class _Checker:
             self._problem(option, f"{text!r} is neither yes nor no")
         return text in ("1", "true", "yes", "on")
 
-    def _number(self, option: str, least: float, most: float) -> float:
-        """Parse an option as a number from `least` to `most`. If the value is invalid, record a
-        problem and return `least`.
+    def _seconds(self, option: str, most_s: float) -> float:
+        """Parse an option as a duration of up to `most_s` seconds. If the value is invalid, record
+        a problem and return 0.
         """
         text = self._text(option) or ""
         try:
-            number = float(text)
-        except ValueError:
-            number = math.nan
-        if not least <= number <= most:
-            self._problem(option, f"{text!r} is not a number from {least:g} to {most:g}")
-            return least
-        return number
+            seconds = parse_duration(text)
+        except ValueError as error:
+            self._problem(option, str(error))
+            return 0
+
+        if not 0 <= seconds <= most_s:  # also if it is not a number
+            self._problem(option, f"{text!r} is not in the range of 0 to {most_s:,.0f} seconds")
+            return 0
+        return seconds
 
     def _whole_number(self, option: str, least: int, most: int) -> int:
-        """Like `_number`, for integers."""
+        """Parse an option as an integer from `least` to `most`. If the value is invalid, record a
+        problem and return `least`.
+        """
         text = self._text(option) or ""
         if not text.isascii() or not text.isdigit() or not least <= int(text[:20]) <= most:
             self._problem(option, f"{text!r} is not a whole number from {least} to {most}")

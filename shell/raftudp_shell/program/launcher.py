@@ -13,6 +13,7 @@ from typing import Final, NoReturn
 
 from raftudp.client.calls import TIMEOUT_S
 from raftudp.common.connection import ConnectionSettings, find_connection
+from raftudp.common.durations import parse_duration
 from raftudp.common.standard_streams import run_guarded
 from raftudp.common.start import loading
 from raftudp.common.user_text import unusual_characters
@@ -94,8 +95,9 @@ def _run_directly(given: ProgramArguments, name: str) -> ExitStatus | None:
     if not as_json and JSON.name not in given.words:
         if (status := _answer_without_cluster(given.words, name)) is not None:
             return status
+    timeout = options.get("--timeout") or os.getenv("RAFTUDP_TIMEOUT")
     try:
-        timeout_s = float(options.get("--timeout") or os.getenv("RAFTUDP_TIMEOUT") or TIMEOUT_S)
+        timeout_s = parse_duration(timeout) if timeout else TIMEOUT_S
         connection = connection_in(given)
         if not 0 < timeout_s <= TIMEOUT_OPTION_S_MAXIMUM:
             return None

@@ -121,6 +121,8 @@ def test_without_a_key_only_loopback_is_served(key_file: str) -> None:
         ("stop_timeout", "-1"),
         ("stop_timeout", "nan"),
         ("stop_timeout", "soon"),
+        ("stop_timeout", "30d"),
+        ("heartbeat_ms", "50ms"),
         ("data_directory", ""),
         ("datagram_bytes", "1199"),
         ("datagram_bytes", "65001"),
@@ -151,6 +153,13 @@ def test_a_wrong_setting_has_its_line(option: str, value: str | None) -> None:
 def test_the_bounds_themselves_are_allowed(option: str, value: str) -> None:
     """The smallest and the largest values are valid."""
     configuration_from({**LOCAL, option: value})
+
+
+def test_the_waits_before_a_stop_take_units() -> None:
+    configuration = configuration_from({**LOCAL, "stop_timeout": "1m", "last_copy_timeout": "2d"})
+
+    assert configuration.stop_timeout_s == 60
+    assert configuration.last_copy_timeout_s == 172_800
 
 
 def test_all_problems_are_reported_at_once() -> None:

@@ -12,6 +12,7 @@ import pytest
 import yaml
 
 from raftudp import __version__
+from raftudp.common.durations import parse_duration
 from raftudp.server.runtime.status.pod_events import TOO_LITTLE_MEMORY
 from tests.suites.deployment.manifests import DEPLOY, ROOT, run
 from tests.suites.deployment.stand_ins import StandIns
@@ -77,12 +78,32 @@ def test_wrong_options_end_with_status_two(script: str) -> None:
         ("--log-format", "xml"),
         ("--namespace", "A"),
         ("--volume-size", "1Gi"),
+        *(("--timeout", wrong) for wrong in ("0", "1.5", "5x", "m", "1m1m", "1h30", "500ms", "2d")),
     ],
 )
 def test_wrong_values_end_with_status_two(cluster: StandIns, words: tuple[str, ...]) -> None:
     """No program is called."""
     assert cluster.run("deployCluster.sh", *words).returncode == 2
     assert cluster.calls == []
+
+
+@pytest.mark.parametrize("timeout", ["99999", "90s", "1h30m", "1.1h", "2000ms", "1d"])
+def test_a_timeout_means_the_same_as_for_raftudp(cluster: StandIns, timeout: str) -> None:
+    done = cluster.run("deployCluster.sh", "--no-build", "--timeout", timeout)
+
+    assert done.returncode == 0, done.stderr
+    wait = f"rollout status statefulset/ss --timeout={parse_duration(timeout):.0f}s"
+    assert cluster.called(f"kubectl --namespace default {wait}")
+
+
+def test_the_timeout_for_backups_takes_units(cluster: StandIns) -> None:
+    here = "kubectl --namespace default"
+    cluster.answer(f"{here} get cronjobs", "a-backup\n")
+    cluster.answer(f"{here} get pods", "pod/files\n")
+    cluster.answer(f"{here} exec pod/files --container backup -- ls", "raftudp-1\n")
+
+    assert cluster.run("backups.sh", "--timeout", "5m", "restore", "latest").returncode == 0
+    assert cluster.run("backups.sh", "--timeout", "5x", "restore", "latest").returncode == 2
 
 
 def test_the_first_run_creates_registry_and_cluster(kind: StandIns) -> None:
