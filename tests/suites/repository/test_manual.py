@@ -10,6 +10,7 @@ from raftudp.cli.main import COMMANDS
 from raftudp.core.consensus.trace import Action
 from raftudp.server.runtime.log.telemetry import snake_case
 from tests.suites.manual import DOCS
+from tests.suites.released.sources import COMMITS, RELEASES
 from tests.suites.repository.markdown import LINK, without_code
 from tests.suites.repository.source_code import GROUPS
 
@@ -46,6 +47,15 @@ def test_the_index_links_to_each_page() -> None:
     """So each is at most two clicks away from the README."""
     linked = {target.partition("#")[0] for target in LINK.findall(PAGES["README.md"])}
     assert PAGES.keys() - linked == {"README.md"}
+
+
+def test_the_release_notes_have_the_commit_of_each_release() -> None:
+    """No upgrade leads through a release before 0.6.0."""
+    page = PAGES["reference/older-releases.md"]
+    listed = dict(re.findall(r"^\| ([\d.]+) \| `(\w+)` \|$", page, re.MULTILINE))
+
+    needed = RELEASES[RELEASES.index("0.6.0") :]
+    assert listed == {release: COMMITS[release] for release in needed}
 
 
 def test_each_log_event_is_described() -> None:
