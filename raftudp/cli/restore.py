@@ -30,6 +30,7 @@ from raftudp.cli.work_display import WorkDisplay
 from raftudp.common.program import examples, json_option, key_file_option, timeout_option
 from raftudp.common.sizes import size_text
 from raftudp.common.stop_signals import StopSignals
+from raftudp.common.user_files import is_pipe_or_terminal
 from raftudp.errors import BackupError
 from raftudp.limits import (
     KEY_BYTES_MAXIMUM,
@@ -70,6 +71,8 @@ _FIELDS: Final = (
     "left_out",
     "preview",
 )
+_READING_STEP: Final = "checking the backup"
+"""The label of the step in which `restore` reads its input to the end."""
 
 
 @click.command(
@@ -187,11 +190,13 @@ def restore_command(
     save_current = save_current or new_name(Path("stdin") if str(file) == STANDARD_STREAM else file)
     save_to = destination(save_current, "nothing was changed")
     is_stdout = isinstance(save_to, StandardOutput)
+    # A bar would erase a question of the program that writes to the pipe.
+    hidden_step = _READING_STEP if is_pipe_or_terminal(str(file)) else None
 
     with (
         explaining("restore", _FIELDS, as_json=as_json, to_stderr=is_stdout),
         _signals_as_interrupts(),
-        closing(WorkDisplay(output)) as display,
+        closing(WorkDisplay(output, hidden_step=hidden_step)) as display,
     ):
         backup = source_at(file, lambda: sys.stdin.buffer, timeout)
         expected = parse_named_servers(servers)

@@ -6,7 +6,7 @@ import os
 import shlex
 import sys
 import time
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, nullcontext, suppress
 from pathlib import Path
 
 import click
@@ -16,6 +16,7 @@ from raftudp.client.blocking_client import Client
 from raftudp.client.steps import AdminSteps
 from raftudp.common.connection import find_connection, recorded
 from raftudp.common.program import examples, option, possible_path
+from raftudp.common.user_files import is_pipe
 from raftudp.core.state_machines.loading import find_machine
 from raftudp.diagnosis.advice import SET_ASIDE
 from raftudp.diagnosis.commands import shell_command
@@ -47,6 +48,7 @@ from raftudp_shell.printing.output import Output
 from raftudp_shell.program.options import EXIT_STATUS_HELP, WrongSettings, reading_options
 from raftudp_shell.program.session import run_shell
 from raftudp_shell.running.signals import Ended, ending_by_signals, undisturbed
+from raftudp_shell.running.value_files import STANDARD_INPUT
 
 WATCH_INTERVAL_S = 0.2
 _IN_MEMORY = (
@@ -261,12 +263,17 @@ def _up(
     before = _content_before(cluster, directory, output)
     if isinstance(directory, KeptDirectory):
         directory.settle()
-    with output.progress("starting the replicas"):
+
+    # The shell reads its input only after the start, but the program that writes to the pipe runs
+    # already. A progress message would erase its question.
+    has_piped_input = not no_shell and is_pipe(STANDARD_INPUT)
+    progress = nullcontext if has_piped_input else output.progress
+    with progress("starting the replicas"):
         cluster.processes.start_all()
 
     with cluster.client() as client, ExitStack() as until_end:
         doing = "creating the cluster" if before is None else "waiting for the cluster"
-        with output.progress(doing):
+        with progress(doing):
             cluster.wait_until_answering(cluster.names)
             if before is None:
                 _create(cluster, client, output)

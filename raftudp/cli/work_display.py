@@ -28,9 +28,17 @@ class WorkDisplay:
     work.
     """
 
-    def __init__(self, output: Output, clock: Callable[[], float] = monotonic_s) -> None:
+    def __init__(
+        self,
+        output: Output,
+        clock: Callable[[], float] = monotonic_s,
+        *,
+        hidden_step: str | None = None,
+    ) -> None:
+        """`hidden_step` is the label of a step for which nothing is shown."""
         self._output = output
         self._clock = clock
+        self._hidden_step = hidden_step
         self._is_terminal = sys.stderr.isatty()
         self._bar: Progress | None = None
         self._work = ""
@@ -46,6 +54,9 @@ class WorkDisplay:
             self._told_s = self._clock()
             self._told_share = 0.0
             self._work = work
+
+        if work == self._hidden_step:
+            return
 
         with suppress(OSError):
             if self._is_terminal:

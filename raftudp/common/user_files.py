@@ -11,6 +11,7 @@ import errno
 import os
 import re
 import stat
+import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -104,6 +105,29 @@ def chunks_of(file: BinaryIO, size: int) -> Iterator[bytes]:
         size -= len(chunk)
         if len(chunk) < wanted:  # at a terminal, another read would wait for a second Ctrl-D
             break
+
+
+def is_pipe(name: str | os.PathLike[str]) -> bool:
+    """Whether the file `name` (`-` for standard input) is a pipe. A socket counts too, because ksh
+    uses sockets for its pipes.
+    """
+    return _file_type(name) in (stat.S_IFIFO, stat.S_IFSOCK)
+
+
+def is_pipe_or_terminal(name: str | os.PathLike[str]) -> bool:
+    """Whether the file `name` (`-` for standard input) is a pipe, or a device such as a terminal.
+    Reading such a file can wait for a person.
+    """
+    return is_pipe(name) or _file_type(name) == stat.S_IFCHR
+
+
+def _file_type(name: str | os.PathLike[str]) -> int | None:
+    # The file is not opened, because opening a named pipe waits for its writer.
+    try:
+        found = os.stat(sys.stdin.fileno() if name == "-" else name)
+    except (AttributeError, OSError, ValueError):  # a program may have replaced `sys.stdin`
+        return None
+    return stat.S_IFMT(found.st_mode)
 
 
 def stamp_of(path: str | os.PathLike[str]) -> tuple[int, ...] | None:

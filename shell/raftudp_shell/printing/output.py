@@ -12,6 +12,7 @@ from threading import Lock, Timer
 from typing import IO, TYPE_CHECKING
 
 from raftudp.client.inspection.json_fields import JsonObject
+from raftudp.common.user_files import is_pipe_or_terminal
 from raftudp.common.user_text import without_residue
 from raftudp.errors import RaftudpError
 from raftudp_shell.parsing.texts import bytes_of, text_of, visible, visible_lines
@@ -352,6 +353,24 @@ class Output:
         finally:
             self.end_progress()
 
+    @contextmanager
+    def awaiting_input(self, name: str | os.PathLike[str]) -> Iterator[None]:
+        """Hide the message of `progress` while the `with` block opens and reads the file `name`
+        (`-` for standard input), if that is a pipe or a terminal.
+
+        The message would erase what the user types, or a question of the program that writes to the
+        pipe. If the block succeeds, the delay of the message begins again.
+        """
+        waiting = self._waiting
+        if waiting is None or not is_pipe_or_terminal(name):
+            yield
+            return
+
+        waiting.stop()
+        yield
+        if self._waiting is waiting:  # otherwise the block has called `end_progress`
+            self._waiting = waiting.renewed()
+
     def end_progress(self) -> None:
         """Remove the message of `progress`, because the command has ended or asks a question."""
         waiting = self._waiting
@@ -374,23 +393,28 @@ class _Spinner:
         """With `needs_reason`, nothing is shown unless `explain` returns a reason."""
         self._stream = stream
         self._message = message
+        self._explain = explain
         self._needs_reason = needs_reason
         self._lock = Lock()
         self._is_stopped = False
         self._status: Status | None = None
 
         self._start = Timer(PROGRESS_DELAY_S, self._show_message)
-        self._search = Timer(REASON_DELAY_S, self._add_reason, (explain,))
+        self._search = Timer(REASON_DELAY_S, self._add_reason)
         for timer in (self._start, self._search):
             timer.daemon = True
             timer.start()
+
+    def renewed(self) -> _Spinner:
+        """Return a new spinner with the same message, whose delay begins now."""
+        return _Spinner(self._stream, self._message, self._explain, needs_reason=self._needs_reason)
 
     def _show_message(self) -> None:
         if not self._needs_reason:
             self._show(self._message)
 
-    def _add_reason(self, explain: Callable[[], str | None]) -> None:
-        reason = explain()
+    def _add_reason(self) -> None:
+        reason = self._explain()
         self._start.join()
         if reason is not None:
             self._show(f"{self._message}\n{visible(reason)}")

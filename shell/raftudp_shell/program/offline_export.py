@@ -40,7 +40,12 @@ def run_export(call: CommandCall, *, as_json: bool) -> ExitStatus:
             output.progress("reading the backup (Ctrl-C interrupts it)"),
         ):
             streams = export.Streams(
-                output.note, ask, input_once(), output.show, output.shows_routine
+                output.note,
+                ask,
+                input_once(),
+                output.show,
+                output.shows_routine,
+                output.awaiting_input,
             )
             result = export.Export(streams, *call.values, **call.keywords).from_backup()
     except (RaftudpError, WrongUsage) as error:

@@ -21,7 +21,7 @@ from raftudp_shell.printing.output import PIPE_WIDTH, Output
 from raftudp_shell.printing.questions import Question
 from raftudp_shell.running.lookups import Lookups
 from raftudp_shell.running.servers import Servers
-from raftudp_shell.running.value_files import ReadInput, ReleaseTerminal
+from raftudp_shell.running.value_files import AwaitingInput, ReadInput, ReleaseTerminal
 
 if TYPE_CHECKING:
     from raftudp.client.blocking_client import Client
@@ -116,6 +116,8 @@ class CommandContext(NamedTuple):
         return shlex.join(words)
 
     release_terminal: ReleaseTerminal = nullcontext
+    awaiting_input: AwaitingInput = nullcontext
+    """The function that hides the progress message while a pipe or a terminal is read."""
 
     def to_copy(self, line: str) -> str:
         """Format the shell command `line` as a suggestion that the user can copy. If the user ran

@@ -302,6 +302,7 @@ class Runner:
             words=call.command.words,
             is_terminal=self.output.is_terminal,
             shows_routine=self.output.shows_routine,
+            awaiting_input=self.output.awaiting_input,
         )
         if call.as_json:  # for a program, which answers no question
             context = context._replace(ask=None, take_screen=None)

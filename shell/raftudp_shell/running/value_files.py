@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import codecs
+import os
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, nullcontext
@@ -27,6 +28,10 @@ ReleaseTerminal: TypeAlias = Callable[[], AbstractContextManager[None]]
 """A function that returns a context manager, in which the terminal has the settings that it had
 before the line editor changed them.
 """
+AwaitingInput: TypeAlias = Callable[[str | os.PathLike[str]], AbstractContextManager[object]]
+"""A function that returns the context manager in which the file with the given name is opened and
+read: see `Output.awaiting_input`.
+"""
 
 
 def input_once() -> ReadInput:
@@ -44,7 +49,11 @@ def input_once() -> ReadInput:
 
 
 def read_chunks(
-    name: str, read_input: ReadInput | None, size: int, release_terminal: ReleaseTerminal
+    name: str,
+    read_input: ReadInput | None,
+    size: int,
+    release_terminal: ReleaseTerminal,
+    awaiting_input: AwaitingInput,
 ) -> Iterator[bytes]:
     """Yield up to `size` bytes of the file `name` (`-` for standard input) in chunks. Raises
     `NotDone` if the file can't be read.
@@ -60,10 +69,15 @@ def read_chunks(
         )
     try:
         if name == STANDARD_INPUT and read_input is not None:
-            yield from chunks_of(read_input(), size)
+            with awaiting_input(name):
+                yield from chunks_of(read_input(), size)
         else:
+            path = Path(name).expanduser()
             with (
-                Path(name).expanduser().open("rb") as file,
+                awaiting_input(path),
+                path.open("rb") as file,
+                # For a pipe, the terminal keeps its settings. Otherwise it would cut a long line
+                # that is pasted meanwhile.
                 release_terminal() if file.isatty() else nullcontext(),
             ):
                 yield from chunks_of(file, size)
@@ -77,6 +91,7 @@ def read_value(
     read_input: ReadInput | None,
     say: Callable[[str], None],
     release_terminal: ReleaseTerminal,
+    awaiting_input: AwaitingInput,
     *,
     is_exact: bool = False,
 ) -> bytes:
@@ -84,7 +99,7 @@ def read_value(
     mark is converted to plain UTF-8. `say` gets a note about such a conversion, and a warning about
     an empty file, as after a failed command in a pipe.
     """
-    data = b"".join(read_chunks(name, read_input, _READ_BYTES, release_terminal))
+    data = b"".join(read_chunks(name, read_input, _READ_BYTES, release_terminal, awaiting_input))
     value = data if is_exact else as_utf8(data)
     if len(value) > VALUE_BYTES_MAXIMUM:
         raise NotDone(f"{name} is larger than a value may be (1.5 MiB); nothing was written")

@@ -6,7 +6,7 @@ import errno
 import os
 import tempfile
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple
 
@@ -23,7 +23,7 @@ from raftudp_shell.running.context import CommandCode, CommandContext, require_c
 from raftudp_shell.running.key_files.file_warnings import FileWarnings
 from raftudp_shell.running.key_files.formats import check_format, format_for, lines_in
 from raftudp_shell.running.key_hints import star_hint
-from raftudp_shell.running.value_files import STANDARD_INPUT, ReadInput
+from raftudp_shell.running.value_files import STANDARD_INPUT, AwaitingInput, ReadInput
 
 _KEYS_STAY: Final = "An export has no leases and no times to live, so imported keys never expire."
 CHECKED_KEYS_MAXIMUM: Final = 100
@@ -42,6 +42,7 @@ class Streams(NamedTuple):
     read_input: ReadInput | None
     show: Callable[[LongResult], None]
     shows_routine: bool
+    awaiting_input: AwaitingInput
 
 
 def run(
@@ -56,7 +57,12 @@ def run(
     writes the keys of the cluster or of a backup to a file or to standard output.
     """
     streams = Streams(
-        context.say, context.ask, context.read_input, context.show, context.shows_routine
+        context.say,
+        context.ask,
+        context.read_input,
+        context.show,
+        context.shows_routine,
+        context.awaiting_input,
     )
     export = Export(streams, prefix, yes=yes, strip_prefix=strip_prefix, **options)
     return export.from_backup() if "from" in options else export.from_cluster(context)
@@ -113,12 +119,18 @@ class Export:
         """Export the keys of a backup. The whole backup is checked before the first key is
         written.
         """
-        from raftudp.operations.administration.backup_file import items_of
-        from raftudp.operations.administration.backup_formats import open_backup
-        from raftudp.operations.administration.backup_places import source_at
-
         prefix = self._prefix
-        with open_backup(source_at(self._backup_path(), self._standard_input)) as backup:
+        path = self._backup_path()
+
+        with ExitStack() as stack:
+            with self._streams.awaiting_input(str(path)):
+                # On a busy machine, these imports can take until the progress message appears.
+                from raftudp.operations.administration.backup_file import items_of
+                from raftudp.operations.administration.backup_formats import open_backup
+                from raftudp.operations.administration.backup_places import source_at
+
+                backup = stack.enter_context(open_backup(source_at(path, self._standard_input)))
+
             result = self._write(items_of(backup, prefix), backup.facts.revision)
             for key in backup.keys_with_ttl():
                 if key.startswith(prefix) and not is_protected(key, prefix):

@@ -160,7 +160,11 @@ def _read(
 def _chunks(context: CommandContext, file: str) -> Iterator[bytes]:
     size_bytes = 0
     for chunk in read_chunks(
-        file, context.read_input, IMPORT_BYTES_MAXIMUM + 1, context.release_terminal
+        file,
+        context.read_input,
+        IMPORT_BYTES_MAXIMUM + 1,
+        context.release_terminal,
+        context.awaiting_input,
     ):
         if not size_bytes and chunk.startswith(FIRST_BYTES):
             raise ValueError("it is a backup; load it with `raftudp restore`")

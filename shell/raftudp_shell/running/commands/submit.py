@@ -216,7 +216,12 @@ def given_value(context: CommandContext, typed: str, file: str | None, *, exact:
     """Return the contents of `file` if `--file` was given, or else the typed value as bytes."""
     if file is not None:
         return read_value(
-            file, context.read_input, context.say, context.release_terminal, is_exact=exact
+            file,
+            context.read_input,
+            context.say,
+            context.release_terminal,
+            context.awaiting_input,
+            is_exact=exact,
         )
     if exact:
         raise WrongUsage("--exact needs --file: a typed value is always stored exactly")

@@ -1,0 +1,264 @@
+"""No progress is shown while a pipe or a terminal is read, because it would erase a question."""
+
+from __future__ import annotations
+
+import os
+import socket
+from collections.abc import Callable
+from pathlib import Path
+from threading import Thread
+from typing import Any, NoReturn
+from unittest.mock import MagicMock, Mock
+
+import click
+import pytest
+
+from raftudp import NotDone
+from raftudp.cli import restore, up, work_display
+from raftudp.operations.administration.backup_file import BackupWriter
+from raftudp.operations.administration.backup_places import InMemory
+from raftudp_shell.printing.output import Output
+from raftudp_shell.program import launcher
+from raftudp_shell.program.program_arguments import separate
+from raftudp_shell.program.session import run_shell
+from raftudp_shell.running.commands import export, why
+from raftudp_shell.shell import Shell
+from tests.operations.administration.backup_source import stream
+from tests.shell.fakes import FakeCluster, context_for
+from tests.shell.slow_input import ProgressMessages, pipe_with, slow_standard_input
+
+REASON = "no server answers"
+CTRL_D = b"\x04"
+DATA = b"a=1\n"
+COMMANDS = ("put a --file", "submit write a --file", "call --file", "ask --file", "import --yes")
+
+
+@pytest.fixture
+def messages(monkeypatch: pytest.MonkeyPatch) -> ProgressMessages:
+    monkeypatch.setattr(why, "reason_to_wait", lambda _: REASON)
+    return ProgressMessages(monkeypatch)
+
+
+class SilentCluster(FakeCluster):
+    """A cluster whose requests fail after a long wait."""
+
+    def __init__(self, messages: ProgressMessages) -> None:
+        super().__init__()
+        self._messages = messages
+        self.shown_before: list[str] | None = None
+        """The messages that were shown before the request."""
+
+    def _fail(self, *_arguments: object, **_options: object) -> NoReturn:
+        self.shown_before = list(self._messages.shown)
+        self._messages.wait()
+        raise NotDone(REASON)
+
+    put = get = call = ask = read_page = _fail
+
+
+def check_message_follows_input(cluster: SilentCluster, messages: ProgressMessages) -> None:
+    assert cluster.shown_before == []
+    plain, explained = messages.shown
+    assert plain.startswith("waiting for an answer to ")
+    assert explained == f"{plain}\n{REASON}"
+
+
+def file_with(directory: Path, data: bytes) -> int:
+    path = directory / "input"
+    path.write_bytes(data)
+    return os.open(path, os.O_RDONLY)
+
+
+def backup_bytes() -> bytes:
+    backup = InMemory("backup")
+    writer = BackupWriter(backup)
+    writer.write(stream())
+    writer.finish()
+    return backup.open().read()
+
+
+def run_with_input(line: str, descriptor: int, messages: ProgressMessages) -> SilentCluster:
+    cluster = SilentCluster(messages)
+    with slow_standard_input(descriptor, messages.wait):
+        run_shell(cluster, named={}, commands=[line], as_json=False)
+    return cluster
+
+
+@pytest.mark.parametrize("command", COMMANDS)
+def test_the_message_follows_the_end_of_a_pipe(messages: ProgressMessages, command: str) -> None:
+    cluster = run_with_input(f"{command} -", pipe_with(DATA), messages)
+
+    check_message_follows_input(cluster, messages)
+
+
+@pytest.mark.parametrize(
+    "data",
+    [
+        b'{"a": "1"}\n',
+        b'{"key": "a", "value": "1"}\n',
+        b'[{"key": "a", "flags": 0, "value": "MQ=="}]',
+    ],
+)
+def test_the_message_follows_each_format_of_import(messages: ProgressMessages, data: bytes) -> None:
+    cluster = run_with_input("import --yes -", pipe_with(data), messages)
+
+    check_message_follows_input(cluster, messages)
+
+
+def test_the_message_follows_a_typed_value(messages: ProgressMessages) -> None:
+    keyboard, terminal = os.openpty()
+    with os.fdopen(keyboard, "wb", buffering=0) as keys:
+        keys.write(DATA + CTRL_D)
+        cluster = run_with_input("put a --file -", terminal, messages)
+
+    check_message_follows_input(cluster, messages)
+
+
+def test_a_socket_counts_as_a_pipe(messages: ProgressMessages) -> None:
+    reader, writer = socket.socketpair()
+    with writer:
+        writer.sendall(DATA)
+
+    cluster = run_with_input("put a --file -", reader.detach(), messages)
+
+    check_message_follows_input(cluster, messages)
+
+
+def test_a_regular_file_keeps_its_message(messages: ProgressMessages, tmp_path: Path) -> None:
+    cluster = run_with_input("import --yes -", file_with(tmp_path, DATA), messages)
+
+    assert cluster.shown_before
+
+
+@pytest.mark.parametrize("command", COMMANDS)
+def test_the_message_follows_a_named_pipe_and_the_terminal_keeps_its_settings(
+    messages: ProgressMessages, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, command: str
+) -> None:
+    """Opening the pipe already waits. With other settings, the terminal would cut a long paste."""
+    pipe = tmp_path / "pipe"
+    os.mkfifo(pipe)
+    open_path = Path.open
+
+    def write() -> None:
+        with open_path(pipe, "wb") as file:
+            file.write(DATA)
+
+    def open_slowly(path: Path, *arguments: Any, **options: Any) -> Any:
+        if path == pipe:
+            messages.wait()
+            Thread(target=write, daemon=True).start()
+        return open_path(path, *arguments, **options)
+
+    monkeypatch.setattr(Path, "open", open_slowly)
+    monkeypatch.setenv("HOME", str(tmp_path))
+    cluster = SilentCluster(messages)
+    release_terminal = Mock()
+    context = context_for(cluster)._replace(release_terminal=release_terminal)
+
+    Shell.with_context(context, Output(has_given_commands=False)).onecmd(f"{command} ~/pipe")
+
+    check_message_follows_input(cluster, messages)
+    assert not release_terminal.called
+
+
+def test_a_message_that_has_ended_does_not_come_back(messages: ProgressMessages) -> None:
+    output = Output()
+
+    with slow_standard_input(pipe_with(DATA), messages.wait), output.progress("waiting"):
+        with output.awaiting_input("-"):
+            output.end_progress()
+        messages.wait()
+
+    assert messages.shown == []
+
+
+def export_offline(words: list[str]) -> int | None:
+    return launcher._run_directly(separate(words), "raftudp")
+
+
+def export_in_the_shell(words: list[str]) -> int | None:
+    return run_shell(FakeCluster(), named={}, commands=[" ".join(words)], as_json=False)
+
+
+@pytest.mark.parametrize("run", [export_offline, export_in_the_shell])
+@pytest.mark.parametrize("is_piped", [True, False])
+def test_export_shows_its_message_after_a_pipe_and_during_a_file(
+    messages: ProgressMessages,
+    monkeypatch: pytest.MonkeyPatch,
+    tmp_path: Path,
+    run: Callable[[list[str]], int | None],
+    is_piped: bool,
+) -> None:
+    shown_before: list[str] = []
+
+    def save_slowly(*_arguments: object) -> None:
+        shown_before.extend(messages.shown)
+        messages.wait()
+
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(export, "_save", save_slowly)
+    descriptor = pipe_with(backup_bytes()) if is_piped else file_with(tmp_path, backup_bytes())
+
+    with slow_standard_input(descriptor, messages.wait):
+        assert run(["export", "--from", "-", "--file", "keys"]) == 0
+
+    assert bool(shown_before) != is_piped
+    assert messages.shown
+
+
+@pytest.mark.parametrize("is_piped", [True, False])
+def test_restore_shows_its_bar_after_a_pipe_and_during_a_file(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, is_piped: bool
+) -> None:
+    start_bar = Mock()
+    monkeypatch.setattr(work_display, "_start_bar", start_bar)
+    monkeypatch.setattr("sys.stderr.isatty", lambda: True)
+    monkeypatch.setattr("raftudp.Client.ask_diagnosis", Mock(side_effect=NotDone(REASON)))
+    monkeypatch.chdir(tmp_path)
+    descriptor = pipe_with(backup_bytes()) if is_piped else file_with(tmp_path, backup_bytes())
+    arguments = ["-", "--servers", "ss-0=127.0.0.1:9", "--marker", "marker"]
+    bars_while_reading: set[int] = set()
+
+    with (
+        slow_standard_input(descriptor, lambda: bars_while_reading.add(start_bar.call_count)),
+        pytest.raises(click.ClickException, match=REASON),
+    ):
+        restore.restore_command.main(arguments, standalone_mode=False)
+
+    assert bars_while_reading == ({0} if is_piped else {1})
+    start_bar.assert_called_with("asking the servers")
+
+
+@pytest.mark.parametrize(
+    ("is_piped", "no_shell", "has_progress"),
+    [(True, False, False), (True, True, True), (False, False, True)],
+)
+def test_up_starts_without_progress_if_its_shell_gets_a_pipe(
+    messages: ProgressMessages,
+    monkeypatch: pytest.MonkeyPatch,
+    is_piped: bool,
+    no_shell: bool,
+    has_progress: bool,
+) -> None:
+    cluster = MagicMock()
+    cluster.processes.start_all = messages.wait
+    cluster.wait_until_answering = lambda _: messages.wait()
+    monkeypatch.setattr(up, "remove_abandoned", list)
+    monkeypatch.setattr(up, "_content_before", Mock(return_value=None))
+    monkeypatch.setattr(up, "_create", Mock(side_effect=NotDone(REASON)))
+    descriptor = pipe_with(DATA) if is_piped else os.open(os.devnull, os.O_RDONLY)
+
+    with slow_standard_input(descriptor, messages.wait), pytest.raises(NotDone):
+        up._up(
+            cluster,
+            Mock(),
+            no_shell,
+            (),
+            gateway_port=0,
+            etcd_port=None,
+            as_json=False,
+            encoding=None,
+        )
+
+    expected = ["starting the replicas", "creating the cluster"] if has_progress else []
+    assert messages.shown == expected
