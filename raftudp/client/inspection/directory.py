@@ -42,6 +42,8 @@ class Directory:
         """The addresses of the servers that did not answer their latest status request, or were
         told to stop.
         """
+        self._former: set[str] = set()
+        """The unlisted addresses from which members have moved away."""
 
     def questions(self, asked: Collection[str], timeout_s: float) -> TimedQuestions:
         """Return the next status requests with their timeouts: to the configured servers if `asked`
@@ -146,9 +148,13 @@ class Directory:
 
             if member.name == answer.leader.name:
                 # A replica knows the leader's new address before its membership has it.
-                self._addresses[member.name] = self._as_given(answer.leader, members)
+                current = self._as_given(answer.leader, members)
             else:
-                self._addresses[member.name] = self._as_given(member, members)
+                current = self._as_given(member, members)
+
+            if current != known:
+                self._addresses[member.name] = current
+                self._former.add(known)
 
     def _as_given(self, member: Member | LeaderHint, members: Sequence[Member]) -> str:
         """Return the configured address that means this member, or else the member's own address.
@@ -229,8 +235,8 @@ class Directory:
         """
         if self.name_of(server) is not None:
             return False
-        if server not in self.servers:
-            return True  # an unlisted address is asked only while it is that of a replica
+        if server in self._former:
+            return True
 
         return self._member_at(server) is not None or any(
             other in _aliases_in(outcomes[server]) or server in _aliases_in(outcome)
