@@ -182,6 +182,33 @@ async def timeout_no_test(held: AsyncHeld, service: Service) -> None:
         await service.stop()
 
 
+async def wait_then_work(held: AsyncHeld, service: Service) -> None:
+    """This loop tests for the loss, but not between its wait and its work."""
+    try:
+        while not held.lost.is_set():
+            with suppress(TimeoutError):
+                async with asyncio.timeout(ROUND_S):
+                    await held.lost.wait()
+
+            service.work()
+    finally:
+        await service.stop()
+
+
+async def wait_test_work(held: AsyncHeld, service: Service) -> None:
+    try:
+        while True:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(ROUND_S):
+                    await held.lost.wait()
+
+            if held.lost.is_set():
+                return
+            service.work()
+    finally:
+        await service.stop()
+
+
 async def wait_in_group(held: AsyncHeld, service: Service) -> None:
     """The end of the group waits for a task that the function does not cancel."""
     try:

@@ -13,13 +13,20 @@ have these causes:
 
 - A stop that is not in `finally` runs either after a cancellation or without one, but not in both.
 - After a pause, a task of the function, or its own timeout, can wake before it learns of the loss.
+- A loss ends a timed wait, so a loop that works next, without a test, makes one more round.
 - A closed client ends a watch, so the stop has begun when the cancellation arrives.
 - A function that goes on after its wait is cancelled after a minute, and then each second.
+
+The leaders of `TABLE` are younger than their time to live. Those of `OLD_LEADERS` are older, and
+a cell there has each result that occurs at one of several ages. A wait for the loss begins again
+when the lock would have expired without its renewals. That changes the order in which the waits
+wake. So a wait in another task can come first, and the cancellation then cuts the stop short.
 """
 
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import ExitStack
 
@@ -29,7 +36,7 @@ from raftudp import AsyncHeld
 from raftudp.client.function_task import CLEAN_UP_S, SLOW_END_S
 from tests.in_memory_async_client import InMemoryLink
 from tests.suites.real_time.client import leader_shapes
-from tests.suites.real_time.client.leader_shapes import KEY, Service
+from tests.suites.real_time.client.leader_shapes import KEY, ROUND_S, Service
 from tests.suites.real_time.client.stepped_loop import PATIENCE_S, SteppedLoop
 
 pytestmark = pytest.mark.every_python
@@ -56,14 +63,25 @@ wait_except     | skipped - 0s  | skipped - 0s  | skipped - 0s  | skipped - 0s  
 wait_for_loop   | done - 2s     | done - 2s     | done - 2s     | done - 2s     | done - 2s
 timeout_loop    | done - 2s     | done - 2s     | done - 2s     | done - 2s     | done - 2s
 timeout_no_test | done - 2s     | done 1 2s     | done - 2s     | done - 2s     | done - 2s
+wait_then_work  | done 1 2s     | done 1 2s     | done 1 2s     | done 1 2s     | done - 2s
+wait_test_work  | done - 2s     | done - 2s     | done - 2s     | done - 2s     | done - 2s
 wait_and_cancel | done - 2s     | done 1 2s     | done - 2s     | done - 2s     | done - 2s
 wait_in_group   | cut many 61s  | cut many 61s  | cut many 61s  | cut many 61s  | done - 2s
+"""
+
+OLD_LEADERS = """
+shape           | deleted_key           | closed_client
+loop_with_test  | done - 2s             | done - 2s
+wait_finally    | done - 2s             | done - 2s
+wait_test_work  | done - 2s             | done - 2s
+first_completed | cut - 0s or done - 2s | cut - 0s or done - 2s
 """
 
 LOCK = "leader"
 TTL_S = 3
 STEADY_S = 1.8
 """How long the function leads before the event. No round is due at the time of a loss then."""
+OLD_AGES_S = [STEADY_S + rounds * ROUND_S for rounds in range(2, 8)]
 
 Shape = Callable[[AsyncHeld, Service], Awaitable[None]]
 
@@ -74,9 +92,9 @@ def rows(table: str) -> Iterator[list[str]]:
             yield [cell.strip() for cell in line.split("|")]
 
 
-def cells() -> Iterator[tuple[str, str, str]]:
+def cells(table: str) -> Iterator[tuple[str, str, str]]:
     """The shape, the event and the expected text of each cell."""
-    (_, *events), *shapes = rows(TABLE)
+    (_, *events), *shapes = rows(table)
     for shape, *texts in shapes:
         for event, text in zip(events, texts, strict=True):
             yield shape, event, text
@@ -85,7 +103,7 @@ def cells() -> Iterator[tuple[str, str, str]]:
 class Leader:
     """A program that calls `run_as_leader`. Only the first call of its function is observed."""
 
-    def __init__(self, stack: ExitStack, shape: Shape) -> None:
+    def __init__(self, stack: ExitStack, shape: Shape, age_s: float = STEADY_S) -> None:
         self.loop = SteppedLoop(stack)
         self.patch = stack.enter_context(pytest.MonkeyPatch.context())
         self.client = self.loop.new_client()
@@ -99,7 +117,7 @@ class Leader:
         self.loop.run(self.client.put(KEY, "a value for the watch"))
         self.caller = self.loop.start(self.client.run_as_leader(LOCK, self.lead, ttl=TTL_S))
         self.loop.until(lambda: self.held, "the program never leads")
-        self.loop.skip(STEADY_S)
+        self.loop.skip(age_s)
 
     async def lead(self, held: AsyncHeld) -> None:
         if self.held is not None:
@@ -143,7 +161,7 @@ class Leader:
         return f"{self.service.stop_state} {rounds} {self.end_s - loss_s:.0f}s"
 
 
-@pytest.mark.parametrize(("shape", "event", "expected"), list(cells()))
+@pytest.mark.parametrize(("shape", "event", "expected"), list(cells(TABLE)))
 def test_a_cell_of_the_table(shape: str, event: str, expected: str) -> None:
     with ExitStack() as stack:
         leader = Leader(stack, getattr(leader_shapes, shape))
@@ -151,6 +169,30 @@ def test_a_cell_of_the_table(shape: str, event: str, expected: str) -> None:
 
         assert leader.cell() == expected
         assert not leader.loop.errors
+
+
+def cell_of_old_leaders(shape: str, event: str) -> str:
+    results = set()
+    for age_s in OLD_AGES_S:
+        with ExitStack() as stack:
+            leader = Leader(stack, getattr(leader_shapes, shape), age_s)
+            getattr(leader, event)()
+
+            results.add(leader.cell())
+            assert not leader.loop.errors
+
+    return " or ".join(sorted(results))
+
+
+@pytest.mark.parametrize(("shape", "event", "expected"), list(cells(OLD_LEADERS)))
+def test_a_cell_of_the_table_of_old_leaders(shape: str, event: str, expected: str) -> None:
+    assert cell_of_old_leaders(shape, event) == expected
+
+
+def test_wait_for_races_with_the_cancellation_only_where_it_waits_in_another_task() -> None:
+    expected = "cut - 0s or done - 2s" if sys.version_info < (3, 12) else "done - 2s"
+
+    assert cell_of_old_leaders("wait_for_loop", "deleted_key") == expected
 
 
 def test_a_cancelled_caller_cancels_although_the_client_is_closed_next() -> None:
