@@ -29,6 +29,8 @@ TESTED_ELSEWHERE = {
     "Usage: python transfers.py": "tests/suites/integration/test_example.py",
     "client.watch(": "tests/suites/integration/test_watches.py",
     "report_lock": "tests/suites/integration/workers/test_workers.py",
+    "consumer.run()": "tests/suites/integration/test_leader_examples.py",
+    "send_reminders": "tests/suites/integration/test_leader_examples.py",
     "class MyShell": "tests/suites/features/test_shell_class.py",
     "# shop/": "tests/suites/integration/test_django.py",
     "class Bank": "tests/suites/integration/test_own_machines.py",
