@@ -136,7 +136,7 @@ def test_the_guide_leads_from_the_repository_to_the_same_keys(site: Site, store:
     lost = store.fetch()
     store.assert_encrypted(LARGE, b"app/password", b"correct-horse-battery")
     site.follow(private_ca, RESTIC_CACERT=store.settings["RESTIC_CACERT"])
-    steps = block("guides/operate/recover.md", "helm install").text
+    steps = block("guides/operate/recover.md", "rollout status").text
     install, _, restore = unchained(steps).strip().rpartition("\n")
     site.follow(install)
     assert site.export() == []

@@ -26,13 +26,18 @@ MOVE = "guides/etcd/move.md"
 CERTIFICATES = block("guides/secure/certificates.md", "new ca")
 
 
+def start_replicas(hosts: Hosts) -> None:
+    """Steps 1 to 3 of the installation."""
+    hosts.follow(block(INSTALL, "servers="), *NAMES)
+    hosts.follow(block(INSTALL, "--new-key"))
+    hosts.follow(block(INSTALL, "--key-file -"), "ss-1", "ss-2")
+
+
 @pytest.fixture
 def hosts(tmp_path: Path) -> Iterator[Hosts]:
     """A new installation, in which `colour` is red."""
     with closing(Hosts(tmp_path)) as hosts:
-        hosts.follow(block(INSTALL, "servers="), *NAMES)
-        hosts.follow(block(INSTALL, "--new-key"))
-        hosts.follow(block(INSTALL, "--key-file -"), "ss-1", "ss-2")
+        start_replicas(hosts)
         hosts.follow(block(INSTALL, "raftudp init"))
         hosts.wait_until_ready()
         yield hosts
@@ -100,11 +105,37 @@ def add_gateways(hosts: Hosts) -> None:
     assert "ttl: 77" in hosts.follow("patronictl -c patroni.yml show-config test")
 
 
-def test_an_installation_gets_gateways_and_is_maintained(hosts: Hosts) -> None:
-    """One installation serves both guides, to save time."""
+def make_a_copy(original: Hosts, copy: Hosts) -> None:
+    """The copy has the data and the tokens, but neither key of the original reaches it."""
+    original.follow("raftudp access add reports --read colour > reports.token")
+    original.follow(block("guides/operate/back-up.md", "raftudp backup monday"))
+    shutil.copy(original.first / "monday", copy.first)
+
+    start_replicas(copy)
+    copy.follow(*blocks("guides/operate/recover.md", section="Copy to other machines"))
+    copy.wait_until_ready()
+    assert "red" in copy.follow("raftudp get colour --key-file application-key")
+
+    for file in ("etc/raftudp/key", "application-key"):
+        shutil.copy(original.first / file, copy.first / "other-key")
+        told = copy.follow("raftudp get colour --key-file other-key --timeout 1 || echo failed")
+        assert "no server answered" in told and told.endswith("failed\n")
+
+    copy.follow(block(GATEWAYS, "--gateway"))
+    for file, status in (("reports.token", "200"), ("etc/raftudp/token", "401")):
+        token = (original.first / file).read_text().strip()
+        curl = f"curl -s --no-fail -w '%{{http_code}}' -H 'Authorization: Bearer {token}'"
+        copy.wait_for(status, f"{curl} -o /dev/null 127.0.0.1:8080/v1/keys/colour")
+
+
+def test_an_installation_gets_gateways_and_is_maintained(hosts: Hosts, tmp_path: Path) -> None:
+    """One installation serves several guides, to save time."""
     add_gateways(hosts)
     hosts.kill("ss-0/raftudp-http", "ss-0/raftudp-etcd")
     maintain(hosts)
+
+    with closing(Hosts(tmp_path / "copy")) as copy:
+        make_a_copy(hosts, copy)
 
 
 def test_a_move_is_tried_beside_etcd(tmp_path: Path) -> None:
