@@ -809,8 +809,9 @@ INIT_HAS_MOVED = INIT_NO_LOSS._replace(
 )
 SEPARATE_COPY = Case(
     "",
-    "To make a separate copy on purpose, give the empty servers and this command a marker file of"
-    " their own that does not exist yet. If they have only a copy of the marker file or its"
+    "To make a separate copy on purpose, give the empty servers and this command a new key from"
+    " `raftudp keygen`, because only the key keeps two clusters apart. Also give them a marker file"
+    " of their own that does not exist yet. If they have only a copy of the marker file or its"
     " ConfigMap, delete that copy instead.",
     "Then restart all the empty servers at once, on Kubernetes by deleting their pods. Run the"
     " command without --after-total-loss.",

@@ -339,7 +339,7 @@ def test_a_cluster_that_has_moved_is_not_replaced(old: Diagnosed, names: list[st
     move(old, names)
     old.wipe("ss-2")
     listed = [(name, old[name].address) for name in THREE]
-    refusal = rf"(?s)no total loss.* at new-{names[0]}:1.*separate copy"
+    refusal = rf"(?s)no total loss.* at new-{names[0]}:1.*separate copy.*new key"
 
     with pytest.raises(FoundingError, match=refusal):
         init_after_loss(old)
