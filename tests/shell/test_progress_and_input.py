@@ -15,6 +15,7 @@ import pytest
 
 from raftudp import NotDone
 from raftudp.cli import restore, up, work_display
+from raftudp.common.user_files import is_pipe_or_terminal
 from raftudp.operations.administration.backup_file import BackupWriter
 from raftudp.operations.administration.backup_places import InMemory
 from raftudp_shell.printing.output import Output
@@ -172,6 +173,35 @@ def test_a_message_that_has_ended_does_not_come_back(messages: ProgressMessages)
     assert messages.shown == []
 
 
+def test_a_renewed_message_ends_with_its_command(messages: ProgressMessages) -> None:
+    output = Output()
+
+    with (
+        slow_standard_input(pipe_with(DATA), messages.wait),
+        output.progress("waiting"),
+        output.awaiting_input("-"),
+    ):
+        messages.wait()
+    messages.wait()
+
+    assert messages.shown == []
+
+
+def test_a_program_gets_only_the_reason_after_a_pipe(messages: ProgressMessages) -> None:
+    cluster = run_with_input("put a --json --file -", pipe_with(DATA), messages)
+
+    assert cluster.shown_before == []
+    assert [REASON in message for message in messages.shown] == [True]
+
+
+def test_a_link_to_a_pipe_counts_as_a_pipe(tmp_path: Path) -> None:
+    """`/dev/stdin` and the path that `<(command)` gives are such links."""
+    os.mkfifo(tmp_path / "pipe")
+    (tmp_path / "link").symlink_to("pipe")
+
+    assert is_pipe_or_terminal(tmp_path / "link")
+
+
 def export_offline(words: list[str]) -> int | None:
     return launcher._run_directly(separate(words), "raftudp")
 
@@ -230,14 +260,20 @@ def test_restore_shows_its_bar_after_a_pipe_and_during_a_file(
 
 
 @pytest.mark.parametrize(
-    ("is_piped", "no_shell", "has_progress"),
-    [(True, False, False), (True, True, True), (False, False, True)],
+    ("is_piped", "no_shell", "commands", "has_progress"),
+    [
+        (True, False, (), False),
+        (True, False, ("import -",), False),
+        (True, True, (), True),
+        (False, False, (), True),
+    ],
 )
 def test_up_starts_without_progress_if_its_shell_gets_a_pipe(
     messages: ProgressMessages,
     monkeypatch: pytest.MonkeyPatch,
     is_piped: bool,
     no_shell: bool,
+    commands: tuple[str, ...],
     has_progress: bool,
 ) -> None:
     cluster = MagicMock()
@@ -253,7 +289,7 @@ def test_up_starts_without_progress_if_its_shell_gets_a_pipe(
             cluster,
             Mock(),
             no_shell,
-            (),
+            commands,
             gateway_port=0,
             etcd_port=None,
             as_json=False,
