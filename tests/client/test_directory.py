@@ -150,11 +150,48 @@ def test_a_listed_address_stays_when_its_member_has_moved() -> None:
     assert ("ss-1", B, False) in rows
 
 
-def test_an_address_that_still_answers_stays() -> None:
-    """The replica may run twice."""
-    answers = replicas(BEFORE) | replicas(AFTER)
+def test_a_former_address_is_asked_until_it_is_silent() -> None:
+    """The diagnosis must see a replica that runs twice."""
+    directory = informed(A)
+    twice = replicas(BEFORE) | replicas(AFTER)
+    for _ in range(2):
+        assert {("ss-1", B, True), ("ss-1", NEW, True)} <= set(status(directory, twice))
+        assert directory.address_of("ss-1") == NEW
 
-    assert ("ss-1", B, True) in status(informed(A), answers)
+    status(directory, replicas(AFTER))
+
+    assert list(timeouts(directory, A, C)) == [NEW]
+
+
+def test_an_old_process_does_not_take_the_name_back_during_an_election() -> None:
+    directory = informed(A)
+    status(directory, replicas(BEFORE) | replicas(AFTER))
+
+    status(directory, replicas(BEFORE, state="no-quorum") | replicas(AFTER, state="no-quorum"))
+
+    assert directory.address_of("ss-1") == NEW
+
+
+def test_another_cluster_at_a_former_address_counts_as_silent() -> None:
+    directory = informed(A)
+    directory.learn({A: replicas(AFTER)[A]})
+    other = ANSWER.cluster._replace(cluster_id=b"x" * 16)
+
+    checked = directory.without_foreign({B: replicas(BEFORE, cluster=other)[B]}, None)
+
+    assert isinstance(checked[B], NoAnswer)
+
+
+def test_a_member_that_moves_to_a_listed_name_is_reported_once() -> None:
+    """The list has a shorter form of its new address, and it is still silent there."""
+    listed = "new.service:6000"
+    directory = informed(A, listed)
+    answers = replicas(BEFORE | {"ss-1": "new.service.raft.svc:6000"})
+    del answers["new.service.raft.svc:6000"]
+
+    rows = status(directory, answers)
+
+    assert rows == [("ss-0", A, True), ("ss-1", listed, False), ("ss-2", C, True)]
 
 
 def test_a_removed_replica_is_still_asked() -> None:

@@ -29,8 +29,8 @@ class Directory:
         self.servers = tuple(servers)
         """The addresses of the configured servers, as the user specified them."""
         self._addresses: dict[str, str] = {}
-        """The address of each server, by name. An address at which a server answered has priority
-        over one from the membership.
+        """The address of each server, by name. A listed address at which a server answered has
+        priority over one from the membership.
         """
         self._answered_as: dict[str, str] = {}
         """The name of the replica that last answered, by configured address."""
@@ -43,16 +43,19 @@ class Directory:
         told to stop.
         """
         self._former: set[str] = set()
-        """The unlisted addresses from which members have moved away."""
+        """The unlisted addresses from which members have moved away. Each is asked until it is
+        silent, because the member's old process may still run there.
+        """
 
     def questions(self, asked: Collection[str], timeout_s: float) -> TimedQuestions:
         """Return the next status requests with their timeouts: to the configured servers if `asked`
         is empty, and otherwise to the known servers that are not in `asked`.
         """
         less_s = min(timeout_s, SILENT_TIMEOUT_S)
+        known = [*self._addresses.values(), *sorted(self._former - self._silent)]
         return [
             (Question(Status(0), server), less_s if server in self._silent else timeout_s)
-            for server in dict.fromkeys(self._addresses.values() if asked else self.servers)
+            for server in dict.fromkeys(known if asked else self.servers)
             if server not in asked
         ]
 
@@ -74,15 +77,16 @@ class Directory:
         ours = [*self._clusters.values(), used]
         checked = dict(outcomes)
         for address, outcome in outcomes.items():
-            is_members = address not in self.servers and self.name_of(address) is not None
+            is_known = self.name_of(address) is not None or address in self._former
+            is_members = is_known and address not in self.servers
             if is_members and isinstance(outcome, StatusAnswer):
                 if is_foreign(outcome, ours):
                     checked[address] = _foreign_error(address)
         return checked
 
     def learn(self, outcomes: Mapping[str, Value | ClientError]) -> None:
-        """Process the results of status requests. `outcomes` may include those of earlier rounds
-        of the same call, so that their answers apply to addresses that have since been silent.
+        """Process the results of status requests. `outcomes` includes those of earlier rounds of
+        the same call, because the first ready answer among them decides where the members are.
         """
         for server, outcome in outcomes.items():
             if isinstance(outcome, StatusAnswer):
@@ -116,9 +120,9 @@ class Directory:
 
         members = answer.membership.members
         self._members = members or self._members
-        if self._member_at(server) in (None, answer.name):
+        if self._member_at(server) in (None, answer.name) and server not in self._former:
             self._addresses[answer.name] = server
-        else:  # DNS is outdated, and this address will soon lead to another replica
+        else:  # the member has moved, or DNS is outdated and will soon lead to another replica
             self._addresses.setdefault(answer.name, server)
         if server in self.servers:
             self._answered_as[server] = answer.name
@@ -136,25 +140,23 @@ class Directory:
             self._addresses.setdefault(member.name, self._as_given(member, members))
 
     def _follow_moved_members(self, answer: StatusAnswer) -> None:
-        """Replace each member's silent, unlisted address with the one in a ready replica's answer.
+        """Replace each member's unlisted address with the one in a ready replica's answer.
 
         Replicas that are no members keep their addresses, because they may form a second cluster.
         """
         members = answer.membership.members
         for member in members:
-            known = self._addresses.get(member.name)
-            if known not in self._silent or known in self.servers:
-                continue
-
             if member.name == answer.leader.name:
                 # A replica knows the leader's new address before its membership has it.
                 current = self._as_given(answer.leader, members)
             else:
                 current = self._as_given(member, members)
 
-            if current != known:
+            known = self._addresses.get(member.name, current)
+            if known != current and known not in self.servers:
                 self._addresses[member.name] = current
                 self._former.add(known)
+                self._former.discard(current)
 
     def _as_given(self, member: Member | LeaderHint, members: Sequence[Member]) -> str:
         """Return the configured address that means this member, or else the member's own address.
