@@ -56,9 +56,10 @@ esac
 [[ $action == list || $backup =~ ^[A-Za-z0-9][A-Za-z0-9._-]*$ ]] || wrong "$backup is no name of a backup"
 # A copy of this script works without the rest of its folder, unless the timeout has units.
 if [[ ! $timeout =~ ^[1-9][0-9]{0,4}$ ]]; then
-  doing='loading durations.bash, which must be beside this script'
+  durations=$(dirname "${BASH_SOURCE[0]}")/durations.bash
+  [[ -f $durations ]] || wrong "--timeout $timeout: a number of seconds, because units need $durations"
   # shellcheck source=deploy/durations.bash
-  source "$(dirname "${BASH_SOURCE[0]}")/durations.bash"
+  source "$durations"
   seconds=$(seconds_of "$timeout") || wrong "--timeout $timeout: a whole number of seconds up to 99999, such as 300, 90s or 5m"
   timeout=$seconds
 fi

@@ -148,7 +148,7 @@ class Duration(click.FloatRange):
     def _range_text(self) -> str:
         lowest = f"{self._minimum_s:,g}"
         if self.min_open:
-            lowest = f"more than {lowest}"
+            lowest = f"{lowest} (excluded)"
 
         if self.max is None:
             return f"{lowest} or more seconds"
@@ -198,7 +198,7 @@ def timeout_option(default: float, help_text: str) -> Callable[[FC], FC]:
         default=default,
         type=Duration(0.0, TIMEOUT_OPTION_S_MAXIMUM, min_open=True),
         metavar="SECONDS",
-        help=help_text,
+        help=f"{help_text} Units work too, as in 5s or 2m.",
     )
 
 

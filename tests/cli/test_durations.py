@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from unittest.mock import ANY, Mock
+
 import click
 import pytest
 
 from raftudp.common.program import Duration
+from raftudp_shell.program import launcher
+from raftudp_shell.program.program_arguments import separate
 from tests.command_runner import CommandRunner
 from tests.suites.released.names import COMMANDS
 
@@ -68,6 +72,22 @@ def test_the_limits_apply_with_and_without_units(
 
     for wrong in refused:
         assert seconds_of(name, wrong) == "status 2"
+
+
+@pytest.mark.parametrize(("text", "seconds"), [("5m", 300), ("500ms", 0.5), ("7", 7)])
+def test_a_single_command_takes_units(
+    monkeypatch: pytest.MonkeyPatch, text: str, seconds: float
+) -> None:
+    """It reads its options without click."""
+    connect = Mock()
+    monkeypatch.setattr(launcher, "connect", connect)
+    monkeypatch.setattr(launcher, "run_connected", Mock(return_value=0))
+    words = ["get", "a", "--servers", "127.0.0.1:1", "--timeout", text]
+
+    with pytest.raises(SystemExit):
+        launcher.launch(separate(words), "raftudp")
+
+    connect.assert_called_once_with(ANY, seconds)
 
 
 def test_whole_seconds_are_an_integer() -> None:

@@ -6,6 +6,7 @@ Their behaviour is tested with programs that only record their calls. kind itsel
 from __future__ import annotations
 
 import re
+import shutil
 from pathlib import Path
 
 import pytest
@@ -97,13 +98,20 @@ def test_a_timeout_means_the_same_as_for_raftudp(cluster: StandIns, timeout: str
 
 
 def test_the_timeout_for_backups_takes_units(cluster: StandIns) -> None:
-    here = "kubectl --namespace default"
-    cluster.answer(f"{here} get cronjobs", "a-backup\n")
-    cluster.answer(f"{here} get pods", "pod/files\n")
-    cluster.answer(f"{here} exec pod/files --container backup -- ls", "raftudp-1\n")
+    """The pod never starts, so the script ends with the timeout that it has used."""
+    cluster.answer("kubectl --namespace default get cronjobs", "a-backup\n")
 
-    assert cluster.run("backups.sh", "--timeout", "5m", "restore", "latest").returncode == 0
-    assert cluster.run("backups.sh", "--timeout", "5x", "restore", "latest").returncode == 2
+    assert "within 1 s" in cluster.run("backups.sh", "--timeout", "1000ms", "list").stderr
+    assert cluster.run("backups.sh", "--timeout", "5x", "list").returncode == 2
+
+
+def test_a_copy_of_the_script_for_backups_explains_a_wrong_timeout(tmp_path: Path) -> None:
+    copy = shutil.copy(DEPLOY / "backups.sh", tmp_path)
+
+    done = run(copy, "--timeout", "5m", "list")
+
+    assert done.returncode == 2
+    assert "a number of seconds" in done.stderr
 
 
 def test_the_first_run_creates_registry_and_cluster(kind: StandIns) -> None:
