@@ -1,26 +1,22 @@
-"""Small faults for the changed lines of functions, made with the operators of Cosmic Ray."""
+"""Small faults for the lines of functions, made with the operators of Cosmic Ray."""
 
 from __future__ import annotations
 
-import gc
 import re
 import subprocess
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
-from copy import deepcopy
-from functools import cache
+from collections.abc import Iterator
 from importlib import import_module
-from inspect import CO_NEWLOCALS
 from pathlib import Path
-from types import CodeType, FunctionType
 from typing import Any, NamedTuple
 
 import parso
 from cosmic_ray.ast import ast_nodes
 from cosmic_ray.operators.provider import OperatorProvider
 
+SOURCES = ("raftudp", "shell")
 USEFUL = re.compile(
-    "Replace(True|False|And|Or|Break|Continue)|ZeroIteration|Delete_Not"
+    "Replace(True|False|And|Or|Break|Continue)|Delete_Not"
     "|_(Add_Sub|Sub_Add|Eq_NotEq|NotEq_Eq|Lt_LtE|LtE_Lt|Gt_GtE|GtE_Gt)$"
 )
 """Most other operators, such as `**` for `+`, make mutants that fail any test."""
@@ -37,12 +33,33 @@ class RemoveStatement:
             yield node.start_pos, node.end_pos
 
     def mutate(self, node: Any, _index: int) -> Any:
-        lines = "\n" * (node.end_pos[0] - node.start_pos[0])  # later lines keep their numbers
-        return parso.tree.Leaf(f"({lines})", node.start_pos, node.get_first_leaf().prefix)
+        return _enclosed("if False: ", node, "")
+
+
+class SkipLoop:
+    """Gives a `for` loop no items. Cosmic Ray's operator for this would delete their expression."""
+
+    def mutation_positions(self, node: Any) -> Iterator[object]:
+        if node.type == "for_stmt":
+            yield node.start_pos, node.end_pos
+
+    def mutate(self, node: Any, _index: int) -> Any:
+        node.children[3] = _enclosed("() and (", node.children[3], ")")
+        return node
+
+
+def _enclosed(before: str, node: Any, after: str) -> Any:
+    """The code of `node` between two texts.
+
+    The code stays, so that later lines keep their numbers, and a closure keeps its variables.
+    """
+    text = before + node.get_code(include_prefix=False) + after
+    return parso.tree.Leaf(text, node.start_pos, node.get_first_leaf().prefix)
 
 
 OPERATORS = {name: OperatorProvider()[name]() for name in OperatorProvider() if USEFUL.search(name)}
 OPERATORS["RemoveStatement"] = RemoveStatement()
+OPERATORS["SkipLoop"] = SkipLoop()
 
 
 class Mutant(NamedTuple):
@@ -63,56 +80,20 @@ class Mutant(NamedTuple):
         return range(statement.start_pos[0] if statement else self.line, self.line + 1)
 
 
-@cache
-def _compiled(definition: Any, mutants: tuple[Mutant, ...]) -> list[CodeType]:
-    """One function and those inside of it, with their usual names and line numbers."""
-    outside = {id(definition.parent): definition.parent}
-    copy, nodes = deepcopy((definition, [mutant.node for mutant in mutants]), outside)
-    for mutant, node in zip(mutants, nodes, strict=True):
-        siblings = node.parent.children
-        new = OPERATORS[mutant.operator].mutate(node, mutant.place)
-        siblings[:] = [new if one is node else one for one in siblings]
-    owner = definition.search_ancestor("classdef")
-    line, column = definition.start_pos
-    text = f"class {owner.name.value}:" if owner else ""
-    text += "\n" * (line - 1) + " " * column + copy.get_code(include_prefix=False)
-    codes = [compile(text, Path(mutants[0].path).resolve(), "exec")]
-    for code in codes:
-        codes += [one for one in code.co_consts if isinstance(one, CodeType)]
-    return codes
-
-
-def _name_of(code: CodeType) -> tuple[str, str, int]:
-    return code.co_filename, code.co_qualname, code.co_firstlineno
-
-
-@cache
-def _functions() -> dict[tuple[str, str, int], FunctionType]:
-    gc.unfreeze()
-    found = {_name_of(one.__code__): one for one in gc.get_objects() if type(one) is FunctionType}
-    gc.freeze()
-    return found
-
-
-def new_code(mutants: Sequence[Mutant]) -> dict[FunctionType, CodeType]:
-    """The functions that these mutants change."""
-    groups = defaultdict(list)
-    for mutant in mutants:
-        node = mutant.node
-        while outer := node.search_ancestor("funcdef", "async_stmt", "async_funcdef"):
-            node = outer
-        groups[node.parent if node.parent.type == "decorated" else node].append(mutant)
-    return {
-        _functions()[_name_of(code)]: code
-        for definition, group in groups.items()
-        for code in _compiled(definition, tuple(group))
-        if code.co_flags & CO_NEWLOCALS and "<" not in code.co_qualname
-    }
+def all_lines() -> dict[str, set[int]]:
+    """The numbers of all lines of the source, by file."""
+    lines = {}
+    for folder in SOURCES:
+        for path in sorted(Path(folder).rglob("*.py")):
+            count = len(path.read_text().splitlines())
+            lines[str(path)] = set(range(1, count + 1))
+    return lines
 
 
 def changed_lines(commit: str) -> dict[str, set[int]]:
     """By file. Long lines that were only moved do not count."""
-    diff = subprocess.check_output(["git", "diff", "-M", "-U0", commit, "raftudp/*.py"], text=True)
+    files = [f"{folder}/*.py" for folder in SOURCES]
+    diff = subprocess.check_output(["git", "diff", "-M", "-U0", commit, "--", *files], text=True)
     removed = set(re.findall(r"(?m)^- *(\S.{30,})", diff))
     changed = defaultdict(set)
     path = ""
@@ -130,7 +111,10 @@ def changed_lines(commit: str) -> dict[str, set[int]]:
 
 
 def mutants_of(path: str, lines: set[int]) -> Iterator[Mutant]:
-    import_module(path.removesuffix(".py").removesuffix("/__init__").replace("/", "."))
+    """The mutants in these lines. The module is imported, so that its functions exist."""
+    module = path.removeprefix("shell/").removesuffix(".py").removesuffix("/__init__")
+    import_module(module.replace("/", "."))
+
     for node in ast_nodes(parso.parse(Path(path).read_text())):
         if node.start_pos[0] not in lines or node.search_ancestor("assert_stmt", "parameters"):
             continue

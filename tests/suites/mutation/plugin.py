@@ -2,12 +2,14 @@
 
 Each test runs once, to record its lines. Then each mutant gets a fork of this process, and the
 nearest tests that reach it. Those that are left are planted together for all other tests. They can
-hide each other there, but a mutant counts as killed only if it fails a test by itself.
+hide each other there, but a mutant counts as killed only if it fails a test by itself. It counts as
+survived only if a test has run its new code.
 """
 
 from __future__ import annotations
 
 import json
+import mmap
 import os
 import random
 import resource
@@ -22,22 +24,48 @@ from functools import cache
 from itertools import accumulate, zip_longest
 from pathlib import Path
 from types import CodeType
-from typing import Any
+from typing import Any, NamedTuple
+from zlib import crc32
 
 import pytest
 from _pytest.runner import runtestprotocol
 
-from tests.suites.mutation.mutants import Mutant, changed_lines, mutants_of, new_code
+from tests.suites.mutation.mutants import SOURCES, Mutant, all_lines, changed_lines, mutants_of
+from tests.suites.mutation.planting import file_name, new_code, plant
 
 HANG_S = 12
 MEMORY_BYTES = 4 << 30
+NOT_PLANTED = "not planted"
+"""What is reported in place of a verdict for a mutant whose code could not be put to the test."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--since", default="main", help="mutate the lines changed after this commit")
-    parser.addoption("--mutate", nargs="+", default=[""], help="beginnings of paths in raftudp/")
+    parser.addoption("--since", help="mutate only the lines changed after this commit")
+    parser.addoption("--mutate", nargs="+", help="beginnings of paths in raftudp/, or with shell/")
     parser.addoption("--sample", type=int, help="try only so many mutants")
     parser.addoption("--seconds", type=float, default=0.1, help="of tests for a single mutant")
+
+
+def wanted_lines(since: str | None, beginnings: Sequence[str] | None) -> dict[str, set[int]]:
+    """The lines to mutate, by file. Without either option, they are those changed since `main`."""
+    if beginnings is None:
+        return changed_lines(since or "main")
+
+    lines = all_lines()
+    paths = []
+    for beginning in beginnings:
+        start = beginning
+        if beginning.partition("/")[0] not in SOURCES:
+            start = f"raftudp/{beginning}"
+
+        matches = [path for path in lines if path.startswith(start)]
+        if not matches:
+            raise pytest.UsageError(f"--mutate {beginning}: no file begins with {start}")
+        paths += matches
+
+    if since is not None:
+        lines = changed_lines(since)
+    return {path: numbers for path, numbers in lines.items() if path in paths}
 
 
 def passes(test: pytest.Item, following: pytest.Item | None) -> bool:
@@ -46,7 +74,7 @@ def passes(test: pytest.Item, following: pytest.Item | None) -> bool:
 
 def record(tests: Sequence[pytest.Item], changed: dict[str, set[int]]) -> dict[str, Any]:
     """The processor time of each test that passes, and its lines in changed files."""
-    paths = {str(Path(path).resolve()): path for path in changed}
+    paths = {file_name(path): path for path in changed}
     monitoring = sys.monitoring
     records = {}
     lines = defaultdict(list)
@@ -78,17 +106,36 @@ def record(tests: Sequence[pytest.Item], changed: dict[str, set[int]]) -> dict[s
     return records
 
 
-def count_passing(tests: Sequence[pytest.Item], mutants: Sequence[Mutant], seconds: float) -> int:
+class Run(NamedTuple):
+    """The result of running tests with some mutants."""
+
+    passed: int
+    """The number of tests before the first that failed or hung."""
+    executed: list[Mutant]
+    """The mutants whose new code has run."""
+
+
+def run_in_fork(tests: Sequence[pytest.Item], mutants: Sequence[Mutant], seconds: float) -> Run:
     """Run the tests in a fork, until one fails or hangs. `seconds` is their usual time."""
     codes = new_code(mutants)
+    has_run = mmap.mmap(-1, len(mutants) + 1)  # shared with the fork; it can't be empty
+
+    numbers = defaultdict(list)
+    for number, mutant in enumerate(mutants):
+        for line in mutant.lines():
+            numbers[file_name(mutant.path), line].append(number)
+
+    def note(file: str, line: int) -> None:
+        for number in numbers[file, line]:
+            has_run[number] = True
+
     ours, theirs = os.pipe()
     if not (child := os.fork()):
         try:
             os.setsid()
             resource.setrlimit(resource.RLIMIT_DATA, (MEMORY_BYTES, MEMORY_BYTES))
             signal.setitimer(signal.ITIMER_PROF, 0.5 + 3 * seconds)
-            for function, code in codes.items():
-                function.__code__ = code
+            plant(codes, note)
             os.write(theirs, b".")
             for test, following in zip_longest(tests, tests[1:]):
                 if not passes(test, following):
@@ -107,7 +154,9 @@ def count_passing(tests: Sequence[pytest.Item], mutants: Sequence[Mutant], secon
         os.waitpid(child, 0)
         os.close(ours)
     assert passed >= 0, f"can't plant {list(map(str, mutants))}"
-    return passed
+
+    with has_run:
+        return Run(passed, [mutant for number, mutant in enumerate(mutants) if has_run[number]])
 
 
 class Trials:
@@ -118,6 +167,7 @@ class Trials:
     ) -> None:
         self._results = results
         self._untried: dict[Mutant, set[str]] = {}
+        self._executed: set[Mutant] = set()
         self._seconds = session.config.option.seconds
         self._tests = {test.nodeid: test for test in session.items if test.nodeid in records}
         self._cost_s = {name: records[name][0] + 0.002 for name in self._tests}
@@ -131,7 +181,9 @@ class Trials:
 
     def _run(self, names: Sequence[str], mutants: Sequence[Mutant]) -> int:
         seconds = sum(self._cost_s[name] for name in names)
-        return count_passing([self._tests[name] for name in names], mutants, seconds)
+        run = run_in_fork([self._tests[name] for name in names], mutants, seconds)
+        self._executed.update(run.executed)
+        return run.passed
 
     def _in_order(self, mutant: Mutant, names: set[str]) -> list[str]:
         """Cheap tests first, and those that are about the mutant's file."""
@@ -142,7 +194,8 @@ class Trials:
             file = name.partition("::")[0]
             spent[file] += self._cost_s[name]
             nearness = 0
-            if path.is_relative_to(Path("raftudp", *Path(file).parts[1:-1])):
+            folder = Path(*Path(file).parts[1:-1])
+            if path.is_relative_to("raftudp" / folder) or path.is_relative_to(folder):
                 nearness += 1
             if path.stem in file:
                 nearness += 2
@@ -162,6 +215,9 @@ class Trials:
     def try_alone(self, mutant: Mutant) -> None:
         reaching = {name for line in mutant.lines() for name in self._reaching[mutant.path, line]}
         self._untried[mutant] = reaching
+        if not new_code([mutant]):
+            self._decide(mutant, NOT_PLANTED)
+            return
         if not reaching:
             self._decide(mutant, self._results.get(str(mutant), "unreached"))
             return
@@ -184,7 +240,8 @@ class Trials:
             for left in self._untried.values():
                 left.difference_update(names[:count])
         for mutant in list(self._untried):
-            self._decide(mutant, "survived")
+            # The tests may have run no new code, for example because a cache had the result.
+            self._decide(mutant, "survived" if mutant in self._executed else NOT_PLANTED)
 
     def _find_cause(self, name: str, mutants: Sequence[Mutant]) -> bool:
         """Search for the mutant that fails this test. Returns whether there is one."""
@@ -202,14 +259,17 @@ def pytest_runtestloop(session: pytest.Session) -> bool:
     options = session.config.option
     saved = session.config.cache
     options.tbstyle = "native"  # the cheapest
-    changed = changed_lines(options.since)
-    records = json.loads(saved.get("mutation/lines", "{}"))
+    changed = wanted_lines(options.since, options.mutate)
+
+    # Only the wanted lines are recorded, so a run for other lines can't use the records.
+    wanted = json.dumps({path: sorted(lines) for path, lines in changed.items()})
+    records_key = f"mutation/lines-{crc32(wanted.encode())}"
+    records = json.loads(saved.get(records_key, "{}"))
     results = saved.get("mutation/results", {})
     records |= record([test for test in session.items if test.nodeid not in records], changed)
-    saved.set("mutation/lines", json.dumps(records))  # without indentation
-    wanted = tuple(f"raftudp/{beginning}" for beginning in options.mutate)
-    paths = [path for path in changed if path.startswith(wanted)]
-    mutants = [mutant for path in paths for mutant in mutants_of(path, changed[path])]
+    saved.set(records_key, json.dumps(records))  # without indentation
+
+    mutants = [mutant for path in changed for mutant in mutants_of(path, changed[path])]
     random.Random(0).shuffle(mutants)
     sample = mutants[: options.sample]
     trials = Trials(session, records, results)
