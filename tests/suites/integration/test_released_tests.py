@@ -2,7 +2,7 @@
 
 Today's tests change together with the code, so they can hide a break. If an old test fails, repair
 the code. Add it to a table here only if it depends on internal parts or on the wording of advice,
-or expects a fault.
+or expects a fault. A test of the exact JSON fields gets each new field by a replacement in `MOVED`.
 """
 
 from __future__ import annotations
@@ -138,7 +138,9 @@ MOVED = {
     "0.11.8": _SINCE_0_11_9,
     "0.11.9": _SINCE_0_11_9,
 }
-"""By release: replacements in the old tests, for internal parts and the wording of advice."""
+"""By release: replacements in the old tests, for internal parts, the wording of advice, and new
+JSON fields.
+"""
 _UP_TO_0_11_1 = {
     "shell/test_runner.py::test_an_interruption_between_two_lines_is_an_end_of_input": (
         "expects that an interrupted script succeeds"
