@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from raftudp.client.requests import Get, Question
-from raftudp.core.store.commands import Delete, Put
+from raftudp.core.store.commands import Delete, Put, PutWithTtl
 from raftudp.errors import NotDone, OutcomeUnknown, StoreFull
 from raftudp.gateways.shared.quota import Reservation
 from raftudp.limits import HTTP_BUFFER_BYTES_MAXIMUM, HTTP_SMALL_BYTES, HTTP_TRANSFER_TIMEOUT_S
@@ -19,6 +19,10 @@ NAMED = {"Idempotency-Key": "first"}
 
 def is_put(operation: Any) -> bool:
     return isinstance(operation, Put)
+
+
+def writes_record(operation: Any) -> bool:
+    return isinstance(operation, PutWithTtl)
 
 
 def test_a_late_attempt_does_not_undo_a_newer_write(http: Served, world: GatewayWorld) -> None:
@@ -111,6 +115,57 @@ def test_a_record_that_cannot_be_checked(http: Served) -> None:
     assert http("PUT /v1/keys/a", b"1", NAMED)["outcome"] == "unknown"
     http.client.after = no_fault
     assert http("PUT /v1/keys/a", b"1", NAMED).status == 200
+
+
+@pytest.mark.parametrize("is_silent", [False, True], ids=["unknown outcome", "no answer"])
+def test_a_repetition_in_an_outage_allows_no_second_execution(
+    http: Served, world: GatewayWorld, is_silent: bool
+) -> None:
+    """The repetition may have created a record, but it must not delete that of the first one."""
+    first = http("PUT /v1/keys/a", b"old", NAMED)
+    http("PUT /v1/keys/a", b"new")
+
+    cut_off = world.gateway(timeout_s=0.02)
+    if is_silent:
+        cut_off.client.before = Pause(writes_record)
+    else:
+        cut_off.client.before = failing(OutcomeUnknown("no answer", "request"), writes_record)
+    assert cut_off("PUT /v1/keys/a", b"old", NAMED).status == 504
+    world.skip(5)  # the gateway cleans up in the background
+
+    again = http("PUT /v1/keys/a", b"old", NAMED)
+    assert world.store.value(b"a") == b"new"
+    assert again.body == first.body
+
+
+@pytest.mark.parametrize("status", [200, 503], ids=["executed", "refused"])
+def test_an_attempt_that_outlives_its_record_leaves_the_next_record_alone(
+    http: Served, world: GatewayWorld, status: int
+) -> None:
+    """The record has expired, and another request has used the same key since."""
+    pause = Pause(is_put)
+
+    async def end_late(operation: Any) -> None:
+        await pause(operation)
+        if status == 503 and is_put(operation):
+            raise NotDone("no leader")
+
+    paused = world.gateway()
+    paused.client.before = end_late
+    late = paused.begin("PUT /v1/keys/b", b"late", NAMED)
+    world.until(lambda: pause.is_reached)
+
+    (record,) = world.run(http.client.list("raftudp/system/requests/"))
+    world.store.write(Delete(record.key))
+    first = http("PUT /v1/keys/a", b"old", NAMED)
+    http("PUT /v1/keys/a", b"new")
+
+    pause.resume()
+    assert late.answer().status == status
+
+    again = http("PUT /v1/keys/a", b"old", NAMED)
+    assert world.store.value(b"a") == b"new"
+    assert again.body == first.body
 
 
 @pytest.mark.parametrize("request_line", ["PUT /v1/keys/a", "POST /v1/locks/a"])
