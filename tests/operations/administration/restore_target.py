@@ -119,7 +119,9 @@ class Target:
     ) -> Mapping[str, Reported | ClientError]:
         if self.is_silent:
             return {server: NoAnswer("silent", "silent") for server in servers}
-        answer = Server("ss-0", "host:1").status()._replace(cluster=self.cluster, state="ready")
+        replica = Server("ss-0", "host:1")
+        replica.membership = Membership((replica.member,))
+        answer = replica.status()._replace(cluster=self.cluster, state="ready")
         return {server: Reported(answer) for server in servers}
 
     def open_cluster(self, cluster: Cluster, *, timeout: float) -> Administered:

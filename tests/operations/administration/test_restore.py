@@ -21,7 +21,7 @@ from raftudp.core.store.restores.commands import (
     SwitchRestore,
 )
 from raftudp.core.store.slices import MachineSlice
-from raftudp.errors import BackupError, NoAnswer, NotDone, OutcomeUnknown
+from raftudp.errors import BackupError, FoundingError, NoAnswer, NotDone, OutcomeUnknown
 from raftudp.feature_level import FLOOR
 from raftudp.limits import (
     ACCESS_PREFIX,
@@ -31,6 +31,7 @@ from raftudp.limits import (
     SYSTEM_RESERVE_BYTES,
 )
 from raftudp.operations.administration.cluster_creation import CreatedCluster
+from raftudp.operations.administration.restore import AfterLoss
 from raftudp.operations.administration.restore_blocks import blocks_of
 from raftudp.system.marker.file_marker import FileMarker
 from tests.operations.administration.backup_source import CLUSTER, ITEMS, Source, backed_up, stream
@@ -196,6 +197,26 @@ def test_servers_of_another_cluster_than_the_marker_files_are_refused(place: Pat
     assert other.cluster_id.hex() in str(error.value)
     assert CREATED.cluster.cluster_id.hex() in str(error.value)
     assert not target.held
+
+
+@pytest.mark.parametrize("has_marker", [False, True])
+def test_a_restore_after_a_total_loss_leaves_a_living_cluster_alone(
+    place: Path, has_marker: bool
+) -> None:
+    """The administrator takes the data for lost, and confirms everything, as with `--yes`."""
+    if not has_marker:
+        (place / "marker").unlink()
+    target = Target([OTHER])
+    loss = AfterLoss(HERE.cluster_id, gone=(), confirm=Asked())
+
+    with pytest.raises((BackupError, FoundingError)):
+        run_restore(place, target, Asked(), loss=loss)
+    assert list(target.held) == [OTHER.key]
+    assert not target.steps
+
+    # The same command without the option works, so nothing else has caused the refusal.
+    run_restore(place, target, Asked())
+    assert list(target.held) == [item.key for item in ITEMS]
 
 
 def test_silent_servers_are_not_written_to(place: Path) -> None:
