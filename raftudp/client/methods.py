@@ -487,7 +487,7 @@ async def status(client: ClientBase, *, timeout: float | None) -> list[ServerRep
         # The session must learn the members' IP addresses while a server can still report them.
         members = client._directory.members_of_ready(outcomes)
         outcomes |= await _ask(client, questions, members)
-        client._directory.learn(outcomes)
+        client._directory.learn(outcomes, client._cluster())
     return client._directory.report(outcomes)
 
 
@@ -680,7 +680,8 @@ async def ask_status(
     """Ask only the given servers for their status."""
     outcomes = await _ask(client, _to_each(servers, Status(0), timeout))
     listed = client._directory.servers
-    client._directory.learn({at: each for at, each in outcomes.items() if at in listed})
+    of_listed = {at: each for at, each in outcomes.items() if at in listed}
+    client._directory.learn(of_listed, client._cluster())
     return calls.reported(outcomes)
 
 

@@ -84,9 +84,12 @@ class Directory:
                     checked[address] = _foreign_error(address)
         return checked
 
-    def learn(self, outcomes: Mapping[str, Value | ClientError]) -> None:
+    def learn(
+        self, outcomes: Mapping[str, Value | ClientError], used: Cluster | None = None
+    ) -> None:
         """Process the results of status requests. `outcomes` includes those of earlier rounds of
         the same call, because the first ready answer among them decides where the members are.
+        That answer must not be from another cluster than the one that the client has `used`.
         """
         for server, outcome in outcomes.items():
             if isinstance(outcome, StatusAnswer):
@@ -96,7 +99,10 @@ class Directory:
                 self._silent.add(server)
 
         for outcome in outcomes.values():
-            if isinstance(outcome, StatusAnswer) and outcome.state == READY:
+            if not isinstance(outcome, StatusAnswer) or is_foreign(outcome, [used]):
+                continue
+
+            if outcome.state == READY:
                 # Configured servers come first. A later answer may be from a second cluster.
                 self._follow_moved_members(outcome)
                 break

@@ -6,8 +6,8 @@ from pathlib import Path
 
 from raftudp import Client
 from tests.suites.integration.cluster_status import wait_for, wait_for_voters
-from tests.suites.integration.moved_clusters import THREE, new_addresses
-from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_for_state
+from tests.suites.integration.moved_clusters import THREE, new_addresses, with_same_key
+from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_for_state, wait_until
 
 
 def replace(cluster: RealCluster, name: str) -> None:
@@ -41,3 +41,21 @@ def test_status_and_the_diagnosis_follow_moved_members(tmp_path: Path) -> None:
         cluster.kill("ss-0")
 
         wait_for(client, "both moved members", lambda seen: seen.keys() == {"ss-1", "ss-2"})
+
+
+def test_another_cluster_at_the_listed_address_moves_no_member(tmp_path: Path) -> None:
+    """Otherwise `stop` with a member's name would stop a replica of that cluster."""
+    cluster = RealCluster(tmp_path, 3, options=("--stop-timeout", "0"))
+    with cluster, cluster.client_of("ss-0") as client:
+        client.put("a", "1", timeout=TIMEOUT_S)
+        wait_for_voters(client, *THREE)
+        cluster.kill("ss-0")
+
+        addresses = {"ss-0": cluster.addresses["ss-0"], **new_addresses("ss-1")}
+        with with_same_key(cluster, addresses) as other:
+            wait_for(client, "the other cluster", lambda seen: "ss-0" in seen)
+            client.ask_status([addresses["ss-0"]], timeout=TIMEOUT_S)
+            client.stop("ss-1", timeout=TIMEOUT_S)
+
+            wait_until(lambda: cluster.ended() or other.ended())
+            assert cluster.ended() == ["ss-1"]
