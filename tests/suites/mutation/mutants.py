@@ -8,17 +8,14 @@ from collections import defaultdict
 from collections.abc import Iterator
 from importlib import import_module
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import parso
 from cosmic_ray.ast import ast_nodes
 from cosmic_ray.operators.provider import OperatorProvider
 
 SOURCES = ("raftudp", "shell")
-USEFUL = re.compile(
-    "Replace(True|False|And|Or|Break|Continue)|Delete_Not"
-    "|_(Add_Sub|Sub_Add|Eq_NotEq|NotEq_Eq|Lt_LtE|LtE_Lt|Gt_GtE|GtE_Gt)$"
-)
+USEFUL = re.compile("Replace(True|False|And|Or|Break|Continue)|Delete_Not|_(Add_Sub|Sub_Add)$")
 """Most other operators, such as `**` for `+`, make mutants that fail any test."""
 
 
@@ -48,6 +45,22 @@ class SkipLoop:
         return node
 
 
+class ReplaceComparison:
+    """Replaces one comparison operator. Cosmic Ray counts the operators of a chain such as
+    `a < b < c`, so it fails for a second mutant in the same chain.
+    """
+
+    SIMILAR: Final = {"==": "!=", "!=": "==", "<": "<=", "<=": "<", ">": ">=", ">=": ">"}
+
+    def mutation_positions(self, node: Any) -> Iterator[object]:
+        if node.type == "operator" and node.value in self.SIMILAR:
+            yield node.start_pos, node.end_pos
+
+    def mutate(self, node: Any, _index: int) -> Any:
+        node.value = self.SIMILAR[node.value]
+        return node
+
+
 def _enclosed(before: str, node: Any, after: str) -> Any:
     """The code of `node` between two texts.
 
@@ -60,6 +73,7 @@ def _enclosed(before: str, node: Any, after: str) -> Any:
 OPERATORS = {name: OperatorProvider()[name]() for name in OperatorProvider() if USEFUL.search(name)}
 OPERATORS["RemoveStatement"] = RemoveStatement()
 OPERATORS["SkipLoop"] = SkipLoop()
+OPERATORS["ReplaceComparison"] = ReplaceComparison()
 
 
 class Mutant(NamedTuple):

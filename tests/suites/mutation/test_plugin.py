@@ -34,6 +34,9 @@ record = recorder(SEEN)
 def unchecked(number):
     return number + 1  # survived
 
+def is_small(number):
+    return 0 < number < 9  # survived
+
 def unused(number):
     return number + 1  # unreached
 
@@ -59,6 +62,7 @@ def test_all():
     parts.SEEN.clear()
     parts.record([1])
     parts.unchecked(1)
+    parts.is_small(1)
     assert parts.SEEN == [1]
     assert parts.Counter().next(1) == parts.cached(1) == 2
     assert is_empty("")
