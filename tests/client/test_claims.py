@@ -48,6 +48,16 @@ class TwoJobs:
     def expire(self) -> None:
         self.run(self.client.delete("q/claims/a"))
 
+    def before_next_transaction(self, change: Callable[[], Awaitable[object]]) -> None:
+        """Let another caller act between the reads of a call and its transaction."""
+
+        async def overtake(operation: object) -> None:
+            if isinstance(operation, Txn):
+                self.client.before = no_fault
+                await change()
+
+        self.client.before = overtake
+
     def contents(self) -> list[Any]:
         return list(self.run(self.client.list("q/")))
 
@@ -120,6 +130,45 @@ def test_jobs_with_one_name_do_not_overwrite_each_other(jobs: TwoJobs) -> None:
     assert jobs.run(jobs.queue.put_aside(jobs.claim._replace(has_expired=True), "why"))
     assert not jobs.run(jobs.queue.retry("a", None))
     assert jobs.keys() >= {"waiting/a", "failed/a"}
+
+
+@pytest.mark.parametrize(
+    ("is_retried", "failed"),
+    [(True, None), (True, b"a"), (False, None), (False, b"corrected")],
+    ids=["finished", "failed again", "deleted", "corrected"],
+)
+def test_a_late_retry_leaves_a_changed_job_alone(
+    jobs: TwoJobs, is_retried: bool, failed: bytes | None
+) -> None:
+    """Another caller retries, deletes or corrects the failed job after this one has read it."""
+
+    async def change() -> None:
+        if is_retried:
+            assert await jobs.queue.retry("a", None)
+            await jobs.client.delete("q/waiting/a")
+
+        if failed is None:
+            await jobs.client.delete("q/failed/a")
+        else:
+            await jobs.client.put("q/failed/a", failed)
+
+    assert jobs.run(jobs.queue.put_aside(jobs.claim, "why"))
+    jobs.before_next_transaction(change)
+
+    assert not jobs.run(jobs.queue.retry("a", None))
+    assert jobs.client.replicas.value(b"q/waiting/a") is None
+    assert jobs.client.replicas.value(b"q/failed/a") == failed
+
+
+def test_a_job_that_fails_during_a_clean_up_keeps_its_reason(jobs: TwoJobs) -> None:
+    """Both records are left over from deleted jobs, and a new job has the ID of one of them."""
+    jobs.run(jobs.client.transact(put={"q/why-failed/a": "old", "q/why-failed/gone": "old"}))
+    jobs.before_next_transaction(lambda: jobs.queue.put_aside(jobs.claim, "why"))
+
+    jobs.run(jobs.queue.drop_old_records())
+
+    assert [failure.reason for failure in jobs.run(jobs.queue.failures(None, None))] == ["why"]
+    assert jobs.client.replicas.value(b"q/why-failed/gone") is None
 
 
 def test_a_job_is_finished_once(jobs: TwoJobs) -> None:
