@@ -31,6 +31,8 @@ from tests.suites.real_time.client.interruptions import (
 )
 from tests.suites.real_time.client.lease_holder import TTL_S, Holder, with_holder
 
+PATIENCE_S = 10
+"""The time after which a thread that was not woken counts as hanging."""
 BLOCKING = """
 import sys
 from raftudp import Client, Held, Lease, Lock
@@ -209,6 +211,32 @@ def test_an_interrupted_wait_for_a_loss_does_not_block_the_keeper() -> None:
         waiter.start()
         lost.set()
         waiter.join()
+
+
+def test_the_end_of_a_block_wakes_a_thread_that_waits_for_the_loss(
+    servers: ScriptedServers,
+) -> None:
+    """Otherwise the thread would sleep until the time to live is over."""
+    with Client(servers.addresses, key=KEY, timeout=60) as client:
+        with client.lock("n", ttl=TTL_S) as held:
+            waiter = threading.Thread(target=held.lost.wait, daemon=True)
+            waiter.start()
+            wait_until(lambda: held.lost._waiters)
+
+        waiter.join(PATIENCE_S)
+        assert not waiter.is_alive()
+
+
+@with_holder
+async def test_the_end_of_a_block_wakes_a_task_that_waits_for_the_loss(client: Holder) -> None:
+    for block in (client.lock("n", ttl=TTL_S), client.lease(TTL_S)):
+        async with block as held:
+            waiter = asyncio.create_task(held.lost.wait())
+            await client.pass_time(0)
+            assert not waiter.done()
+
+        await client.pass_time(0)
+        assert waiter.done(), block
 
 
 def be_present(client: Client, work: Callable[[], None]) -> None:
