@@ -8,7 +8,7 @@ import shlex
 import socket
 import subprocess
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import wraps
 from pathlib import Path
@@ -21,6 +21,7 @@ from click.testing import Result
 import raftudp
 from raftudp import LocalCluster
 from raftudp.cli import sync_secrets
+from raftudp.client.locks.lock_progress import key_of
 from raftudp.formats.wire.keys import application_key_text
 from raftudp.gateways.shared.access.token_file import create_token_file, read_token_file
 from raftudp.server.runtime.key_files.key_creation import new_key_text
@@ -51,10 +52,12 @@ class Program:
         }
 
     @contextmanager
-    def started(self, line: str) -> Iterator[subprocess.Popen[str]]:
+    def started(
+        self, line: str, program: Sequence[str] = ("-m", "raftudp")
+    ) -> Iterator[subprocess.Popen[str]]:
         self.lines.append(line)
         with subprocess.Popen(
-            [sys.executable, "-m", "raftudp", *shlex.split(line)],
+            [sys.executable, *program, *shlex.split(line)],
             cwd=self.directory,
             env=self.environment,
             stdin=subprocess.PIPE,
@@ -125,6 +128,38 @@ def test_locks(run: Program) -> None:
         assert json.loads(run("locks --json"))["name"] == "job"
         run("unlock job --yes")
         assert run.client.holder("job") is None
+
+
+FREQUENT_RENEWALS = """
+from raftudp.__main__ import program
+from raftudp.client.locks import lock_progress
+lock_progress.RENEWALS_PER_TTL *= 4_000
+program()
+"""
+"""The program `raftudp`. It renews a lock of ten minutes every 50 ms, so it soon notices a loss."""
+
+
+@pytest.mark.parametrize(
+    ("name", "options", "following", "status"),
+    [("once", "", "", 125), ("service", "--forever", "started\n", 143)],
+    ids=["once", "forever"],
+)
+def test_a_command_is_stopped_when_its_lock_is_found_deleted(
+    run: Program, name: str, options: str, following: str, status: int
+) -> None:
+    """Another process can take the lock at once, so the rest of its time to live does not count."""
+    command = "sh -c 'echo started; sleep 15; echo finished'"
+    line = f"lock {name} --ttl 600 {options} -- {command}"
+
+    with run.started(line, ("-c", FREQUENT_RENEWALS)) as process:
+        assert process.stdout is not None
+        assert process.stdout.readline() == "started\n"
+
+        assert run.client.delete(key_of(name))
+        assert process.stdout.readline() == following
+
+        process.terminate()
+        assert process.wait(TIMEOUT_S) == status
 
 
 @runs("lease run", "lease keep-alive")
