@@ -191,12 +191,19 @@ def test_only_the_latest_receipts_are_kept(monkeypatch: pytest.MonkeyPatch) -> N
 
 
 @pytest.mark.parametrize("keeps_lease", [False, True])
-def test_a_write_can_keep_the_time_to_live_of_a_key(keeps_lease: bool) -> None:
+@pytest.mark.parametrize(
+    ("put", "value"),
+    [(k.PutKey(b"a", b"new"), b"new"), (k.PutKey(b"a", keeps_value=True), b"old")],
+    ids=["new value", "kept value"],
+)
+def test_a_write_can_keep_the_time_to_live_of_a_key(
+    put: k.PutKey, value: bytes, keeps_lease: bool
+) -> None:
     """For etcd's clients, the time to live of a single key is like a lease."""
     machine = enabled()
-    write_again = k.Txn((), (k.PutKey(b"a", b"new", 0, False, keeps_lease),), ())
+    write_again = k.Txn((), (put._replace(keeps_lease=keeps_lease),), ())
     execute(machine, PutWithTtl(b"a", b"old", 1_000, None, None), write_again)
-    assert items_of(machine)[b"a"].value == b"new"
+    assert items_of(machine)[b"a"].value == value
     assert machine.ttls.get(b"a") == (TimeToLive(4, 1_000) if keeps_lease else None)
 
 
