@@ -35,7 +35,7 @@ def unchecked(number):
     return number + 1  # survived
 
 def is_small(number):
-    return 0 < number < 9  # survived
+    return -9 < 0 < number < 9  # survived
 
 def unused(number):
     return number + 1  # unreached
@@ -66,6 +66,10 @@ def test_all():
     assert parts.SEEN == [1]
     assert parts.Counter().next(1) == parts.cached(1) == 2
     assert is_empty("")
+
+def test_survivors():
+    parts.unchecked(1)
+    parts.is_small(1)
 """,
 }
 """A comment has the expected result for the mutant in its line."""
@@ -87,6 +91,7 @@ def test_each_mutant_gets_its_result(tmp_path: Path) -> None:
     environment = {**os.environ, "PYTHONPATH": os.pathsep.join(map(str, folders))}
     command = [sys.executable, "-m", "pytest", "-p", "tests.suites.mutation.plugin"]
     command += ["test_parts.py", "--mutate", "parts", "shell"]
+    command += ["--seconds", "0"]  # each mutant gets one test alone, and the other with the rest
     output = subprocess.check_output(command, cwd=tmp_path, env=environment, text=True)
 
     assert set(re.findall(r"(?m)^[a-z ]+: \S+\.py:\d+", output)) == expected
