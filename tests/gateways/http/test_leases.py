@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from raftudp.client.requests import Question
 from raftudp.core.store.keys.commands import RevokeLease, Txn
 from raftudp.errors import OutcomeUnknown
 from raftudp.limits import LIST_ITEMS_MAXIMUM
@@ -136,6 +137,25 @@ def test_a_token_needs_the_rights_for_all_keys_of_a_lease(
     assert http("PUT /v1/keys/z/1?keep_lease", token=token).status == 200
     assert http(f"GET /v1/leases/{lease}", token=token).status == 200
     assert world.store.value(b"secret") == b"1"
+
+
+def test_a_foreign_key_that_leaves_the_lease_is_not_listed(
+    http: Served, world: GatewayWorld, lease: str
+) -> None:
+    """The key leaves after the gateway has read the page, and before it checks the rights."""
+    http(f"PUT /v1/keys/secret?lease={lease}", b"1")
+    token = world.add_token("app", read=["app/"])
+    paused = world.gateway()
+    pause = paused.client.after = Pause(lambda each: isinstance(each, Question))
+    late = paused.begin(f"GET /v1/leases/{lease}?keys", token=token)
+    world.until(lambda: pause.is_reached)
+
+    http("PUT /v1/keys/secret", b"2")
+    pause.resume()
+
+    answer = late.answer()
+    assert answer.status == 403
+    assert b"secret" not in answer.body
 
 
 def test_a_token_that_only_reads_changes_no_lease(

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from raftudp.client.requests import Get
 from raftudp.core.store.commands import Delete, Put
 from raftudp.errors import ConfigurationError
 from raftudp.gateways.http import shared_state
@@ -14,10 +15,12 @@ from raftudp.gateways.http.app import ROUTES
 from raftudp.gateways.http.loading import gateway_api
 from raftudp.gateways.shared import authentication, known_caller
 from raftudp.gateways.shared.access.management import rights_from
+from raftudp.gateways.shared.access.rights import Right
 from raftudp.gateways.shared.access.tokens import hash_of, new_token, record_key
 from raftudp.gateways.shared.settings import parse_token_limits
 from raftudp.limits import KEY_BYTES_MAXIMUM, TOKEN_PREFIXES_MAXIMUM
 from tests.gateways.http.world import GatewayWorld, Served
+from tests.in_memory_async_client import Pause
 
 
 @pytest.fixture
@@ -111,6 +114,54 @@ def test_a_token_that_was_just_accepted_can_end(
         world.store.write(Delete(record_key("reports")))
         assert http("GET /v1/keys", token=new_token("reports")).status == 401
     assert http("PUT /v1/keys/reports/1", token=token).status == 401
+
+
+@pytest.mark.parametrize(
+    "request_line",
+    [
+        "PUT /v1/keys/a",
+        "POST /v1/leases?ttl=600",
+        "PUT /v1/leases/7",
+        "DELETE /v1/leases/7",
+        "POST /v1/call",
+        "POST /v1/ask",
+    ],
+)
+def test_a_token_that_is_removed_before_the_body_arrives(
+    http: Served, world: GatewayWorld, request_line: str
+) -> None:
+    """The request is refused, although the token was valid when the headers arrived."""
+    world.run(http.client.keys.grant(600, 7))
+    token = world.add_token("app", write=["a"], others=[Right.CALL, Right.ASK])
+    call = http.begin(request_line, b"", {"Expect": "100-continue", "Content-Length": "2"}, token)
+    assert call.answer().status == 100
+
+    world.store.write(Delete(record_key("app")))
+    world.skip(1)
+
+    call.send(b"{}")
+    assert call.answer().status == 401
+
+
+def test_a_watch_sends_nothing_while_its_token_cannot_be_checked(world: GatewayWorld) -> None:
+    """The token may have been removed, and changes can arrive before the answer of the check."""
+    http = world.gateway(timeout_s=600)
+    watch = http.begin("GET /v1/watch", token=world.add_token("app", read=["a"]))
+    watch.events(b"ready")
+    other = http.begin("GET /v1/watch?prefix=a")
+    other.events(b"ready")
+
+    pause = http.client.before = Pause(lambda each: isinstance(each, Get))
+    world.store.write(Delete(record_key("app")))
+    world.until(lambda: pause.is_reached)
+    world.skip(1)
+
+    world.store.write(Put(b"a", b"secret"))
+    other.events(b"secret")
+    world.skip(1)
+
+    pause.resume()
+    assert b"secret" not in watch.answer().body
 
 
 def test_limits_for_each_token(world: GatewayWorld, token: str) -> None:
