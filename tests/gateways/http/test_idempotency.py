@@ -228,6 +228,29 @@ def test_a_repeated_answer_promises_no_lock_that_has_ended(
     assert http("POST /v1/locks/job", headers=NAMED).status == http(*renewal).status == 409
 
 
+def test_a_repeated_answer_promises_no_time_that_has_passed(world: GatewayWorld) -> None:
+    """The cluster answers late. A holder that relied on the whole time would outlast its lock."""
+    http = world.gateway(timeout_s=600)
+    http("POST /v1/locks/job?ttl=60", headers=NAMED)
+
+    def renews_lock(operation: Any) -> bool:
+        return isinstance(operation, PutWithTtl) and operation.key == b"raftudp/lock/job"
+
+    pause = http.client.after = Pause(renews_lock)
+    again = http.begin("POST /v1/locks/job?ttl=60", headers=NAMED)
+    world.until(lambda: pause.is_reached)
+
+    world.skip(20)
+    pause.resume()
+    assert 0 < again.answer()["left_s"] <= 40
+
+
+def test_an_empty_key_is_refused(http: Served) -> None:
+    """Scripts whose variable is not set would count as one caller, and all get the same lock."""
+    assert http("POST /v1/locks/job", headers={"Idempotency-Key": ""}).status == 400
+    assert http("GET /v1/locks")["locks"] == []
+
+
 @pytest.mark.parametrize("request_line", ["PUT /v1/keys/a", "DELETE /v1/keys/a"])
 def test_the_request_of_a_caller_that_has_gone(
     http: Served, world: GatewayWorld, request_line: str

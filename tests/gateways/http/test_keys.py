@@ -104,6 +104,7 @@ def test_the_log_names_who_has_filled_the_store(http: Served, world: GatewayWorl
         ({"delete": "b"}, "delete is a list"),
         ({"delete": list(map(str, range(TRANSACTION_KEYS_MAXIMUM + 1)))}, "send fewer"),
         ({"expect": {"a": {"etag": "new"}}}, "the etag for 'a' is not valid"),
+        ({"expect": [{"key": "b", "value": "1"}, {"key": "b", "value": None}]}, "'b'"),
     ],
 )
 def test_a_transaction_of_the_wrong_form(
@@ -113,6 +114,15 @@ def test_a_transaction_of_the_wrong_form(
     answer = http("POST /v1/transaction", {"put": {"a": "1"}, **body})
     assert (answer.status, world.store.value(b"a")) == (400, None)
     assert text in answer["error"]
+
+
+@pytest.mark.parametrize("query", ["ttl=5", "lock=job&token=1"])
+def test_a_transaction_with_parameters_is_refused(
+    http: Served, world: GatewayWorld, query: str
+) -> None:
+    """Otherwise it would write without the time to live or the lock that its caller wants."""
+    answer = http(f"POST /v1/transaction?{query}", {"put": {"a": "1"}})
+    assert (answer.status, world.store.value(b"a")) == (400, None)
 
 
 def test_a_key_may_be_required_not_to_have_a_version(http: Served, world: GatewayWorld) -> None:
