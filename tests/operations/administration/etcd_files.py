@@ -64,7 +64,9 @@ def _branch(children: Sequence[tuple[bytes, int]]) -> tuple[int, int, bytes]:
     return 1, len(children), table + data
 
 
-def member_file(changes: Pairs, others: Mapping[bytes, Pairs] | None = None) -> bytes:
+def member_file(
+    changes: Pairs, others: Mapping[bytes, Pairs] | None = None, transaction: int = 1
+) -> bytes:
     """The changes are in leaves of two, from page 2 on. Their branch and the root come last."""
     pages = bytearray(2 * PAGE_BYTES)
 
@@ -85,7 +87,8 @@ def member_file(changes: Pairs, others: Mapping[bytes, Pairs] | None = None) -> 
     root = add(*_leaf(sorted(buckets.items()), flags=1))
     count = len(pages) // PAGE_BYTES
     for page, its_root in enumerate((count, root)):  # only the newer meta page can be used
-        meta = struct.pack("<4I5Q", 0xED0CDAED, 2, PAGE_BYTES, 0, its_root, 0, 0, count, page)
+        number = transaction - 1 + page
+        meta = struct.pack("<4I5Q", 0xED0CDAED, 2, PAGE_BYTES, 0, its_root, 0, 0, count, number)
         data = struct.pack("<QHHI", page, 4, 0, 0) + meta + struct.pack("<Q", fnv_1a(meta))
         pages[page * PAGE_BYTES : page * PAGE_BYTES + len(data)] = data
     return bytes(pages)

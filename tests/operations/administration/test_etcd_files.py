@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import errno
 import fcntl
 import gzip
 import io
 import json
 import os
+import sqlite3
 import struct
 import sys
+from collections.abc import Iterator
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 from click.testing import CliRunner
@@ -35,6 +39,7 @@ from raftudp.operations.administration import backup_places
 from raftudp.operations.administration.backup_file import BackupFacts
 from raftudp.operations.administration.backup_formats import open_backup
 from raftudp.operations.administration.backup_places import BackupSource, InMemory, ReadOnce
+from raftudp.operations.administration.etcd_files.bolt import BoltFile, Element
 from raftudp.operations.administration.etcd_files.snapshot import NAMES_MAXIMUM
 from raftudp.system.marker.file_marker import FileMarker
 from tests.operations.administration.backup_source import Pipe
@@ -115,6 +120,7 @@ def test_each_key_has_its_latest_state() -> None:
         ([put(4, b"a")], [(b"finishedCompactRev", name_of(9))], 9),
         ([put(4, b"a")], [(b"scheduledCompactRev", name_of(9))], 9),
         ([put(4, b"a"), (name_of(ETCD_REVISION_MAXIMUM), b"")], [], ETCD_REVISION_MAXIMUM),
+        ([put(4, b"a"), (name_of(9), b""), put(10, b"b")], [], 10),
     ],
 )
 def test_the_revision_is_the_highest_one(changes: Pairs, meta: Pairs, revision: int) -> None:
@@ -150,6 +156,30 @@ def test_a_damaged_file_is_refused(tmp_path: Path, reason: str) -> None:
     with pytest.raises(BackupError, match=reason):
         run_restore(prepare(tmp_path, DAMAGED[reason]), target)
     assert not target.steps
+
+
+def with_record(record: bytes) -> bytes:
+    return member_file([(name_of(3), record)])
+
+
+EMPTY_VALUE = put(3, b"a", b"")[1]
+OLDER_LEAF = member_file([put(2, b"a")])[2 * PAGE_BYTES : 3 * PAGE_BYTES]
+WRONG_DATA = {
+    "a later leaf twice": changed(BRANCH + 24, struct.pack("<Q", 3)),
+    "an older leaf": changed(2 * PAGE_BYTES, OLDER_LEAF, member_file([put(4, b"a")])),
+    "a key with flags": changed(3 * PAGE_BYTES + 16, b"\2"),
+    "a value without its key": member_file([put(3, b"")]),
+    "a value as an unknown field": with_record(EMPTY_VALUE + b"\x3a\x01v"),
+    "a lease as a second version": with_record(EMPTY_VALUE + b"\x20\x07"),
+    "a lease with another ID": member_file([], {b"lease": [((7).to_bytes(8), message(8, 60))]}),
+}
+
+
+@pytest.mark.parametrize("damage", WRONG_DATA)
+def test_damage_that_would_lose_or_change_a_key_is_refused(damage: str) -> None:
+    """A member's file has no checksum, and the rest of it can be decoded."""
+    with pytest.raises(BackupError):
+        read(WRONG_DATA[damage])
 
 
 @given(st.lists(st.tuples(st.integers(2, 6), st.integers(0, 500), st.binary(max_size=4))))
@@ -200,6 +230,31 @@ def test_a_file_that_changes_is_refused(tmp_path: Path) -> None:
         path.write_bytes(data.replace(b"old", b"new"))
         with pytest.raises(BackupError, match="has changed"):
             next(backup.slices())
+
+
+def test_a_transaction_during_the_check_is_noticed(tmp_path: Path) -> None:
+    """The keys are from before it and the leases from after it, so a key would lose its lease."""
+    path = prepare(tmp_path) / "backup"
+    items = BoltFile.items
+
+    def items_after_a_write(file: BoltFile, name: bytes) -> Iterator[Element]:
+        if name == b"lease":
+            path.write_bytes(member_file(CHANGES, transaction=2))
+        return items(file, name)
+
+    with patch.object(BoltFile, "items", items_after_a_write), pytest.raises(BackupError):
+        read(path)
+
+
+@pytest.mark.parametrize("error", [OSError(errno.EIO, "failed"), sqlite3.OperationalError()])
+def test_a_failed_read_is_not_the_end_of_the_keys(error: Exception) -> None:
+    """Otherwise a restore would get only a part of them."""
+    with (
+        open_backup(InMemory("db", FILE)) as backup,
+        patch.object(BoltFile, "read", side_effect=error),
+        pytest.raises(BackupError),
+    ):
+        list(backup.slices())
 
 
 def test_a_large_pipe_needs_a_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -7,7 +7,7 @@ import random
 from collections.abc import Sequence
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from raftudp.core.store.keys.leases import lease_name
@@ -76,6 +76,7 @@ NUMBERS = st.integers(0, 2**64 - 1)
 @given(
     st.tuples(st.binary(), NUMBERS, NUMBERS, NUMBERS, st.binary(), NUMBERS), st.binary(max_size=2)
 )
+@example((b"k", 1, 1, 1, b"0" * 13, 0), b"")  # the end of this value looks like a lease
 def test_the_fast_path_decodes_like_the_ordinary_one(
     fields: tuple[bytes | int, ...], damage: bytes
 ) -> None:
