@@ -369,6 +369,21 @@ def test_a_cluster_that_may_be_open_is_not_called_closed(servers: Servers) -> No
         servers.run_init()
 
 
+def test_the_attempts_to_open_a_cluster_end_with_the_timeout(servers: Servers) -> None:
+    """Without a leader, an attempt takes all the time that it gets."""
+    servers.now_s = 1_000  # a real clock does not begin with the command
+    latest_end_s = servers.now_s + 2 * servers.settings.timeout_s
+
+    def wait_for_leader(_cluster: Cluster, *, timeout: float) -> Administered:
+        servers.sleep(timeout)
+        assert servers.now_s < latest_end_s
+        raise NotDone("no leader")
+
+    with patch.object(servers, "open_cluster", wait_for_leader), pytest.raises(FoundingError):
+        servers.run_init()
+    assert servers.state() is MarkerState.CREATED
+
+
 def test_a_cluster_that_can_not_be_opened_yet_is_created(servers: Servers) -> None:
     """The error says to run `init` again, which then opens it."""
     servers.can_open = False

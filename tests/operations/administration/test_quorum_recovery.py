@@ -522,6 +522,19 @@ def test_an_older_copy_of_the_marker_file_is_noticed(lost: Operator) -> None:
         lost.recover()
 
 
+def test_a_recovery_by_another_copy_of_the_marker_file_is_noticed(lost: Operator) -> None:
+    """Each copy has led to a recovery epoch 2. A new one would discard the data of the other."""
+    lost.mark(state=MarkerState.RECOVERED, cluster=FIRST._replace(epoch=2, epoch_id=b"f" * 16))
+    lost["ss-0"].cluster = lost.marked().cluster
+    other = lost["ss-1"]
+    other.cluster = FIRST._replace(epoch=2, epoch_id=b"g" * 16)
+    other.membership = Membership((other.member,))
+
+    with pytest.raises(RecoveryError):
+        lost.recover()
+    assert not lost.told and not lost.opened
+
+
 def test_a_recovered_cluster_that_is_not_open_yet_is_opened_by_the_next_run(lost: Operator) -> None:
     """The error says so."""
     lost.can_open = False

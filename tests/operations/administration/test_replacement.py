@@ -14,6 +14,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from raftudp.client.results import Fetched
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.commands import Delete, Outcome, Put
 from raftudp.core.store.keys.items import Item
@@ -121,6 +122,24 @@ def test_the_present_data_can_go_to_standard_output(place: Path) -> None:
     target.before[RestoreBlock] = lambda: backup_file.verify(InMemory("out", output.getvalue()))
     run_restore(place, target, Asked(), StandardOutput(output))
     assert list(backup_file.items(InMemory("out", output.getvalue()))) == PRESENT
+
+
+def test_a_file_that_appears_during_the_saving_is_not_overwritten(place: Path) -> None:
+    """Another restore has saved it, and it may be the only copy of what that one replaced."""
+    target = Target(PRESENT, cluster=CLUSTER)
+    fetch_backup = target.fetch_backup
+
+    def fetch_late(token: bytes, number: int, server: str | None, *, timeout: float) -> Fetched:
+        if BeginRestore in target.steps:
+            (place / "saved").write_text("other")
+        return fetch_backup(token, number, server, timeout=timeout)
+
+    target.fetch_backup = fetch_late
+    with pytest.raises(BackupError):
+        run_restore(place, target, Asked())
+
+    assert (place / "saved").read_text() == "other"
+    assert values(list(target.held.values())) == values(PRESENT)
 
 
 def interrupted(place: Path) -> Target:
