@@ -16,7 +16,7 @@ from starlette.routing import Route
 
 from raftudp import AsyncClient, Client
 from raftudp.cli.main import main
-from raftudp.gateways.etcd.calls.methods import METHODS
+from raftudp.gateways.etcd.calls.methods import METHODS, Method
 from raftudp.gateways.etcd.protocol.messages import pb
 from raftudp.gateways.http.dashboard.routes import page_routes
 from raftudp.gateways.http.loading import gateway_api
@@ -25,7 +25,7 @@ from raftudp.gateways.shared.authentication import RECORD_AGE_US_MAXIMUM
 from raftudp_shell.shell import Shell
 from tests.command_runner import CommandRunner
 from tests.gateways.etcd.raw_http2 import RawClient, grpc_fields, json_fields, message, serve
-from tests.gateways.http.world import GatewayWorld
+from tests.gateways.http.world import GatewayWorld, Served
 from tests.suites.reads.outdated_leader import KEY, ChangingCluster
 
 TIMEOUT_S = 60
@@ -133,6 +133,10 @@ class GatewayReader(Reader):
         self.world = GatewayWorld(self.directory, self.stack)
         self.world.store = self.cluster
 
+    def ask_leader(self, served: Served) -> None:
+        """Let the leader answer last, because a gateway that starts asks all replicas."""
+        self.world.run(served.client.get(KEY))
+
 
 class HttpReader(GatewayReader):
     """A caller of the HTTP gateway. A request has a method and a path, and perhaps further lines
@@ -143,6 +147,7 @@ class HttpReader(GatewayReader):
         super().start()
         self._http = self.world.gateway(api=gateway_api(self._page_routes))
         self._old_etag = self._http(f"GET /v1/keys/{KEY}").headers["etag"]
+        self.ask_leader(self._http)
 
     def _page_routes(self, shared: HttpState) -> list[Route]:
         self.page_routes = page_routes(shared, None)
@@ -180,7 +185,9 @@ class GrpcReader(GatewayReader):
 
     def start(self) -> None:
         super().start()
-        self._connection = RawClient(self.world, serve(self.world))
+        served = serve(self.world)
+        self._connection = RawClient(self.world, served)
+        self.ask_leader(served)
 
     def read(self, request: EtcdCall) -> str:
         (method,) = (one for one in METHODS if one.name == request.method)
@@ -191,17 +198,27 @@ class GrpcReader(GatewayReader):
         kind = getattr(pb, sent.DESCRIPTOR.name.replace("Request", "Response"))
         return str(self._call(method, sent, kind))
 
-    def _call(self, method: Any, sent: Any, kind: Any) -> Any:
-        response = self._connection.call(grpc_fields("", {":path": method.path}), message(sent))
-        assert response.status == 0, response
+    def _call(self, method: Method, sent: Any, kind: Any) -> Any:
+        """Return the first message of the answer. A stream stays open."""
+        stream = self._connection.begin(grpc_fields("", {":path": method.path}), message(sent))
+        response = self._connection.responses[stream]
+
+        self._connection.until(lambda: response.messages(kind) or response.has_ended)
+        assert response.messages(kind), response
         return response.messages(kind)[0]
 
 
 class JsonReader(GrpcReader):
     """A caller of etcd's API in JSON, with the same requests."""
 
-    def _call(self, method: Any, sent: Any, kind: Any) -> Any:
+    def _call(self, method: Method, sent: Any, kind: Any) -> Any:
         path = method.json_paths.split()[0]
         body = json.dumps(json_format.MessageToDict(sent, preserving_proto_field_name=True))
-        response = self._connection.call(json_fields(f"POST /v3/{path}"), body.encode())
+        stream = self._connection.begin(json_fields(f"POST /v3/{path}"), body.encode())
+        response = self._connection.responses[stream]
+
+        self._connection.until(lambda: response.objects() or response.has_ended)
+        if method.stream is not None:
+            return json_format.ParseDict(response.objects()[0]["result"], kind())
+
         return json_format.Parse(bytes(response.body), kind())

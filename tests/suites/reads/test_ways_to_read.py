@@ -217,6 +217,7 @@ OF_ETCD = [
     etcd("Maintenance/Hash", REVISION),
     etcd("Maintenance/HashKV", REVISION),
     etcd("Election/Leader", name=b"election"),
+    etcd("Election/Observe", name=b"election"),
 ]
 
 OF_THE_SHELL = [
@@ -292,7 +293,7 @@ WITHOUT_ROWS = {
             Lease/LeaseKeepAlive Lock/Lock Lock/Unlock Election/Campaign Election/Proclaim
             Election/Resign
         """,
-        "they follow changes, and may lag": "Watch/Watch Election/Observe",
+        "it has only changes, and may begin a little early": "Watch/Watch",
         "they report on a replica or a gateway": """
             Cluster/MemberList Maintenance/Status Maintenance/Alarm Maintenance/Defragment
             Health/Check Health/List Health/Watch Auth/Authenticate Auth/AuthStatus
