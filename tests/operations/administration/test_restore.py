@@ -8,7 +8,7 @@ import pytest
 
 from raftudp.common.compat.levels import ONE_REVISION
 from raftudp.core.consensus.vocabulary import Cluster
-from raftudp.core.store.commands import Outcome, Put
+from raftudp.core.store.commands import Delete, Operation, Outcome, Put, PutWithTtl
 from raftudp.core.store.keys.items import Item
 from raftudp.core.store.keys.revisions import STEP
 from raftudp.core.store.keys.slices import RecordsSlice
@@ -29,16 +29,20 @@ from raftudp.limits import (
     RESTORE_BLOCK_RECORDS_MAXIMUM,
     RESTORE_BLOCK_SLICES_MAXIMUM,
     SYSTEM_RESERVE_BYTES,
+    TOKEN_RECORD_PREFIX,
 )
 from raftudp.operations.administration.cluster_creation import CreatedCluster
 from raftudp.operations.administration.restore import AfterLoss
 from raftudp.operations.administration.restore_blocks import blocks_of
 from raftudp.system.marker.file_marker import FileMarker
 from tests.operations.administration.backup_source import CLUSTER, ITEMS, Source, backed_up, stream
+from tests.operations.administration.fake_servers import FakeServers
+from tests.operations.administration.restore_scenarios import cluster_with, save, values
 from tests.operations.administration.restore_target import (
     CREATED,
     HERE,
     LEASED,
+    LOCK,
     MINIMUM,
     PLAIN,
     SAVED,
@@ -165,6 +169,31 @@ def test_a_restore_that_was_cancelled_says_so(place: Path, command: type) -> Non
     assert not target.held
 
 
+@pytest.mark.parametrize("command", [RestoreBlock, SwitchRestore])
+def test_a_restore_fails_if_the_replicas_refuse_its_keys(place: Path, command: type) -> None:
+    """After a reported success, the administrator might delete the only copy of the data."""
+    target = Target()
+    target.before[command] = Outcome.DIFFERENT
+
+    with pytest.raises(BackupError):
+        run_restore(place, target)
+    assert not target.held
+
+
+def test_a_refused_restore_does_not_open_the_cluster_of_another_one(place: Path) -> None:
+    """The restore of etcd's snapshot keeps the token, which this backup would delete. Programs
+    must not take the cluster for empty before one of the restores has ended.
+    """
+    target = cluster_with([Put(TOKEN.key, b"")])
+    interrupted = BeginRestore(7, "snapshot", commands.Source.ETCD, 0, 0, expects_empty=True)
+    target.apply(interrupted)
+
+    with pytest.raises(BackupError):
+        run_restore(place, target)
+    assert target.state.restore is not None
+    assert target.state.restore.begin == interrupted
+
+
 @pytest.mark.parametrize("held", [[], ITEMS[:2]], ids=["empty", "a part of the backup"])
 def test_a_write_just_before_the_begin_needs_a_confirmation(place: Path, held: list[Item]) -> None:
     """The comparison did not see it. Writes go on during the question."""
@@ -217,6 +246,19 @@ def test_a_restore_after_a_total_loss_leaves_a_living_cluster_alone(
     # The same command without the option works, so nothing else has caused the refusal.
     run_restore(place, target, Asked())
     assert list(target.held) == [item.key for item in ITEMS]
+
+
+def test_a_lost_cluster_is_replaced_only_after_a_confirmation(place: Path) -> None:
+    """The administrator may know of another server that still has the data."""
+    empty = FakeServers(place / "marker", [("ss-0", "host:1")])
+    target = Target()
+    target.ask_status = empty.ask_status
+    target.ask_diagnosis = empty.ask_diagnosis
+    loss = AfterLoss(HERE.cluster_id, gone=(), confirm=Asked(agrees=False))
+
+    with pytest.raises(BackupError, match="not confirmed"):
+        run_restore(place, target, Asked(), loss=loss)
+    assert empty.marked() == CREATED
 
 
 def test_silent_servers_are_not_written_to(place: Path) -> None:
@@ -314,6 +356,47 @@ def test_keys_come_with_their_numbers_and_a_second_run_changes_nothing(place: Pa
     run_restore(place, target)
     assert target.steps == ["lock", BeginRestore, RestoreBlock, SwitchRestore, "lock"]
     assert not target.reported_backups, "a temporary backup must not silence the alert"
+
+
+SIGNED_IN = Put(LOGIN_RECORD_PREFIX + b"app", encode_logins(LoginRecord()))
+SIGNED_OUT = Put(SIGNED_IN.key, encode_logins(LoginRecord({}, (10,))))
+COMMON = [Put(b"data", b"1"), Put(TOKEN.key, b"1"), SIGNED_IN]
+RELEASED_LOCK = [PutWithTtl(LOCK, b"host", 5_000, 0, 10**9), Delete(LOCK)]
+
+
+@pytest.mark.parametrize(
+    ("only_saved", "only_present", "asks"),
+    [
+        pytest.param([], [Put(TOKEN.key, b"2")], True, id="changed token"),
+        pytest.param([], [Put(TOKEN_RECORD_PREFIX + b"2", b"")], True, id="further token"),
+        pytest.param([], [Delete(TOKEN.key)], False, id="missing token"),
+        pytest.param([Put(ACCESS_PREFIX + b"a", b"")], [], False, id="ended access"),
+        pytest.param([SIGNED_OUT], [], False, id="ended login"),
+        pytest.param(RELEASED_LOCK, [], False, id="fencing token"),
+        pytest.param([], [Put(b"data", b"1")], False, id="version"),
+        pytest.param([], [Delete(b"data"), Put(b"data", b"1")], False, id="create revision"),
+    ],
+)
+def test_a_difference_beside_the_users_values_is_restored(
+    place: Path, only_saved: list[Operation], only_present: list[Operation], asks: bool
+) -> None:
+    """An earlier restore has made all else equal. A token is lost only after a confirmation."""
+    target = Target()
+    save(place, COMMON)
+    run_restore(place, target)
+    for operation in only_present:
+        target.apply(operation)
+
+    source = cluster_with(COMMON + only_saved)
+    save(place, COMMON + only_saved)
+    confirm = Asked()
+    run_restore(place, target, confirm)
+
+    assert bool(confirm.lines) == asks
+    assert values(target) == values(source)
+    assert target.state.ttls.latest_token >= source.state.ttls.latest_token
+    assert target.held[b"data"].version == source.held[b"data"].version
+    assert target.held[b"data"].create_revision == source.held[b"data"].create_revision
 
 
 @pytest.mark.parametrize("held", [0, 2, len(ITEMS)])
@@ -432,3 +515,20 @@ def test_only_an_interrupted_restore_is_resumed(place: Path) -> None:
     with pytest.raises(BackupError, match="Nothing was changed"):
         run_restore(place, target, resumes=True)
     assert not target.steps, "it must not take the lock from another command"
+
+
+def test_a_restore_that_ends_during_the_wait_for_the_lock_is_not_resumed(place: Path) -> None:
+    """Two administrators paste the advised command, which has `--yes`. Clients write in between."""
+    target = Target()
+    target.apply(commands.PLACEHOLDER)
+    target.is_locked = True
+
+    def end_other() -> None:
+        target.is_locked = False
+        run_restore(place, target, resumes=True)
+        target.apply(Put(OTHER.key, OTHER.value))
+
+    target.on_wait = end_other
+    with pytest.raises(BackupError):
+        run_restore(place, target, Asked(), resumes=True)
+    assert OTHER.key in target.held

@@ -9,7 +9,7 @@ from click.testing import CliRunner
 
 from raftudp.cli.inspect import inspect_command
 from raftudp.core.store.commands import Operation, Put
-from raftudp.core.store.restores.commands import LeaseRule, SwitchRestore
+from raftudp.core.store.restores.commands import PLACEHOLDER, LeaseRule, SwitchRestore
 from raftudp.errors import BackupError, NoAnswer
 from raftudp.formats.wire.admin_messages import RestoreAnswer
 from raftudp.operations.administration.backup_file import BackupFacts
@@ -91,7 +91,7 @@ def test_time_passes_during_the_question(place: Path, monkeypatch: pytest.Monkey
     "options", [{}, {"leases": LeaseRule.BACKUP}, {"include": ("patroni",)}, {"keep": (b"/",)}]
 )
 def test_a_resumed_restore_has_the_same_result(place: Path, options: dict, added: dict) -> None:
-    save(place, [*LEASES, *patroni(b"old"), Put(b"/other", b"")], hours=2)
+    save(place, [*LEASES, *patroni(b"old"), Put(b"/other", b""), Put(b"/x", b"")], hours=2)
     target = Target()
     told = []
     target.before[SwitchRestore] = NoAnswer("silent", "silent")
@@ -102,6 +102,26 @@ def test_a_resumed_restore_has_the_same_result(place: Path, options: dict, added
     run_restore(place, target, resumes=True, tell=told.append, **added)
     assert values(target) == restored(place, [], **options | added)[0]
     assert "unlike this command" not in str(told)
+
+
+def test_a_resumed_restore_without_known_options_brings_no_ended_lease_back(place: Path) -> None:
+    """Both answers of the leader name the rule of `--leases backup`, which nobody has chosen."""
+    save(place, LEASES, hours=2)
+    target = Target()
+    target.apply(PLACEHOLDER)
+
+    # A new leader may not have applied the begin yet.
+    target.pending = lambda **_: RestoreAnswer(1, 0, False, LeaseRule.BACKUP, ())
+    with pytest.raises(BackupError):
+        run_restore(place, target, resumes=True)
+    assert not target.held
+
+    # The first command was interrupted just after it had created the cluster.
+    target.pending = lambda **_: RestoreAnswer(
+        1, PLACEHOLDER.restore_id, False, *PLACEHOLDER.keeping
+    )
+    run_restore(place, target, resumes=True)
+    assert list(target.held) == [b"day"]
 
 
 @pytest.mark.parametrize("folder", [b"/service/db/", b"/db/", b"/a/b/citus/0/"])
@@ -148,6 +168,15 @@ def test_a_key_that_no_prefix_separates_is_restored(place: Path, is_own: bool) -
     latest = patroni(b"latest")
     run_restore(place, target, Asked(meanwhile=lambda: target.apply(latest[1])))
     assert values(target) == others | dict(latest)
+
+
+def test_a_key_that_patroni_has_deleted_stays_deleted_beside_a_longer_one(place: Path) -> None:
+    """No prefix separates the two keys. The old one would repeat a failover."""
+    other = Put(b"/service/db/failover.bak", b"")
+    save(place, [*patroni(b"old"), Put(b"/service/db/failover", b"old"), other])
+
+    after, _ = restored(place, patroni(b"new"))
+    assert after == dict([*patroni(b"new"), other])
 
 
 def test_a_key_that_patroni_creates_during_the_question_stays(place: Path) -> None:
@@ -197,6 +226,11 @@ def test_more_clusters_of_patroni_than_prefixes(place: Path) -> None:
 def test_keep_does_not_remove_the_guard(place: Path, kept: bytes) -> None:
     save(place, [*patroni(b"old"), Put(kept + b"x", b""), Put(b"a", b"")])
     assert restored(place, [], keep=(kept,))[0] == guard() | {b"a": b""}
+
+
+def test_keep_leaves_out_a_key_that_is_a_prefix_of_the_guard(place: Path) -> None:
+    save(place, [*patroni(b"old"), Put(b"/service/db", b"")])
+    assert restored(place, [], keep=(b"/service/",))[0] == guard()
 
 
 def test_keep_has_priority_over_include(place: Path) -> None:

@@ -11,6 +11,7 @@ import pytest
 
 from raftudp import Client, LockHeld
 from raftudp.core.store.keys.visibility import RESTORE_LOCK
+from raftudp.errors import StoreFull
 from raftudp.operations.administration import restore_lock
 from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.operations.administration.restore_lock import (
@@ -64,6 +65,19 @@ def test_a_restore_that_runs_just_before_the_lock_is_taken_is_noticed(
         return Client.lock(client, name, **options)
 
     monkeypatch.setattr(client, "lock", lock_after_the_other)
+    with pytest.raises(Superseded):
+        released.confirm()
+
+
+def test_a_restore_into_a_full_store_supersedes_the_earlier_command(
+    released: RestoreLock, other: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The later command can't write its ID. The earlier one must not replace the data again."""
+    monkeypatch.setattr(other, "put", Mock(side_effect=StoreFull("full")))
+    with closing(RestoreLock(other, SETTINGS)) as later:
+        later.take()
+        later.confirm()
+
     with pytest.raises(Superseded):
         released.confirm()
 
