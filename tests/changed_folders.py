@@ -13,7 +13,16 @@ import pytest
 ROOT = Path(__file__).parents[1]
 MAIN_PARTS = ("client", "core/consensus", "core/store", "formats/wire", "server/replica", "shell")
 SOURCES = ("raftudp", "shell")
-QUICK_SUITES = ("calls", "features", "fuzz", "performance", "real_time", "released", "repository")
+QUICK_SUITES = (
+    "calls",
+    "features",
+    "fuzz",
+    "performance",
+    "reads",
+    "real_time",
+    "released",
+    "repository",
+)
 
 
 def changed_files(root: Path) -> list[str]:
