@@ -226,6 +226,36 @@ def test_a_backup_on_standard_output_is_the_same(tmp_path: Path) -> None:
     assert list(items(backup)) == list(items(backup)) == ITEMS
 
 
+def test_standard_output_gets_nothing_of_an_interrupted_attempt() -> None:
+    """The first attempt fails at its last block, when the buffer has all the others."""
+    output = io.BytesIO()
+    last = (len(stream()) - 1) // BLOCK_BYTES
+    source = Source(*[None] * last, BackupGone("gone"))
+
+    backed_up(source, StandardOutput(output))
+
+    assert list(items(InMemory("output", output.getvalue()))) == ITEMS
+
+
+@pytest.mark.parametrize("is_redirected", [False, True], ids=["backup FILE", "backup - > FILE"])
+def test_the_whole_file_is_synced(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_redirected: bool
+) -> None:
+    """A power failure must not cut off a backup, which may be the only copy of replaced data."""
+    path = tmp_path / "backup"
+    synced: list[os.stat_result] = []
+    monkeypatch.setattr(os, "fsync", lambda descriptor: synced.append(os.fstat(descriptor)))
+
+    if is_redirected:
+        with path.open("wb") as output:
+            facts = backed_up(Source(), StandardOutput(output))
+    else:
+        facts = backed_up(Source(), path)
+
+    sizes = [one.st_size for one in synced if os.path.samestat(one, path.stat())]
+    assert facts.size_bytes in sizes
+
+
 def test_a_large_backup_does_not_fill_the_memory_of_its_client() -> None:
     """It is written before it is complete. Then it can't be started again, and an error says so."""
     stream = io.BytesIO()
