@@ -1,16 +1,24 @@
-"""Local files and messages after a failed upload."""
+"""What an upload keeps and deletes, if it fails or is not the latest in the repository."""
 
 from __future__ import annotations
 
+from contextlib import nullcontext
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from raftudp.errors import BackupError
+from raftudp.operations.administration import offsite_backup, restic
 from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.operations.administration.backup_file import verify
 from raftudp.operations.administration.offsite_backup import UploadSettings, back_up_offsite
 from tests.operations.administration.backup_source import CLUSTER, ITEMS, Source
+
+OWN = CLUSTER.cluster_id.hex()
+OTHER = "0" * 32
+MADE_AT = datetime(2020, 1, 1, tzinfo=UTC)
 
 
 @pytest.mark.parametrize(
@@ -32,3 +40,38 @@ def test_failed_uploads_keep_one_file_for_each_of_three_days(
     *earlier, latest = sorted(tmp_path.iterdir())
     assert [path.name for path in earlier] == [f"raftudp-202001{name}" for name in kept]
     assert verify(latest).keys == len(ITEMS)
+
+
+@pytest.mark.parametrize(
+    ("owner", "later_s", "is_accepted"),
+    [(OWN, 1, True), (OWN, 0, False), (OWN, -1, False), (OTHER, 1, False), (None, 0, False)],
+    ids=["newer data", "damaged upload", "older data", "another cluster", "no backup"],
+)
+def test_old_backups_stay_unless_a_restore_would_fetch_this_data_or_newer(
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    owner: str | None,
+    later_s: int,
+    is_accepted: bool,
+) -> None:
+    """After the upload, the repository's latest backup differs from the uploaded file."""
+    clock = Mock(**{"now.return_value": MADE_AT})
+    found: list[restic.UploadedBackup] = []
+    delete_old = Mock()
+
+    def upload(*_: object) -> None:
+        clock.now.return_value = MADE_AT + timedelta(minutes=1)
+        if owner is not None:
+            made_at = MADE_AT + timedelta(seconds=later_s)
+            found.append(restic.UploadedBackup(made_at, "latest", owner, is_empty=False))
+
+    monkeypatch.setattr(offsite_backup, "datetime", clock)
+    monkeypatch.setattr(restic, "backups", lambda _: found)
+    monkeypatch.setattr(restic, "upload", upload)
+    monkeypatch.setattr(restic, "is_latest", lambda _: False)
+    monkeypatch.setattr(restic, "delete_old", delete_old)
+
+    with nullcontext() if is_accepted else pytest.raises(BackupError):
+        back_up_offsite(Source(), tmp_path, UploadSettings(1, None, 60), CommandSettings())
+
+    assert delete_old.called == is_accepted
