@@ -182,6 +182,28 @@ def test_another_cluster_at_a_former_address_counts_as_silent() -> None:
     assert isinstance(checked[B], NoAnswer)
 
 
+def test_a_moved_member_is_found_after_a_recovery() -> None:
+    recovered = ANSWER.cluster._replace(epoch=2, epoch_id=b"x" * 16)
+
+    assert ("ss-1", NEW, True) in status(informed(A), replicas(AFTER, cluster=recovered))
+
+
+def test_a_new_cluster_gives_the_addresses_only_when_the_client_accepts_it() -> None:
+    new = ANSWER.cluster._replace(cluster_id=b"x" * 16)
+    answers = {A: replicas(AFTER, cluster=new)[A]}
+    refusing = informed(A)
+    using = informed(A)
+    begun_anew = informed(A)
+
+    refusing.learn(answers)
+    using.learn(answers, new)
+    begun_anew.forget_clusters()
+    begun_anew.learn(answers)
+
+    assert refusing.address_of("ss-1") == B
+    assert using.address_of("ss-1") == begun_anew.address_of("ss-1") == NEW
+
+
 def test_a_member_that_moves_to_a_listed_name_is_reported_once() -> None:
     """The list has a shorter form of its new address, and it is still silent there."""
     listed = "new.service:6000"

@@ -46,6 +46,10 @@ class Directory:
         """The unlisted addresses from which members have moved away. Each is asked until it is
         silent, because the member's old process may still run there.
         """
+        self._followed: Cluster | None = None
+        """The cluster whose membership has given the addresses. A client that only asks for the
+        status and administers has not used any cluster, so this one takes that place.
+        """
 
     def questions(self, asked: Collection[str], timeout_s: float) -> TimedQuestions:
         """Return the next status requests with their timeouts: to the configured servers if `asked`
@@ -98,12 +102,14 @@ class Directory:
             else:
                 self._silent.add(server)
 
+        ours = [used or self._followed]
         for outcome in outcomes.values():
-            if not isinstance(outcome, StatusAnswer) or is_foreign(outcome, [used]):
+            if not isinstance(outcome, StatusAnswer) or is_foreign(outcome, ours):
                 continue
 
             if outcome.state == READY:
                 # Configured servers come first. A later answer may be from a second cluster.
+                self._followed = outcome.cluster
                 self._follow_moved_members(outcome)
                 break
 
@@ -114,6 +120,7 @@ class Directory:
     def forget_clusters(self) -> None:
         """Accept any cluster again, because a new one has replaced the old one."""
         self._clusters.clear()
+        self._followed = None
 
     def forget_silence(self) -> None:
         """Give each server the full timeout again."""

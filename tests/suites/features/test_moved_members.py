@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from raftudp import Client
+import pytest
+
+from raftudp import Client, NotDone
 from tests.suites.integration.cluster_status import wait_for, wait_for_voters
 from tests.suites.integration.moved_clusters import THREE, new_addresses, with_same_key
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_for_state, wait_until
@@ -43,11 +45,15 @@ def test_status_and_the_diagnosis_follow_moved_members(tmp_path: Path) -> None:
         wait_for(client, "both moved members", lambda seen: seen.keys() == {"ss-1", "ss-2"})
 
 
-def test_another_cluster_at_the_listed_address_moves_no_member(tmp_path: Path) -> None:
+@pytest.mark.parametrize("has_written", [True, False])
+def test_another_cluster_at_the_listed_address_moves_no_member(
+    tmp_path: Path, has_written: bool
+) -> None:
     """Otherwise `stop` with a member's name would stop a replica of that cluster."""
     cluster = RealCluster(tmp_path, 3, options=("--stop-timeout", "0"))
     with cluster, cluster.client_of("ss-0") as client:
-        client.put("a", "1", timeout=TIMEOUT_S)
+        if has_written:
+            client.put("a", "1", timeout=TIMEOUT_S)
         wait_for_voters(client, *THREE)
         cluster.kill("ss-0")
 
@@ -55,7 +61,12 @@ def test_another_cluster_at_the_listed_address_moves_no_member(tmp_path: Path) -
         with with_same_key(cluster, addresses) as other:
             wait_for(client, "the other cluster", lambda seen: "ss-0" in seen)
             client.ask_status([addresses["ss-0"]], timeout=TIMEOUT_S)
-            client.stop("ss-1", timeout=TIMEOUT_S)
 
-            wait_until(lambda: cluster.ended() or other.ended())
-            assert cluster.ended() == ["ss-1"]
+            if has_written:
+                client.stop("ss-1", timeout=TIMEOUT_S)
+                wait_until(lambda: cluster.ended() or other.ended())
+                assert cluster.ended() == ["ss-1"]
+            else:
+                # This client takes the listed server's cluster for its own, so it refuses.
+                with pytest.raises(NotDone):
+                    client.stop("ss-1", timeout=TIMEOUT_S)
