@@ -137,6 +137,7 @@ MOVED = {
     "0.11.7": _SINCE_0_11_9,
     "0.11.8": _SINCE_0_11_9,
     "0.11.9": _SINCE_0_11_9,
+    "0.11.10": {},
 }
 """By release: replacements in the old tests, for internal parts, the wording of advice, and new
 JSON fields.

@@ -23,6 +23,7 @@ from collections.abc import Sequence
 from functools import cache
 from itertools import accumulate, zip_longest
 from pathlib import Path
+from subprocess import CalledProcessError
 from types import CodeType
 from typing import Any, NamedTuple
 from zlib import crc32
@@ -46,10 +47,17 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--seconds", type=float, default=0.1, help="of tests for a single mutant")
 
 
+def lines_since(commit: str) -> dict[str, set[int]]:
+    try:
+        return changed_lines(commit)
+    except CalledProcessError:
+        raise pytest.UsageError(f"--since {commit}: git does not know this commit") from None
+
+
 def wanted_lines(since: str | None, beginnings: Sequence[str] | None) -> dict[str, set[int]]:
     """The lines to mutate, by file. Without either option, they are those changed since `main`."""
     if beginnings is None:
-        return changed_lines(since or "main")
+        return lines_since(since or "main")
 
     lines = all_lines()
     paths = []
@@ -64,7 +72,7 @@ def wanted_lines(since: str | None, beginnings: Sequence[str] | None) -> dict[st
         paths += matches
 
     if since is not None:
-        lines = changed_lines(since)
+        lines = lines_since(since)
     return {path: numbers for path, numbers in lines.items() if path in paths}
 
 

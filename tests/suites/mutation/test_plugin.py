@@ -32,7 +32,9 @@ SEEN = []
 record = recorder(SEEN)
 
 def unchecked(number):
-    return number + 1  # survived
+    def inner():
+        return number + 1  # survived
+    return inner()
 
 def is_small(number):
     return -9 < 0 < number < 9  # survived
@@ -55,8 +57,11 @@ def is_empty(text):
     return text == ""  # killed
 """,
     "test_parts.py": """
+import gc
 from raftudp import parts
 from raftudp_shell import is_empty
+
+gc.freeze()
 
 def test_all():
     parts.SEEN.clear()
@@ -95,3 +100,16 @@ def test_each_mutant_gets_its_result(tmp_path: Path) -> None:
     output = subprocess.check_output(command, cwd=tmp_path, env=environment, text=True)
 
     assert set(re.findall(r"(?m)^[a-z ]+: \S+\.py:\d+", output)) == expected
+
+
+@pytest.mark.release
+def test_both_options_narrow_the_lines(monkeypatch: pytest.MonkeyPatch) -> None:
+    pytest.importorskip("cosmic_ray")
+    from tests.suites.mutation import plugin
+
+    changed = {"raftudp/limits.py": {7}, "raftudp/errors.py": {8}}
+    monkeypatch.setattr(plugin, "changed_lines", lambda _: changed)
+    monkeypatch.chdir(ROOT)
+
+    assert plugin.wanted_lines("main", ["limits"]) == {"raftudp/limits.py": {7}}
+    assert plugin.wanted_lines(None, None) == changed
