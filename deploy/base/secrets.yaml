@@ -17,7 +17,7 @@ spec:
       labels:
         app: raftudp-secrets
       annotations:
-        raftudp/chart-version: 0.11.11
+        raftudp/chart-version: 0.11.12
     spec:
       serviceAccountName: raftudp-key
       automountServiceAccountToken: true

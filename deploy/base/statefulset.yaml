@@ -17,7 +17,7 @@ spec:
       labels:
         app: rep
       annotations:
-        raftudp/chart-version: 0.11.11
+        raftudp/chart-version: 0.11.12
     spec:
       serviceAccountName: raftudp-replica
       automountServiceAccountToken: true

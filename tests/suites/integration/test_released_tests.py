@@ -102,6 +102,18 @@ LATER_FILES = {
         """,
         "suites/integration": "django short_lists signals_at_exit",
     },
+    "0.11.11": {
+        "client": "claims counting job_order named_replicas",
+        "suites/features": """
+            address_forms deleted_directory durations moved_members shared_host_name shell_class
+            shell_scripts watch_start
+        """,
+        "suites/real_time": "repeated_signals",
+        "suites/real_time/client": """
+            disturbed_calls disturbed_threads leader_table nested_calls restarted_up
+        """,
+        "suites/integration": "django leader_examples short_lists signals_at_exit",
+    },
 }
 """By release: its files that the previous release lacks."""
 _SINCE_0_11_9 = {"It starts again at once": "It ends when the others can continue"}
@@ -138,6 +150,7 @@ MOVED = {
     "0.11.8": _SINCE_0_11_9,
     "0.11.9": _SINCE_0_11_9,
     "0.11.10": {},
+    "0.11.11": {},
 }
 """By release: replacements in the old tests, for internal parts, the wording of advice, and new
 JSON fields.

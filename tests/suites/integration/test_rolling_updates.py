@@ -39,7 +39,7 @@ from tests.suites.integration.replicas import (
     wait_until,
 )
 from tests.suites.integration.writers import Writers, check_nothing_lost
-from tests.suites.released.sources import LATEST, PREVIOUS, RELEASES, TOO_OLD
+from tests.suites.released.sources import COMPATIBLE, LATEST, PREVIOUS, RELEASES, TOO_OLD
 
 pytestmark = pytest.mark.timeout(600)
 LONG_TIMEOUT_S = 2 * TIMEOUT_S
@@ -100,16 +100,11 @@ def restart_with(release: str, cluster: RealCluster, client: Client) -> None:
         (LATEST, LATEST, "disk", LASTING_TIMES),
         pytest.param(PREVIOUS, PREVIOUS, "memory", FLOOR, marks=pytest.mark.release),
         pytest.param(PREVIOUS, LATEST, "disk", FLOOR, marks=pytest.mark.release),
-        pytest.param("0.11.0", "0.11.0", "disk", LASTING_TIMES, marks=pytest.mark.release),
-        pytest.param("0.11.1", "0.11.1", "disk", LASTING_TIMES, marks=pytest.mark.release),
-        pytest.param("0.11.2", "0.11.2", "disk", LASTING_TIMES, marks=pytest.mark.release),
-        pytest.param("0.11.3", "0.11.3", "disk", LASTING_TIMES, marks=pytest.mark.release),
-        pytest.param("0.11.4", "0.11.4", "disk", LASTING_TIMES, marks=pytest.mark.release),
-        pytest.param("0.11.5", "0.11.5", "disk", LASTING_TIMES, marks=pytest.mark.release),
-        pytest.param("0.11.6", "0.11.6", "disk", LASTING_TIMES, marks=pytest.mark.release),
-        pytest.param("0.11.7", "0.11.7", "disk", LASTING_TIMES, marks=pytest.mark.release),
-        pytest.param("0.11.8", "0.11.8", "disk", LASTING_TIMES, marks=pytest.mark.release),
-        pytest.param("0.11.9", "0.11.9", "disk", LASTING_TIMES, marks=pytest.mark.release),
+        *[
+            pytest.param(release, release, "disk", LASTING_TIMES, marks=pytest.mark.release)
+            for release in COMPATIBLE
+            if release not in (PREVIOUS, LATEST)
+        ],
         pytest.param(LATEST, LATEST, "memory", LASTING_TIMES, marks=pytest.mark.release),
     ],
 )

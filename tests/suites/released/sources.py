@@ -28,6 +28,7 @@ COMMITS = {
     "0.11.8": "a7a2af96",
     "0.11.9": "70c480a6",
     "0.11.10": "76f9e72c",
+    "0.11.11": "2e8995e5",
 }
 RELEASES = tuple(COMMITS)
 PREVIOUS = "0.10.0"
