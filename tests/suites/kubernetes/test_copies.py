@@ -100,7 +100,9 @@ def copy_objects(original: Cluster, copy: Cluster) -> None:
         text = original.kubectl("get", *words, "-o", "json")
         return list(json.loads(text.replace(original.namespace, copy.namespace))["items"])
 
-    items = objects(COPIED_KINDS) + objects("pods", "--field-selector=metadata.name=c1")
+    items = objects(COPIED_KINDS)
+    items += objects("pods", "--field-selector=metadata.name=c1")
+    items += objects("secrets", "--selector=owner=helm")
     for item in items:
         metadata = item["metadata"]
         item["metadata"] = {"name": metadata["name"], "labels": metadata.get("labels")}
@@ -115,6 +117,21 @@ def copy_objects(original: Cluster, copy: Cluster) -> None:
     copy.kubectl("create", "-f", "-", text="\n".join(map(json.dumps, own)))
 
 
+def check_that_helm_spares_the_original(original: Release, copy: Release) -> None:
+    """Helm's copied records would name the original's namespace."""
+    identities = "-o=jsonpath={.items[*].metadata['uid','generation']}"
+    before = original.kubectl("get", "statefulset,deploy", identities)
+
+    upgrade = "helm upgrade raftudp deploy/chart --reset-then-reuse-values --set logFormat=text"
+    upgraded = copy.follow(upgrade, check=False)
+    uninstalled = copy.follow("helm uninstall raftudp", check=False)
+
+    assert original.kubectl("get", "statefulset,deploy", identities) == before
+    assert original.shell("get colour")[0]["value"] == "red"
+    assert "has no deployed releases" in upgraded
+    assert "release: not found" in uninstalled
+
+
 def test_a_new_installation_becomes_a_copy(original: Cluster, copy: Cluster) -> None:
     """A namespace that exists is refused, because it may have a key."""
     install = WITH_HELM if isinstance(original, Release) else WITHOUT_HELM
@@ -126,7 +143,7 @@ def test_a_new_installation_becomes_a_copy(original: Cluster, copy: Cluster) -> 
 
 
 def test_a_copied_namespace_gets_its_own_key(original: Cluster, copy: Cluster) -> None:
-    """With a key in place, the commands delete nothing."""
+    """With a key in place, the commands keep the marker."""
     copy_objects(original, copy)
     copy.wait_for("the copied replicas", copy.pods, lambda pods: len(pods) == 3)
     copy.follow(between(original, copy, NEW_KEY))
@@ -139,6 +156,8 @@ def test_a_copied_namespace_gets_its_own_key(original: Cluster, copy: Cluster) -
     )
     copy.follow(between(original, copy, RESTORE))
     check_the_copy(original, copy)
+    if isinstance(original, Release) and isinstance(copy, Release):
+        check_that_helm_spares_the_original(original, copy)
 
     assert "already exists" in copy.follow(between(original, copy, NEW_KEY), check=False)
     copy.kubectl("get", "configmap", "raftudp-marker")
