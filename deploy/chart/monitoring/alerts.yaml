@@ -14,7 +14,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.job }} has no leader, and refuses reads and writes."
-          description: Run `raftudp why`. It names the cause, and the command that helps. See raftudp/docs/guides/operate/troubleshoot.md.
+          description: Run `raftudp why`. It names the cause, and the command that helps. See raftudp/docs/guides/operate/troubleshoot.md#there-is-no-leader.
 
       # Only the leader counts. A member that is cut off does not learn that a restore has ended.
       - alert: RaftudpRestoreInterrupted
@@ -50,7 +50,7 @@ groups:
           severity: critical
         annotations:
           summary: "The next failure stops {{ $labels.job }}."
-          description: Do not restart or drain anything. Run `raftudp why`, and start the members that it names. A cluster needs three members to tolerate a failure. See raftudp/docs/guides/operate/members.md.
+          description: Do not restart or drain anything. Run `raftudp why`, and start the members that it names. A cluster needs three members to tolerate a failure. See raftudp/docs/guides/operate/troubleshoot.md#a-member-is-down.
 
       - alert: RaftudpMemberDown
         expr: max by (namespace, job, peer) (raftudp_peer_last_contact_seconds{job=~".+"}) > 10
@@ -59,7 +59,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.peer }} of {{ $labels.job }} does not answer the leader."
-          description: Start {{ $labels.peer }}, or repair its network. If its machine is lost, start it empty under the same name. See raftudp/docs/guides/operate/members.md#replace-a-replica.
+          description: Start {{ $labels.peer }}, or repair its network. If its machine is lost, start it empty under the same name. See raftudp/docs/guides/operate/troubleshoot.md#a-member-is-down.
 
       - alert: RaftudpMemberOutdated
         expr: max by (namespace, job, peer) (raftudp_peer_outdated{job=~".+"}) == 1
@@ -117,7 +117,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.job }} is nearly full, or fills quickly. A full store refuses writes that add data."
-          description: Delete keys that are not needed, or give all replicas more memory. `raftudp du` shows the largest prefixes. See raftudp/docs/reference/limits.md#how-much-data-fits.
+          description: Delete keys that are not needed, or give all replicas more memory. `raftudp du` shows the largest prefixes. See raftudp/docs/guides/operate/troubleshoot.md#writes-are-refused.
 
       # A member that is down lags too, but has an alert of its own.
       - alert: RaftudpMemberLagging
@@ -146,7 +146,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.job }} had no backup for 26 hours."
-          description: The backup or its upload has failed. Read the log of the CronJob or of raftudp-backup.service, and start it again. See raftudp/docs/reference/backups.md#failed-uploads.
+          description: The backup or its upload has failed. Read the log of the CronJob or of raftudp-backup.service, and start it again. See raftudp/docs/guides/operate/back-up.md#check-the-backups.
 
       - alert: RaftudpFileRefused
         expr: |
