@@ -526,9 +526,9 @@ class Mirror(ThreadMirror[bytes, bytes]):
 
     Keys include the prefix, and may be given as text. For short keys, use `TypedView.mirror`.
 
-    `copy`, `items` and other calls that return everything show all
-    changes of a transaction or none. If no replica answers, the last contents stay, and `age`
-    grows. In a forked process, the first read starts the mirror again, and waits for its contents.
+    `copy`, `keys`, `values` and `items` show all changes of a transaction or none. `dict(mirror)`
+    and `**mirror` do not. If no replica answers, the last contents stay, and `age` grows. In a
+    forked process, the first read starts the mirror again, and waits for its contents.
     """
 
     def __init__(

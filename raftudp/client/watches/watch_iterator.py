@@ -108,8 +108,8 @@ class WatchState(NotCopied, ABC):
 
     @property
     def position(self) -> str | None:
-        """The position after the latest change that was returned. None until the initial contents
-        have been returned.
+        """The position after the latest write or transaction whose changes were all returned. None
+        until the initial contents have been returned.
 
         `client.watch(prefix, after=position)` continues there, also in another process.
         """
