@@ -27,6 +27,7 @@ from raftudp.gateways.etcd.etcd_probes import CHECK_PATHS, probe_routes
 from raftudp.gateways.etcd.etcd_settings import EtcdSettings
 from raftudp.gateways.etcd.protocol import failures
 from raftudp.gateways.etcd.protocol.failures import Code, EtcdError, etcd_error
+from raftudp.gateways.etcd.protocol.json_messages import compact_json
 from raftudp.gateways.etcd.protocol.streams import MessageStream
 from raftudp.gateways.etcd.transport.grpc_call import GrpcCall
 from raftudp.gateways.etcd.transport.http2_request import Http2Request
@@ -62,9 +63,9 @@ class EtcdApi(Application):
             lambda: shared.watch_quota.used,
             waiting_locks=lambda: shared.lock_queues.waiting_count,
             answer_memories=(shared.answer_memory, shared.small_answer_memory),
-            others=self._metrics,
+            others=self._metrics.text,
         )
-        super().__init__(gateway, routes, gauges)
+        super().__init__(gateway, routes, gauges, compact_json)
 
     def is_urgent(self, scope: Scope) -> bool:
         """Whether an HTTP request is scheduled ahead of ordinary requests. Lease renewals and

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Iterator
 from typing import Final
 
-from prometheus_client import Metric
+from prometheus_client import CollectorRegistry, Metric, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.registry import Collector
 
@@ -14,6 +15,7 @@ from raftudp.client.inspection.data_use import DataUse, data_use
 from raftudp.gateways.shared.gateway import Gateway
 
 INTERVAL_S: Final = 1.0
+_ZERO_FRACTION: Final = re.compile(rb"\.0$", re.MULTILINE)
 
 
 class EtcdMetrics(Collector):
@@ -28,6 +30,8 @@ class EtcdMetrics(Collector):
         self._leader: object = None
         """The cluster and the term of the latest leader."""
         self._use: DataUse | None = None
+        self._registry = CollectorRegistry()
+        self._registry.register(self)
 
     async def follow(self) -> None:
         """Keep the metrics up to date, until the task is cancelled."""
@@ -48,6 +52,12 @@ class EtcdMetrics(Collector):
         self._leader = leader
         diagnoses = await self._gateway.client.ask_diagnosis([address])
         self._use = data_use(diagnoses.get(address)) or self._use
+
+    def text(self) -> bytes:
+        """The metrics in Prometheus' text format. Whole numbers have no `.0`, as in etcd, because
+        scripts compare them as text.
+        """
+        return _ZERO_FRACTION.sub(b"", generate_latest(self._registry))
 
     def collect(self) -> Iterator[Metric]:
         # The size metrics are omitted until a leader has reported them.

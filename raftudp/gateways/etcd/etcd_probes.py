@@ -10,9 +10,10 @@ from starlette.responses import PlainTextResponse, Response
 from starlette.routing import Route
 
 from raftudp.errors import ClientError
+from raftudp.gateways.etcd.protocol.json_messages import compact_json
 from raftudp.gateways.etcd.services.cluster_service import CLUSTER_VERSION, VERSION
 from raftudp.gateways.shared.gateway import Gateway
-from raftudp.gateways.shared.responses import json_response
+from raftudp.gateways.shared.responses import JSON, BytesResponse
 from raftudp.gateways.shared.routes import open_route
 
 HEALTH_TIMEOUT_S: Final = 2.0
@@ -38,13 +39,18 @@ def probe_routes(gateway: Gateway) -> list[Route]:
 
 
 async def _version(_request: Request) -> Response:
-    return json_response({"etcdserver": VERSION, "etcdcluster": CLUSTER_VERSION})
+    return _probe_response({"etcdserver": VERSION, "etcdcluster": CLUSTER_VERSION})
 
 
 async def _health(gateway: Gateway, request: Request) -> Response:
     if await _can_read(gateway, stale=request.query_params.get("serializable") == "true"):
-        return json_response({"health": "true", "reason": ""})
-    return json_response({"health": "false", "reason": "RAFT NO LEADER"}, 503)
+        return _probe_response({"health": "true", "reason": ""})
+    return _probe_response({"health": "false", "reason": "RAFT NO LEADER"}, 503)
+
+
+def _probe_response(fields: dict[str, str], status: int = 200) -> Response:
+    """As in etcd, these answers have no final newline, so a script can compare them whole."""
+    return BytesResponse(compact_json(fields).encode(), JSON, status)
 
 
 async def _check(gateway: Gateway, path: str, request: Request) -> Response:

@@ -4,6 +4,7 @@ responses and metrics.
 
 from __future__ import annotations
 
+import json
 import time
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
@@ -18,7 +19,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from raftudp.gateways.shared.foreign_pages import refuse_foreign_pages
 from raftudp.gateways.shared.gateway import Gateway
 from raftudp.gateways.shared.probes import Gauges, Probes
-from raftudp.gateways.shared.responses import UNKNOWN, BytesResponse, HttpError
+from raftudp.gateways.shared.responses import UNKNOWN, BytesResponse, HttpError, JsonEncoder
 from raftudp.gateways.shared.routes import Endpoint, RouteTable
 from raftudp.server.runtime.log.telemetry import LINES_PER_SECOND
 
@@ -40,8 +41,15 @@ state the length of the body.
 class Application:
     """Checks where a request comes from, runs its route, and turns errors into answers."""
 
-    def __init__(self, gateway: Gateway, routes: Iterable[Route], gauges: Gauges) -> None:
+    def __init__(
+        self,
+        gateway: Gateway,
+        routes: Iterable[Route],
+        gauges: Gauges,
+        encode_json: JsonEncoder = json.dumps,
+    ) -> None:
         self.gateway = gateway
+        self.encode_json = encode_json
         self._health = Probes(gateway, gauges)
         self._routes = RouteTable([*routes, *self._health.routes()])
         self._second = 0
@@ -101,21 +109,21 @@ class Application:
     def response_to(self, request: Request, error: Exception) -> Response:
         """The answer to a request that has failed."""
         if isinstance(error, HttpError):
-            return error.response()
+            return error.response(self.encode_json)
 
         if isinstance(error, HTTPException):
             headers = error.headers or {}
             text = "there is no such path: /v1/openapi.json describes all requests"
             if "Allow" in headers:
                 text = f"this path does not take {request.method}: use {headers['Allow']}"
-            response = HttpError(error.status_code, text).response()
+            response = HttpError(error.status_code, text).response(self.encode_json)
             response.headers.update(headers)
             return response
 
         message = "A request failed because of a bug."
         self.gateway.log.error("http_failed", message=message, exc_info=error)
         text = "the request failed because of a bug in raftudp: report it with the gateway's log"
-        return HttpError(500, text, outcome=UNKNOWN).response()
+        return HttpError(500, text, outcome=UNKNOWN).response(self.encode_json)
 
     def count(
         self, state: Mapping[str, Any], method: str, status_code: int, began_s: float

@@ -460,7 +460,7 @@ class Connection(asyncio.Protocol):
             self._receiving.wake()
             self._receiving = None
             return
-        response = error.response()
+        response = error.response(self._connections.application.encode_json)
         head = _head(error.status, [*response.raw_headers, (b"connection", b"close")])
         is_head = parser is not None and self._url and parser.get_method() == b"HEAD"
         self.transport.write(head if is_head else head + response.body)

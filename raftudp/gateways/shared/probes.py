@@ -46,8 +46,8 @@ class Gauges(NamedTuple):
     shared_watches: Callable[[], int] = int
     waiting_locks: Callable[[], int] = int
     answer_memories: tuple[Memory, ...] = ()
-    others: Collector | None = None
-    """The collector of the metrics that are specific to one API, or None if it has none."""
+    others: Callable[[], bytes] = bytes
+    """Returns the metrics that are specific to one API, in Prometheus' text format."""
 
 
 class _Durations:
@@ -145,6 +145,7 @@ class Probes:
 
     def __init__(self, gateway: Gateway, gauges: Gauges) -> None:
         self._gateway = gateway
+        self._other_metrics = gauges.others
         registry = self._registry = CollectorRegistry()
         ProcessCollector(registry=registry)
 
@@ -154,8 +155,6 @@ class Probes:
         registry.register(_Refusals(gateway))
         if gateway.certificate is not None:
             registry.register(_Expiries(gateway.certificate))
-        if gauges.others is not None:
-            registry.register(gauges.others)
 
         pools = [gateway.body_memory, *gauges.answer_memories]
         for name, text, read in (
@@ -205,4 +204,5 @@ class Probes:
         )
 
     async def _metrics(self, _request: Request) -> Response:
-        return Response(generate_latest(self._registry), media_type=METRICS_TYPE)
+        text = generate_latest(self._registry) + self._other_metrics()
+        return Response(text, media_type=METRICS_TYPE)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Final, TypeAlias
 
 from starlette.responses import Response
@@ -12,6 +12,7 @@ from starlette.responses import Response
 from raftudp.errors import RaftudpError
 
 Headers: TypeAlias = Iterable[tuple[bytes, bytes]]
+JsonEncoder: TypeAlias = Callable[[object], str]
 JSON: Final = b"application/json"
 DONE: Final = "done"
 NOT_DONE: Final = "not done"
@@ -47,9 +48,9 @@ class HttpError(RaftudpError):
             self.log_fields = {"top_token_name": name, "top_token_use": amount} if name else {}
         return self
 
-    def response(self) -> Response:
+    def response(self, encode: JsonEncoder = json.dumps) -> Response:
         """The answer to the request."""
-        response = json_response(self.fields, self.status)
+        response = json_response(self.fields, self.status, encode=encode)
         if self.status == 401:
             response.headers["WWW-Authenticate"] = "Bearer"
         elif self.status in TEMPORARY:
@@ -79,6 +80,8 @@ class BytesResponse(Response):
         self.raw_headers = [*headers, length, (b"content-type", content_type)]
 
 
-def json_response(fields: object, status: int = 200, headers: Headers = ()) -> Response:
+def json_response(
+    fields: object, status: int = 200, headers: Headers = (), encode: JsonEncoder = json.dumps
+) -> Response:
     """A response with `fields` as JSON in ASCII, followed by a newline for terminals."""
-    return BytesResponse(f"{json.dumps(fields)}\n".encode(), JSON, status, headers)
+    return BytesResponse(f"{encode(fields)}\n".encode(), JSON, status, headers)

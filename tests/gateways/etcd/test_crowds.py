@@ -69,7 +69,8 @@ def test_a_large_answer_in_json_takes_many_turns() -> None:
         for answer in answers:
             iterations = Iterations()
             text = await json_of(answer, Share(Turns()))
-            assert text == json.dumps(MessageToDict(answer, preserving_proto_field_name=True))
+            fields = MessageToDict(answer, preserving_proto_field_name=True)
+            assert text == json.dumps(fields, separators=(",", ":"))
             assert iterations.count > 5
 
     asyncio.run(main())

@@ -60,7 +60,8 @@ def test_keys_are_encoded_as_protobuf_does_it(items: list[KeyValue]) -> None:
     elements = [JSON.items(field, keys, records)] if items else []
     text = b"".join(JSON.whole(pb.RangeResponse(**others), field, elements)).decode()
     whole = pb.RangeResponse(kvs=kvs, **others)
-    assert text == json.dumps(MessageToDict(whole, preserving_proto_field_name=True))
+    fields = MessageToDict(whole, preserving_proto_field_name=True)
+    assert text == json.dumps(fields, separators=(",", ":"))
 
 
 @pytest.mark.skipif(not native.IS_ACTIVE, reason="the native module is not active")

@@ -7,19 +7,18 @@ one buffer.
 
 from __future__ import annotations
 
-import json
 from binascii import b2a_base64
 from typing import Final, NamedTuple, Protocol, TypeAlias
 
 from raftudp import native
 from raftudp.core.store.keys.records import KeyValue, key_value_of
-from raftudp.gateways.etcd.protocol.json_messages import fields_of
+from raftudp.gateways.etcd.protocol.json_messages import compact_json, fields_of
 from raftudp.gateways.etcd.protocol.messages import Proto, pb
 from raftudp.gateways.etcd.protocol.streams import Encoded, JsonParts, Response
 
 Parts: TypeAlias = list[bytes]
 _LENGTH_DELIMITED: Final = 2
-_SEPARATOR: Final = b", "
+_SEPARATOR: Final = b","
 
 
 class Field(NamedTuple):
@@ -113,7 +112,7 @@ class _Protobuf(Format):
 
 
 class _Json(Format):
-    """Encodes answers as JSON, with the same output as protobuf's own JSON encoder. Each encoded
+    """Encodes answers as JSON, with the same fields as protobuf's own JSON encoder. Each encoded
     element of a field begins with a comma, which `whole` removes from the first element.
     """
 
@@ -121,7 +120,7 @@ class _Json(Format):
         return b"".join(map(_item_in_json, map(key_value_of, keys, records)))
 
     def elements(self, field: Field, message: Proto) -> bytes:
-        return _SEPARATOR + json.dumps(fields_of(message)[field.name])[1:-1].encode()
+        return _SEPARATOR + compact_json(fields_of(message)[field.name])[1:-1].encode()
 
     def nested(self, _field: Field, message: Parts, /) -> Parts:
         return [_SEPARATOR, *message]
@@ -129,19 +128,19 @@ class _Json(Format):
     def whole(self, message: Proto, field: Field, elements: Parts) -> Parts:
         fields = fields_of(message)
         if not elements:
-            return [json.dumps(fields).encode()]
+            return [compact_json(fields).encode()]
 
         before = ""
         after = ""
         for name, value in fields.items():
             if message.DESCRIPTOR.fields_by_name[name].number < field.number:
-                before += f'"{name}": {json.dumps(value)}, '
+                before += f'"{name}":{compact_json(value)},'
             else:
-                after += f', "{name}": {json.dumps(value)}'
+                after += f',"{name}":{compact_json(value)}'
 
         opening, closing = ("[", "]") if field.is_repeated else ("", "")
         elements[0] = elements[0].removeprefix(_SEPARATOR)
-        start = f'{{{before}"{field.name}": {opening}'
+        start = f'{{{before}"{field.name}":{opening}'
         end = f"{closing}{after}}}"
         return [start.encode(), *elements, end.encode()]
 
@@ -151,13 +150,13 @@ class _Json(Format):
 
 def _item_in_json(item: KeyValue) -> bytes:
     key, value, created, modified, version, lease = item
-    return b', {"key": "%b"%b%b%b%b%b}' % (
+    return b',{"key":"%b"%b%b%b%b%b}' % (
         b2a_base64(key, newline=False),
-        b', "create_revision": "%d"' % created if created else b"",
-        b', "mod_revision": "%d"' % modified if modified else b"",
-        b', "version": "%d"' % version if version else b"",
-        b', "value": "%b"' % b2a_base64(value, newline=False) if value else b"",
-        b', "lease": "%d"' % lease if lease else b"",
+        b',"create_revision":"%d"' % created if created else b"",
+        b',"mod_revision":"%d"' % modified if modified else b"",
+        b',"version":"%d"' % version if version else b"",
+        b',"value":"%b"' % b2a_base64(value, newline=False) if value else b"",
+        b',"lease":"%d"' % lease if lease else b"",
     )
 
 

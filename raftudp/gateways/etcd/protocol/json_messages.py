@@ -35,6 +35,8 @@ def _decimal(text: str) -> Decimal:
         raise ValueError("a number is too large") from None
 
 
+compact_json: Final = json.JSONEncoder(separators=(",", ":")).encode
+"""Writes JSON without spaces, as etcd does, because scripts search its answers as text."""
 DECODER: Final = json.JSONDecoder(
     object_pairs_hook=tuple, parse_float=_decimal, parse_constant=_refuse_constant
 )
@@ -166,8 +168,8 @@ def _bytes(value: object) -> bytes:
 
 
 def fields_of(message: Proto) -> dict[str, Any]:
-    """Convert a protobuf message to a dictionary for `json.dumps`. Fields with their default value
-    are left out.
+    """Convert a protobuf message to a dictionary for `compact_json`. Fields with their default
+    value are left out.
     """
     fields = {}
     for field, value in message.ListFields():

@@ -4,7 +4,6 @@ encoded event.
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator
 from functools import cache
 from itertools import groupby
@@ -13,7 +12,7 @@ from typing import Final, NamedTuple
 from raftudp.client.keys import KeyValue
 from raftudp.core.store.keys.changes import KeyChange
 from raftudp.gateways.etcd.protocol.answer_formats import fill_item
-from raftudp.gateways.etcd.protocol.json_messages import fields_of
+from raftudp.gateways.etcd.protocol.json_messages import compact_json, fields_of
 from raftudp.gateways.etcd.protocol.messages import Proto, pb
 from raftudp.gateways.etcd.protocol.streams import Encoded, JsonParts
 from raftudp.gateways.shared.change_feed import Batch, bytes_of
@@ -68,7 +67,7 @@ async def events_of(batch: Batch, after: int, form: Form, share: Share) -> list[
 def with_events(response: Proto, events: Events, form: Form) -> Encoded | JsonParts:
     """Encode the WatchResponse `response`, with the already encoded `events` added."""
     if form.is_json:
-        start = f'{json.dumps(fields_of(response))[:-1]}, "events": ['
+        start = f'{compact_json(fields_of(response))[:-1]},"events":['
         return JsonParts([start.encode(), *events.parts, b"]}"])
     return Encoded(pb.WatchResponse, [response.SerializeToString(), *events.parts])
 
@@ -99,7 +98,7 @@ async def _encode_all(batch: Batch, after: int, form: Form, share: Share) -> lis
                 fragments.append([])
                 size = 0
             elif form.is_json:
-                fragments[-1].append(b", ")
+                fragments[-1].append(b",")
             fragments[-1].append(event)
             size += len(event)
     return [Events(tuple(_joined(parts)), sum(map(len, parts))) for parts in fragments]
@@ -121,4 +120,4 @@ def encode_event(change: KeyChange, before: KeyValue | None, *, is_json: bool) -
     fill_item(event.kv, KeyValue(key, value or b"", created, revision, version, lease))
     if before is not None and previous is not None:
         fill_item(event.prev_kv, before)
-    return json.dumps(fields_of(event)).encode() if is_json else response.SerializeToString()
+    return compact_json(fields_of(event)).encode() if is_json else response.SerializeToString()

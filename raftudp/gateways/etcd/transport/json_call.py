@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import re
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from functools import partial
@@ -17,7 +16,12 @@ from starlette.types import Send
 
 from raftudp.gateways.etcd.protocol import failures
 from raftudp.gateways.etcd.protocol.failures import Code, EtcdError
-from raftudp.gateways.etcd.protocol.json_messages import DECODER, fields_of, message_from
+from raftudp.gateways.etcd.protocol.json_messages import (
+    DECODER,
+    compact_json,
+    fields_of,
+    message_from,
+)
 from raftudp.gateways.etcd.protocol.messages import Proto, pb
 from raftudp.gateways.etcd.protocol.streams import Encoded, JsonParts, until_first_ends
 from raftudp.gateways.etcd.transport.deadlines import INVALID_TIMEOUT, TOO_LATE, seconds_of
@@ -189,7 +193,7 @@ class JsonCall:
                 response.parts.clear()
             text = await json_of(message, self._share)
             if self._is_stream:
-                await self._send_part(f'{{"result": {text}}}')
+                await self._send_part(f'{{"result":{text}}}')
             else:
                 self.has_sent = True
                 answer = BytesResponse(f"{text}\n".encode(), JSON)
@@ -198,7 +202,7 @@ class JsonCall:
     async def _send_result(self, parts: list[bytes]) -> None:
         """Send one response of a stream."""
         await self._share.take(work_of(sum(map(len, parts))))
-        await self._send_chunk(b"".join([b'{"result": ', *parts, b"}\n"]))
+        await self._send_chunk(b"".join([b'{"result":', *parts, b"}\n"]))
 
     async def _send_whole(self, parts: list[bytes]) -> None:
         """Send the only response in small pieces, so that the socket's buffer stays small."""
@@ -220,7 +224,7 @@ class JsonCall:
         if error is not None:
             status = HTTPStatus(error.http_status)
             fields = {"grpc_code": error.code, "http_code": status, "message": str(error)}
-            await self._send_part(json.dumps({"error": {**fields, "http_status": status.phrase}}))
+            await self._send_part(compact_json({"error": {**fields, "http_status": status.phrase}}))
         if self._is_stream:
             await self._send_part("")
 
@@ -259,28 +263,28 @@ async def json_of(message: Proto, share: Share) -> str:
     size_bytes = message.ByteSize()
     if size_bytes <= WHOLE_BYTES_MAXIMUM:
         await share.take(MESSAGE_WORK + size_bytes // MESSAGE_WORK)
-        return json.dumps(fields_of(message))
+        return compact_json(fields_of(message))
 
     texts = []
     for field, value in message.ListFields():
         if isinstance(value, Message):
             text = await json_of(value, share)
         elif field.message_type is not None:
-            text = f"[{', '.join([await json_of(each, share) for each in value])}]"
+            text = f"[{','.join([await json_of(each, share) for each in value])}]"
         elif isinstance(value, bytes | str | int):
             await share.take(MESSAGE_WORK * work_of(len(value) if isinstance(value, bytes) else 0))
-            text = json.dumps(fields_of(type(message)(**{field.name: value}))[field.name])
+            text = compact_json(fields_of(type(message)(**{field.name: value}))[field.name])
         else:
             elements = []
             for piece, work in pieces(value, lambda _: 2):
                 await share.take(work)
                 elements += fields_of(type(message)(**{field.name: piece}))[field.name]
-            text = json.dumps(elements)
-        texts.append(f'"{field.name}": {text}')
-    return f"{{{', '.join(texts)}}}"
+            text = compact_json(elements)
+        texts.append(f'"{field.name}":{text}')
+    return f"{{{','.join(texts)}}}"
 
 
 def error_response(error: EtcdError) -> Response:
     """The answer to a call that has failed before its first response."""
     fields = {"error": str(error), "code": error.code, "message": str(error)}
-    return json_response(fields, error.http_status)
+    return json_response(fields, error.http_status, encode=compact_json)

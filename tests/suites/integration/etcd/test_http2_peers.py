@@ -207,13 +207,13 @@ def test_curl_sends_json(port: int, tls: Tls, scheme: str, option: str, used: by
     """A request to upgrade from HTTP/1.1 is answered in HTTP/1.1."""
     url = f"{scheme}://127.0.0.1:{tls.port if scheme == 'https' else port}"
     options = ["-sSf", "--noproxy", "*", "--cacert", tls.authority, option, "-w", "%{http_version}"]
-    for words, wanted in (
-        ((f"{url}/v3/kv/put", "-d", '{"key": "Y3VybA=="}'), b'"revision"'),
-        ((f"{url}/v3/lease/keepalive", "-d", '{"ID": 5}'), b'"result"'),
-        ((f"{url}/health",), b'"true"'),
+    for words, wanted, end in (
+        ((f"{url}/v3/kv/put", "-d", '{"key": "Y3VybA=="}'), b'"revision"', b"}\n"),
+        ((f"{url}/v3/lease/keepalive", "-d", '{"ID": 5}'), b'"result"', b"}\n"),
+        ((f"{url}/health",), b'"true"', b"}"),
     ):
         answer = output("curl", *options, *words)
-        assert wanted in answer and answer.endswith(b"\n" + used)
+        assert wanted in answer and answer.endswith(end + used)
 
 
 def test_curl_shows_an_error_that_came_before_its_body(port: int, tmp_path: Path) -> None:
