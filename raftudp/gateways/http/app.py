@@ -22,12 +22,14 @@ from raftudp.gateways.http.routes import (
     transaction,
     watch,
 )
+from raftudp.gateways.http.routing import cookie_name
 from raftudp.gateways.http.shared_state import HttpState
 from raftudp.gateways.shared.application import Application
 from raftudp.gateways.shared.probes import Gauges
-from raftudp.gateways.shared.requests import address_of
+from raftudp.gateways.shared.requests import address_of, header
 from raftudp.gateways.shared.responses import TEMPORARY, HttpError
 
+BASIC_CHALLENGE: Final = (b"www-authenticate", b'Basic realm="raftudp", charset="UTF-8"')
 ROUTES: Final = [
     route
     for module in (key_values, watch, transaction, leases, locks, machine, status, session, openapi)
@@ -63,7 +65,23 @@ class GatewayApi(Application):
             if error.status in TEMPORARY and _is_event_source(request):
                 # After an error status, an EventSource would never connect again.
                 return Response(RECONNECT + error_event(error), media_type=EVENT_STREAM)
-        return super().response_to(request, error)
+
+        response = super().response_to(request, error)
+        if response.status_code == 401 and self._asks_for_password(request):
+            # Some clients look only at the first challenge.
+            response.raw_headers.insert(0, BASIC_CHALLENGE)
+        return response
+
+    def _asks_for_password(self, request: Request) -> bool:
+        """Whether a refusal offers `Basic`. Clients such as wget send their password only then."""
+        if not self.gateway.authenticator.has_users_file:
+            return False
+        if header(request, b"authorization") or cookie_name(request) in request.cookies:
+            return False
+
+        # A browser would show a dialog, and keep sending that password after a sign-out.
+        agent = header(request, b"user-agent") or ""
+        return not agent.startswith("Mozilla/")
 
 
 def _is_event_source(request: Request) -> bool:

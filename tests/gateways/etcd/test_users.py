@@ -19,7 +19,7 @@ from raftudp.gateways.shared.watched_files import CHECK_INTERVAL_S
 from tests.gateways.etcd.logins import APP, INVALID, WRONG, basic, call, error_of_put, log_in
 from tests.gateways.etcd.raw_http2 import RawClient, grpc_fields, json_fields, message, serve
 from tests.gateways.etcd.watch_stream import Watches
-from tests.gateways.http.world import ADMINISTRATOR_TOKEN, GatewayWorld
+from tests.gateways.http.world import ADMINISTRATOR_TOKEN, GatewayWorld, Served
 
 
 def change(world: GatewayWorld, path: Path, text: str, event: str = "users_file_changed") -> None:
@@ -163,6 +163,22 @@ def test_the_gateway_does_not_advise_a_token_to_a_user(world: GatewayWorld, user
     error = http("PUT /v1/keys/b", b"", basic("app:hunter2"))["error"]
     assert error.startswith("the user 'app'") and "users file" in error and "token" not in error
     assert "password" in http("GET /v1/keys/a", b"", {"Authorization": None})["error"]
+
+
+def test_the_gateway_asks_only_programs_for_a_password(world: GatewayWorld, users: Path) -> None:
+    """A browser would show a dialog, and a program would repeat a wrong password."""
+
+    def schemes(http: Served, headers: dict[str, str]) -> list[str]:
+        answer = http("GET /v1/keys/a", b"", {"Authorization": None, **headers})
+        assert answer.status == 401
+        return [challenge.split()[0] for challenge in answer.challenges]
+
+    http = world.gateway(users_file=users)
+    cookie = http("POST /v1/session", {}).headers["set-cookie"].partition(";")[0]
+    assert schemes(http, {}) == schemes(http, {"User-Agent": "Wget/1.21"}) == ["Basic", "Bearer"]
+    assert schemes(http, {"User-Agent": "Mozilla/5.0 (X11; Linux x86_64)"}) == ["Bearer"]
+    assert schemes(http, basic("app:wrong")) == schemes(http, {"Cookie": cookie[:-9]}) == ["Bearer"]
+    assert schemes(world.gateway(), {}) == ["Bearer"]
 
 
 def test_the_gateway_takes_users(world: GatewayWorld, users: Path) -> None:

@@ -214,6 +214,8 @@ class Answer:
     def __init__(self) -> None:
         self.status = 0
         self.headers: dict[str, str] = {}
+        self.challenges: list[str] = []
+        """The values of `WWW-Authenticate`, which can come several times."""
         self.body = b""
         self.is_complete = False
 
@@ -279,6 +281,8 @@ class Call:
 
     def on_header(self, name: bytes, value: bytes) -> None:
         self.answers[-1].headers[name.decode()] = value.decode()
+        if name == b"www-authenticate":
+            self.answers[-1].challenges.append(value.decode())
 
     def on_headers_complete(self) -> None:
         self.answers[-1].status = self._parser.get_status_code()

@@ -8,6 +8,7 @@ import socket
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
@@ -266,8 +267,29 @@ def test_rights(page: Page, cluster: LocalCluster, gateway: LocalGateway, client
     expect(page.locator("#sign-in-error")).to_contain_text("Your session has ended")
 
 
+def password_dialogs(page: Page) -> list[str]:
+    """A list that gets each URL for which Chromium would ask its user for a password."""
+    urls: list[str] = []
+    session = page.context.new_cdp_session(page)
+
+    def go_on(event: dict[str, Any]) -> None:
+        session.send("Fetch.continueRequest", {"requestId": event["requestId"]})
+
+    def cancel(event: dict[str, Any]) -> None:
+        urls.append(event["request"]["url"])
+        reply = {"authChallengeResponse": {"response": "CancelAuth"}}
+        session.send("Fetch.continueWithAuth", {"requestId": event["requestId"], **reply})
+
+    session.on("Fetch.requestPaused", go_on)
+    session.on("Fetch.authRequired", cancel)
+    session.send("Fetch.enable", {"handleAuthRequests": True})
+    return urls
+
+
 def test_a_user_signs_in_with_a_password(page: Page, cluster: LocalCluster, tmp_path: Path) -> None:
-    """The password may have any characters, also spaces at its ends."""
+    """The password may have any characters, also spaces at its ends. The browser's own dialog for
+    a password never opens.
+    """
     users = tmp_path / "users"
     token = tmp_path / "token"
     users.write_text('[users."é"]\npassword = "a:€ "\nallow = ["status"]', "utf-8")
@@ -275,6 +297,7 @@ def test_a_user_signs_in_with_a_password(page: Page, cluster: LocalCluster, tmp_
     (port,) = free_ports(1, socket.SOCK_STREAM)
     options = ("--listen", f"127.0.0.1:{port}", "--token-file", token, "--users-file", users)
     with running("http", *cluster_options(cluster), *options, address=r"http://[\d.]+:\d+") as url:
+        dialogs = password_dialogs(page)
         page.goto(url)
         page.get_by_text("Use a password").click()
         page.get_by_label("User", exact=True).fill("é")
@@ -284,6 +307,11 @@ def test_a_user_signs_in_with_a_password(page: Page, cluster: LocalCluster, tmp_
         page.get_by_label("Password", exact=True).fill("a:€ ")
         press(page, "Sign in")
         expect(page.locator("#identity")).to_contain_text("é")
+
+        press(page, "Sign out")
+        expect(page.locator("#identity")).to_be_hidden()
+        assert page.goto(f"{url}/v1/status").status == 401
+        assert not dialogs
 
 
 def test_wrong_actions(page: Page, cluster: LocalCluster, gateway: LocalGateway) -> None:
