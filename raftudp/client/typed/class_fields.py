@@ -13,6 +13,8 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from raftudp.client.typed.plain_values import plain_value
+
 ABSENT: Final = object()
 """Placeholder for a field that is not set, or for a default that is not a constant."""
 SCALARS: Final = frozenset({str, int, float, bool, bytes, type(None)})
@@ -141,7 +143,8 @@ def _key_in_json(key: object) -> object:
     if type(key) is str:
         return key
     try:
-        return next(iter(msgspec.to_builtins({key: None}, str_keys=True)))
+        converted = msgspec.to_builtins({key: None}, str_keys=True, enc_hook=plain_value)
+        return next(iter(converted))
     except TypeError:  # only pydantic can write it
         return str(key).lower() if isinstance(key, bool) else str(key)
 

@@ -36,6 +36,7 @@ from raftudp.client.typed.differences import (
     is_equal,
     path_text,
 )
+from raftudp.client.typed.plain_values import CONVERT, full_name, plain_type_of, plain_value
 from raftudp.errors import InvalidRequest
 
 _TYPES: Final = "Use a dataclass, a model of pydantic, or a type such as str, int or dict[str, int]"
@@ -160,15 +161,24 @@ class ValueFormat:
             written, read, is_key=bool(path) and path[-1].is_key
         )
 
-    def _bytes_of(self, value: Any, model_json: Callable[[Any], msgspec.Raw]) -> bytes:
+    def _bytes_of(self, value: Any, model_json: Callable[[Any], Any]) -> bytes:
         if self._is_text:
-            return in_bytes(msgspec.to_builtins(msgspec.convert(value, self.kind)))
+            return in_bytes(self._text_of(value))
         try:
             if is_model(type(value)):
                 return bytes(model_json(value))
             return msgspec.json.encode(value, enc_hook=model_json)
         except (TypeError, ValueError) as error:
             raise ValueError(f"{error} - at `{path_text(_unwritable(value))}`") from error
+
+    def _text_of(self, value: Any) -> Any:
+        try:
+            text = msgspec.convert(value, self.kind)
+        except msgspec.ValidationError as error:
+            if isinstance(value, str) or type(value).__module__ == "builtins":
+                raise
+            raise TypeError(f"it has the type {full_name(type(value))}. {CONVERT}") from error
+        return msgspec.to_builtins(text, enc_hook=plain_value)
 
 
 def parse_exactly(data: bytes) -> Any:
@@ -280,7 +290,8 @@ def _is_plain_json_of(written: Any, read: Any, *, is_key: bool) -> bool:
             with suppress(InvalidRequest):  # no reader can use its class
                 _write_as_own_type(written)
             return isinstance(read, dict | list) or is_root_model(written)
-        return bool(msgspec.json.decode(msgspec.json.encode(written)) == read)
+        data = msgspec.json.encode(written, enc_hook=plain_value)
+        return bool(msgspec.json.decode(data) == read)
     except (TypeError, ValueError):
         return False
 
@@ -292,6 +303,8 @@ def _explanation(difference: ValueDifference) -> str:
     path, written, read = difference
     place = f"`{path_text(path)}`"
     kind = type(written).__name__
+    if plain_type_of(written) and type(written).__module__ not in ("builtins", "datetime"):
+        kind = full_name(type(written))  # pendulum's DateTime would look like the plain type
 
     if path and hasattr(path[-1].owner, "__attrs_attrs__") and path[-1].name.startswith("_"):
         return (
@@ -361,21 +374,25 @@ def _nested_model(kind: Any, parsed: object) -> object:
     return kind.__pydantic_validator__.validate_json(msgspec.json.encode(parsed))
 
 
-def _by_alias(model: Any, *, by_alias: bool = True) -> msgspec.Raw:
+def _by_alias(model: Any, *, by_alias: bool = True) -> Any:
+    """The hook for each object that msgspec can't write itself. Only models have aliases."""
     if not is_model(type(model)):
-        raise TypeError(f"{type(model).__name__} can't be written as JSON")
+        return plain_value(model)
     writer = model.__pydantic_serializer__
     return msgspec.Raw(writer.to_json(model, by_alias=by_alias, round_trip=True, warnings=False))
 
 
-def _by_name(model: Any) -> msgspec.Raw:
+def _by_name(model: Any) -> Any:
     return _by_alias(model, by_alias=False)
 
 
-def _as_own_type(model: Any) -> msgspec.Raw:
+def _as_own_type(model: Any) -> Any:
     """Encode a pydantic model that is nested in another type, as JSON that the model's own class
     can read.
     """
+    if not is_model(type(model)):
+        return plain_value(model)
+
     try:
         return msgspec.Raw(_write_as_own_type(model))
     except ValueError:  # the check of the whole value reports it, with the whole path
