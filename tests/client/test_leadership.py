@@ -53,6 +53,23 @@ class Search:
         )
 
 
+def test_former_addresses_of_members_fill_no_round() -> None:
+    """Each is still asked in its turn, because a member can move back."""
+    search = Search()
+    former = {f"former-{number}" for number in range(12)}
+    for address in sorted(former):
+        search.roster.went_unanswered(search.roster.server_at(address))
+
+    rounds = []
+    for now_us in range(2 * SECOND, 8 * SECOND, SECOND):
+        count_before = len(search.asked)
+        search.timers.fire(now_us)
+        rounds.append({server for server, _ in search.asked[count_before:]})
+
+    assert all(asked - former for asked in rounds), rounds
+    assert former <= set().union(*rounds)
+
+
 def test_servers_that_answer_late_are_asked_less_often() -> None:
     """Otherwise a thousand clients in search of a leader would leave the servers no time to
     elect one.

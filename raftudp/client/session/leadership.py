@@ -260,9 +260,7 @@ class LeaderSearch:
 
         if self._rounds == 0:
             self._since_us = now_us
-        servers = self._roster.take_turns(ASKED_AT_A_TIME)
-        if self.leader is not None and self.leader not in servers:
-            servers.append(self.leader)
+        servers = self._servers_for_round()
         first_asked_us = {asked.server: asked.when_us for asked in reversed(self._asked.values())}
         self._is_round_unanswered = True
 
@@ -286,6 +284,22 @@ class LeaderSearch:
         wait_us = retry_us(self._rounds, self._random, longest_us, soonest_us)
         self._rounds += 1
         self._round_timer = self._timers.schedule(now_us + wait_us, self._ask_round)
+
+    def _servers_for_round(self) -> list[KnownServer]:
+        """The next servers in turn, and the doubted leader.
+
+        The roster keeps the former addresses of moved members, because members can move back. A
+        round that has only such silent addresses also asks the server that answered last.
+        """
+        servers = self._roster.take_turns(ASKED_AT_A_TIME)
+        if self.leader is not None and self.leader not in servers:
+            servers.append(self.leader)
+
+        if not any(server.configured or server.is_answering for server in servers):
+            answering = [known for known in self._roster.servers.values() if known.is_answering]
+            if answering:
+                servers.append(max(answering, key=lambda known: known.answered_us or 0))
+        return servers
 
     def ask_once(self, address: str, now_us: int) -> None:
         """Send one Hello to a server that is not in the roster. Only an answer adds the server to
