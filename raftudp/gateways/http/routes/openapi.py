@@ -8,6 +8,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from raftudp import limits
+from raftudp.client.inspection.data_use import DataUse
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.gateways.http.responses import EVENT_STREAM
 from raftudp.gateways.http.routing import WithoutToken, route
@@ -175,12 +176,31 @@ _SCHEMAS: Final = {
             **dict.fromkeys(("role", "state", "durability", "version", "error"), _TEXT),
             **dict.fromkeys(("term", "commit_index", "last_applied", "last_log_index"), _INTEGER),
             **dict.fromkeys(("leader", "cluster_id"), _either(_TEXT, _NULL)),
-            **dict.fromkeys(("epoch", "keys", "data_bytes"), _either(_INTEGER, _NULL)),
+            **dict.fromkeys(("epoch", *DataUse._fields), _either(_INTEGER, _NULL)),
+            **dict.fromkeys(("uptime_s", "datagram_bytes"), _INTEGER),
+            **dict.fromkeys(("native_module", "removed"), _FLAG),
+            "incarnation": _TEXT,
+            "membership": _array(_named("Member")),
+            "followers": _array(_named("Follower")),
+            "restore": _named("Restore"),
         },
         name=_either(_TEXT, _NULL),
     ),
+    "Member": _object(name=_TEXT, incarnation=_either(_TEXT, _NULL), voter=_FLAG, address=_TEXT),
+    "Follower": _object(
+        name=_TEXT,
+        match_index=_INTEGER,
+        lag_entries=_INTEGER,
+        rtt_ms=_either(_NUMBER, _NULL),
+        last_heard_ms=_either(_NUMBER, _NULL),
+        loss=_either(_NUMBER, _NULL),
+    ),
+    "Restore": _object(state=_TEXT, file=_TEXT, percent=_INTEGER, reads_refused=_FLAG),
     "Why": _object(
-        cause=_TEXT, text=_TEXT, servers=_array(_object()), command=_either(_TEXT, _NULL)
+        cause=_TEXT,
+        text=_TEXT,
+        servers=_array(_object(name=_TEXT, address=_TEXT, text=_TEXT)),
+        command=_either(_TEXT, _NULL),
     ),
     "Session": _object(
         name=_TEXT,
