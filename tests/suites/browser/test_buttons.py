@@ -169,6 +169,13 @@ def test_each_fault_has_its_remedy(page: Page) -> None:
     expect(summary).to_contain_text("The cluster works, but")
 
 
+def test_a_write_shows_its_revision(page: Page) -> None:
+    leader_of_all(page)
+    press(page, "Allow changes")
+    page.click("#write")
+    expect(page.locator("#notice")).to_contain_text("is committed, and has the revision ")
+
+
 def test_a_long_log_has_indexes(page: Page) -> None:
     """Every second column has its number."""
 

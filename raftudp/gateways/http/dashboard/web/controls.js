@@ -71,7 +71,8 @@ class Controls {
     this.isWriting = true;
     this.onChange();
     try {
-      notify(`The write is committed at index ${(await (await answer).json()).revision}.`);
+      const { revision } = await (await answer).json();
+      notify(`The write is committed, and has the revision ${revision}.`);
     } catch (error) {
       notify(error.message, "error");
     } finally {
