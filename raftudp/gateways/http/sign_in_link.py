@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import ssl
 from contextlib import closing
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from urllib.parse import urlsplit
@@ -31,6 +32,17 @@ def request_link(url: str, token: str) -> str:
             path = f"{parts.path.rstrip('/')}/v1/codes"
             connection.request("POST", path, headers={"Authorization": f"Bearer {token}"})
             answer = json.loads(connection.getresponse().read(HTTP_SMALL_BYTES))
+    except ssl.SSLCertVerificationError as error:
+        raise RaftudpError(
+            f"the certificate of {url} is not trusted: {error.verify_message.removesuffix('.')}. If"
+            " it is self-signed or from your own authority, set SSL_CERT_FILE to the file of that"
+            " certificate or authority"
+        ) from None
+    except ssl.SSLError as error:
+        raise RaftudpError(
+            f"{url} answers, but TLS fails ({error.reason}). If the gateway has no certificate,"
+            " write http:// in --url"
+        ) from None
     except OSError as error:
         raise RaftudpError(
             f"{url} can't be reached ({error.strerror or error}): start the gateway, or give its"

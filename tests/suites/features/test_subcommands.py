@@ -32,7 +32,7 @@ from tests.suites.features.both_clients import LONG_S
 from tests.suites.features.subcommands import subcommand
 from tests.suites.features.tried import TRIED, Test, tries
 from tests.suites.fork_server import LAUNCHER
-from tests.suites.integration.http_gateway.callers import Http
+from tests.suites.integration.http_gateway.callers import Http, write_certificate
 from tests.suites.integration.replicas import TIMEOUT_S, clean_environment, free_ports, wait_until
 from tests.system.kubernetes.api_server import ApiServer, running_api_server
 
@@ -337,3 +337,15 @@ def test_secrets(run: Program, kubernetes: ApiServer, monkeypatch: pytest.Monkey
     run.in_this_process("sync-secrets --cluster-key here/key --application-key here/app")
     written = Secret(kubernetes.api(), SecretName("here", "app")).get("key")
     assert written == application_key_text(key).encode()
+
+
+def test_sign_in_with_a_self_signed_certificate(run: Program) -> None:
+    certificate = run.directory / "tls.pem"
+    write_certificate(certificate)
+    with gateway(run, "http --tls-certificate-file tls.pem --tls-key-file tls.pem") as http:
+        sign_in = f"access sign-in --url https://127.0.0.1:{http.port} --token-file token"
+        refusal = run(sign_in, status=1)
+        assert "set SSL_CERT_FILE" in refusal and "start the gateway" not in refusal
+
+        run.environment["SSL_CERT_FILE"] = str(certificate)
+        assert "/#code=" in run(sign_in)
