@@ -1,7 +1,7 @@
 """Detects state machines that depend on the iteration order of a set, or on `hash`.
 
 A simulation can't detect this: its replicas run in one process, and so share one hash seed. This
-module executes the same random commands in two new processes, with different hash seeds.
+module executes the same random commands in new processes, with different hash seeds.
 """
 
 from __future__ import annotations
@@ -9,65 +9,109 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+from collections.abc import Sequence
+from itertools import zip_longest
 from random import Random
-from typing import Final
+from typing import Final, NamedTuple, TextIO
 
-import click
-
-from raftudp.errors import ConfigurationError, MachineError
+from raftudp.errors import MachineError
 from raftudp.operations.local.replica_processes import import_path_options
 from raftudp.server.runtime.stopping.parent_death_signal import PARENT_VARIABLE, kill_with_parent
 from raftudp.simulation.servers.tested_machine import find_tested_machine
 
 COMMANDS: Final = 300
-HASH_SEEDS: Final = ("1", "2")
+FIRST_SEED: Final = "1"
+OTHER_SEEDS: Final = ("2", "3", "4", "5", "6")
+"""Two seeds in all miss the order of two words in four of ten cases, and six in one of fifty."""
+_SORT_SETS: Final = "Sort each set before you iterate over it, and don't use hash()."
+_NO_CLOCK: Final = (
+    "They have the same hash seed, so look for the clock or random numbers. Let the client choose"
+    " such values, and send them in the command."
+)
+
+
+class _Step(NamedTuple):
+    """One command that a process has executed."""
+
+    command_hex: str
+    text: str
+    """The command, its result, and the state after it."""
 
 
 def hash_order_problem(name: str) -> str | None:
-    """Run the state machine `name` (MODULE:CLASS) in two processes with different hash seeds.
-    Returns a message about the first difference, or None if they agree.
+    """Run the state machine `name` (MODULE:CLASS) in processes with different hash seeds. Returns a
+    message about the first difference, or None if they agree.
     """
-    first, second = (_lines(name, hash_seed) for hash_seed in HASH_SEEDS)
-    for one, other in zip(first, second, strict=False):
-        if one != other:
-            return (
-                f"{name} differs between two processes that execute the same"
-                f" commands. Sort each set before you iterate over it, and don't use hash().\n"
-                f"  with PYTHONHASHSEED={HASH_SEEDS[0]}: {one}\n"
-                f"  with PYTHONHASHSEED={HASH_SEEDS[1]}: {other}"
-            )
+    first = _steps(name, FIRST_SEED, ())
+    # The other processes get these commands, because `random_command` may iterate over a set too.
+    commands = [step.command_hex for step in first]
+
+    for seed in OTHER_SEEDS:
+        if difference := _difference(first, _steps(name, seed, commands)):
+            if repeated := _difference(first, _steps(name, FIRST_SEED, commands)):
+                return _message(name, _NO_CLOCK, FIRST_SEED, repeated)
+            return _message(name, _SORT_SETS, seed, difference)
     return None
 
 
-def _lines(name: str, hash_seed: str) -> list[str]:
-    """Run the random commands in a new process with this hash seed, and return its output lines."""
+def _difference(first: Sequence[_Step], second: Sequence[_Step]) -> tuple[str, str] | None:
+    failed = _Step("", "the process has failed")
+    for one, other in zip_longest(first, second, fillvalue=failed):
+        if one != other:
+            return one.text, other.text
+    return None
+
+
+def _message(name: str, advice: str, second_seed: str, difference: tuple[str, str]) -> str:
+    one, other = difference
+    return (
+        f"{name} differs between two processes that execute the same commands. {advice}\n"
+        f"  with PYTHONHASHSEED={FIRST_SEED}: {one}\n"
+        f"  with PYTHONHASHSEED={second_seed}: {other}"
+    )
+
+
+def _steps(name: str, hash_seed: str, commands_hex: Sequence[str]) -> list[_Step]:
+    """Execute the commands in a new process with this hash seed. If there are none, that process
+    draws random ones.
+    """
     command = [*import_path_options(), "-m", "raftudp.cli.hash_order", name]
     ended = subprocess.run(  # noqa: S603 (our own program)
         [sys.executable, *command],
         env={**os.environ, "PYTHONHASHSEED": hash_seed, PARENT_VARIABLE: str(os.getpid())},
-        capture_output=True,
+        input="".join(f"{one}\n" for one in commands_hex),
+        stdout=subprocess.PIPE,
+        stderr=subprocess.DEVNULL,
         text=True,
         check=False,
     )
-    return [*ended.stdout.splitlines(), *ended.stderr.splitlines()[-1:]]
+    lines = (line.partition("\t") for line in ended.stdout.splitlines())
+    return [_Step(command_hex, text) for command_hex, tab, text in lines if tab]
 
 
-def main(name: str) -> None:
-    """Run random commands on the state machine `name`, and print each command with its answer and
-    the resulting state.
+def main(name: str, output: TextIO) -> None:
+    """Execute the commands from standard input, or else random ones, on the state machine `name`.
+    Write one line for each to `output`.
     """
+    commands = [bytes.fromhex(line) for line in sys.stdin]
     machine = find_tested_machine(name)
-    random = Random(0)  # noqa: S311 (the same commands in both processes)
+    if not commands:
+        random = Random(0)  # noqa: S311 (the same commands in each run)
+        commands = [machine.random_command(random) for _ in range(COMMANDS)]
+
     runner = machine.in_use()
-    for _ in range(COMMANDS):
-        command = machine.random_command(random)
-        answer = runner.apply(command)
-        click.echo(f"{command!r} gives {answer.data!r}, then save {b''.join(runner.save())!r}")
+    for command in commands:
+        try:
+            answer = runner.apply(command)
+            result = f"gives {answer.data!r}, then save {b''.join(runner.save())!r}"
+        except MachineError:  # `try_machine` reports it, if it happens with each seed
+            result = "makes the state machine fail"
+        output.write(f"{command.hex()}\t{command!r} {result}\n")
 
 
 if __name__ == "__main__":
     kill_with_parent()
-    try:
-        main(sys.argv[1])
-    except (ConfigurationError, MachineError) as error:
-        sys.exit(str(error))
+    with os.fdopen(os.dup(sys.stdout.fileno()), "w") as results:
+        # What the class itself prints or logs is not compared, because it may have the time.
+        os.dup2(sys.stderr.fileno(), sys.stdout.fileno())
+        main(sys.argv[1], results)

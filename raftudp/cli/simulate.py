@@ -10,6 +10,7 @@ import sys
 import time
 from collections.abc import Mapping
 from concurrent.futures.process import BrokenProcessPool
+from contextlib import suppress
 from pathlib import Path
 
 import click
@@ -38,7 +39,7 @@ from raftudp.simulation.runner import (
 from raftudp.simulation.schedules.scenes import BUG_SCENES, SCENES, Scene
 from raftudp.simulation.servers.tested_machine import find_tested_machine
 from raftudp.simulation.settings import FAULTS, Settings
-from raftudp.simulation.state_machines.machine_trial import MISTAKES, try_machine
+from raftudp.simulation.state_machines.machine_trial import MISTAKES, read_problem, try_machine
 from raftudp.simulation.trace_lines import line
 from raftudp.simulation.world import World
 from raftudp.timeline.scene_text import scene_lines, wrap_lines
@@ -261,6 +262,11 @@ def _check_machine(name: str, others: Mapping[str, object]) -> None:
     except Violation as violation:
         click.echo(str(violation), err=True)
         sys.exit(RunFailure.VIOLATION)
+
+    # If `random_query` itself raises an error, the simulation reports that with its own status.
+    with suppress(Exception):
+        if problem := read_problem(machine):
+            click.echo(f"Warning: {problem}", err=True)
 
 
 def _require_one(options: Mapping[str, object]) -> None:

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from raftudp.cli.hash_order import hash_order_problem
 from raftudp.cli.simulate import simulate
 from raftudp.client.requests import AskMachine
 from raftudp.client.results import Replied
@@ -18,7 +19,7 @@ from raftudp.simulation.clients.clients import Done
 from raftudp.simulation.servers.tested_machine import find_tested_machine
 from raftudp.simulation.settings import Settings
 from raftudp.simulation.state_machines.machine_replay import MachineReplay
-from raftudp.simulation.state_machines.machine_trial import try_machine
+from raftudp.simulation.state_machines.machine_trial import read_problem, try_machine
 from raftudp.simulation.world import World
 from tests.command_runner import CommandRunner
 from tests.simulation.counter_machine import Counter
@@ -233,15 +234,105 @@ class Words(Counter):
 """
 
 
-def test_the_order_of_a_set_is_found(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """It is the same on all simulated replicas, so this needs several processes."""
-    (tmp_path / "words.py").write_text(SET)
+LOGS = """
+import logging, time
+from tests.simulation.counter_machine import Counter
+
+class Words(Counter):
+    def apply(self, command):
+        print(time.time_ns())
+        logging.warning("%d", time.time_ns())
+        return super().apply(command)
+
+    @staticmethod
+    def random_command(random):
+        return random.choice(list({b"1", b"2", b"3", b"4", b"5"}))
+"""
+CLOCK = """
+import time
+from tests.simulation.counter_machine import Counter
+
+class Words(Counter):
+    def apply(self, command): return b"%d" % time.time_ns()
+"""
+TWO_WORDS = """
+import os
+from tests.simulation.counter_machine import Counter
+
+class Words(Counter):
+    def save(self): return b"b a" if os.environ["PYTHONHASHSEED"] == "6" else b"a b"
+    def load(self, data): pass
+"""
+"""It stands for a set whose order is the same with most hash seeds."""
+
+
+@pytest.fixture
+def words(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """The file of the class `words:Words`."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(sys, "path", list(sys.path))
     monkeypatch.setenv("PYTHONPATH", str(Path(__file__).parents[2]))
+    return tmp_path / "words.py"
+
+
+def test_the_order_of_a_set_is_found(words: Path) -> None:
+    """It is the same on all simulated replicas, so this needs several processes."""
+    words.write_text(SET)
     ended = CommandRunner().invoke(simulate, ["--machine", "words:Words", "--seeds", "1"])
     assert ended.exit_code == 1
     assert "words:Words differs between two processes" in ended.stderr
+
+
+def test_a_rare_order_is_found(words: Path) -> None:
+    words.write_text(TWO_WORDS)
+    assert "Sort each set" in hash_order_problem("words:Words")
+
+
+def test_a_failure_with_one_hash_seed_is_found(words: Path) -> None:
+    words.write_text(f"{LOGS}\nimport os\nassert os.environ['PYTHONHASHSEED'] != '2'")
+    assert "PYTHONHASHSEED=2: the process has failed" in hash_order_problem("words:Words")
+
+
+def test_the_clock_is_not_taken_for_a_set(words: Path) -> None:
+    words.write_text(CLOCK)
+    problem = hash_order_problem("words:Words")
+    assert "the clock or random numbers" in problem and "Sort" not in problem
+
+
+def test_only_results_and_states_are_compared(words: Path) -> None:
+    """The class logs the time, and draws its commands from a set."""
+    words.write_text(LOGS)
+    assert hash_order_problem("words:Words") is None
+
+
+class ReadRaises(Counter):
+    def read(self, query: bytes) -> bytes:
+        if self.total > 100:
+            raise KeyError(query)
+        return b""
+
+
+class ReadsText(Counter):
+    def read(self, query: bytes) -> bytes:
+        return query.decode()
+
+
+@pytest.mark.parametrize(
+    ("machine", "told"), [(ReadRaises, "raised KeyError"), (ReadsText, "returned str")]
+)
+def test_a_failing_read_gives_one_warning(
+    machine: type, told: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("raftudp.cli.simulate.hash_order_problem", lambda _: None)
+    options = [f"--machine={__name__}:{machine.__name__}", "--seeds=1", "--seconds=1", "--jobs=1"]
+    ended = CommandRunner().invoke(simulate, options)
+
+    assert ended.exit_code == 0
+    assert ended.stderr.count(f"Warning: {machine.__name__}.read(") == 1 and told in ended.stderr
+
+
+def test_a_correct_read_gives_no_warning() -> None:
+    assert read_problem(find_tested_machine(f"{__name__}:Counter")) is None
 
 
 def test_a_machine_needs_commands_for_tests(

@@ -80,9 +80,7 @@ class MachineReplay:
 
     def _failure(self) -> str:
         assert self._error is not None, "the runner reported it"
-        if str(self._error).startswith(WRONG_RESULT):
-            return str(self._error)
-        return f"raised {explained(self._error)}. Raise Rejected if the command is wrong"
+        return failure_text(self._error, "command")
 
     def _check_query(self, index: int, query: bytes, replied: Replied) -> None:
         answer = self._runner.read(query)
@@ -122,6 +120,13 @@ class MachineReplay:
                 f"{self._name} saves another state after it loaded one:"
                 f" {first_difference(self._state, again)}",
             )
+
+
+def failure_text(error: Exception, argument: str) -> str:
+    """Say how `apply` or `read` has failed. `argument` is "command" or "query"."""
+    if str(error).startswith(WRONG_RESULT):
+        return str(error)
+    return f"raised {explained(error)}. Raise Rejected if the {argument} is wrong"
 
 
 def _asked(done: Sequence[Done]) -> Iterator[tuple[int, bytes, Replied]]:

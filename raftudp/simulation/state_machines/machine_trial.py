@@ -9,11 +9,12 @@ from __future__ import annotations
 from random import Random
 from typing import Final
 
+from raftudp.core.store.commands import CallStatus
 from raftudp.core.store.user_machine.runner import MachineRunner
 from raftudp.errors import MachineError
 from raftudp.simulation.checks.violations import Violation, first_difference
 from raftudp.simulation.servers.tested_machine import TestedMachine
-from raftudp.simulation.state_machines.machine_replay import MachineReplay
+from raftudp.simulation.state_machines.machine_replay import MachineReplay, failure_text
 
 COMMANDS: Final = 300
 MISTAKES: Final = frozenset(
@@ -43,6 +44,24 @@ def try_machine(machine: TestedMachine) -> None:
         _compare(one, loaded, after, "save and load", "an object that loaded the saved state")
     except MachineError as error:
         raise Violation("machine", str(error)) from error
+
+
+def read_problem(machine: TestedMachine) -> str | None:
+    """Return a message about the first random query for which `read` fails, or None. This is no
+    violation, because the replicas stay equal, and some classes raise an error on purpose.
+    """
+    if machine.random_query is None:
+        return None
+
+    errors: list[Exception] = []
+    runner = machine.in_use(lambda _method, error: errors.append(error))
+    random = Random(0)
+    for _ in range(COMMANDS):
+        query = machine.random_query(random)
+        if runner.read(query).status is CallStatus.FAILED:
+            return f"{runner.latest.name}.read({query!r}) {failure_text(errors[-1], 'query')}"
+        runner.apply(machine.random_command(random))
+    return None
 
 
 def _compare(
