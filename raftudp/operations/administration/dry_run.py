@@ -49,7 +49,10 @@ def would_change(
     with suppress(StopIteration):
         step = next(procedure)
         while isinstance(step, FetchPresent):
-            step = procedure.send(present.fetch())
+            fetched = present.fetch()
+            if fetched is not None:
+                steps.check_machine(fetched)
+            step = procedure.send(fetched)
         if isinstance(step, AskToReplace):
             present.check_place(step.present, is_resumed=is_pending)
         return True

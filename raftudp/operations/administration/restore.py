@@ -101,6 +101,10 @@ _FINISH: Final = "To finish the restore, run the same command again."
 _NOT_PENDING: Final = "There is no interrupted restore. To begin a new one, leave out --resume."
 _STATES: Final = {
     RestoreStage.UNCHANGED: "Nothing was changed.",
+    RestoreStage.OTHER_MACHINE: (
+        "Nothing was changed, except that the replicas' version of the state machine may now be in"
+        " force. Keep their code, because older code may no longer start."
+    ),
     RestoreStage.BEGINNING: f"The cluster has its earlier data, and may refuse requests. {_FINISH}",
     RestoreStage.READ_ONLY: f"The cluster has its earlier data, and refuses writes. {_FINISH}",
     RestoreStage.CLOSED: f"The cluster has no data yet, and refuses reads and writes. {_FINISH}",

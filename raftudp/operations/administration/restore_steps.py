@@ -29,6 +29,7 @@ from raftudp.operations.administration.restore_blocks import (
 from raftudp.operations.administration.restore_plan import RestorePlan, RestorePlanner
 
 KEYS_ONLY: Final = "To restore only the keys, add this to the same command:\n--keys-only"
+_OTHER_MACHINE: Final = "the cluster uses another class or version"
 
 
 class FetchPresent(NamedTuple):
@@ -80,6 +81,10 @@ class RestoreStage(Enum):
     """How far a restore has progressed in the cluster, as far as the `restore` command knows."""
 
     UNCHANGED = auto()
+    OTHER_MACHINE = auto()
+    """The cluster has refused the backup's state machine. Like a call, the attempt may have put the
+    replicas' own version in force.
+    """
     BEGINNING = auto()
     """`BeginRestore` is being sent, and it is not known whether the cluster has executed it."""
     READ_ONLY = auto()
@@ -256,7 +261,9 @@ class RestoreSteps:
             return True
         self.stage = before
         if outcome is Outcome.WRONG_MACHINE:
-            raise self._wrong_machine("the cluster uses another class or version")
+            if before is RestoreStage.UNCHANGED:
+                self.stage = RestoreStage.OTHER_MACHINE
+            raise self._wrong_machine(_OTHER_MACHINE)
         return False
 
     def _load(self) -> Procedure[None]:
@@ -317,10 +324,22 @@ class RestoreSteps:
             " restore."
         )
 
+    def check_machine(self, present: CheckedBackup) -> None:
+        """Raise BackupError if the cluster's state machine is another class than the backup's, or a
+        newer version. `BeginRestore` would then be refused, so only a dry run needs this check.
+        """
+        name = self._command.machine
+        in_force = present.facts
+        if not (name and in_force.machine):
+            return
+
+        if in_force.machine != name or in_force.machine_version > self._command.machine_version:
+            raise self._wrong_machine(_OTHER_MACHINE)
+
     def _wrong_machine(self, why: str) -> BackupError:
         name = self._command.machine
         version = self._command.machine_version
         return BackupError(
             f"The state machine {name}, version {version}, was not restored: {why}. Restore it into"
-            f" replicas with the same version. {KEYS_ONLY}"
+            f" a new cluster whose replicas run that version. {KEYS_ONLY}"
         )

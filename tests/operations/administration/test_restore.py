@@ -330,6 +330,26 @@ def test_no_key_is_replaced_if_the_state_machine_is_not(with_machine: Path, comm
     run_restore(with_machine, target, Asked(), keys_only=True)
 
 
+@pytest.mark.parametrize("in_force", [BANK._replace(version=2), BANK._replace(name="Shop")])
+def test_a_dry_run_refuses_another_machine(with_machine: Path, in_force: MachineSlice) -> None:
+    target = Target([OTHER])
+    target.machine = in_force
+    with pytest.raises(BackupError, match="Bank, version 1, was not restored"):
+        run_restore(with_machine, target, is_dry=True)
+
+    assert run_restore(with_machine, target, is_dry=True, keys_only=True).is_changed
+    target.machine = BANK._replace(data=b"others")
+    assert run_restore(with_machine, target, is_dry=True).is_changed
+
+
+def test_a_refusal_says_that_the_version_may_be_in_force(with_machine: Path) -> None:
+    """The client activates the replicas' version before it sends `BeginRestore`."""
+    target = Target([OTHER])
+    target.before[BeginRestore] = Outcome.WRONG_MACHINE
+    with pytest.raises(BackupError, match=r"may now be in force.* into a new cluster"):
+        run_restore(with_machine, target, Asked())
+
+
 def test_replicas_without_the_class_get_nothing(with_machine: Path) -> None:
     """The error says how to restore only the keys."""
     target = Target()
