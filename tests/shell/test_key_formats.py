@@ -155,6 +155,30 @@ def test_a_file_is_read_as_it_was_meant_or_with_a_warning(
     assert all(line.startswith(f"Warning: {warning}") for line in found.warnings)
 
 
+@pytest.mark.parametrize(
+    ("value", "warnings"),
+    [
+        (r"https\://example.com", ["the backslashes"]),
+        (r"M\u00fcller", ["the backslashes"]),
+        (r"Secret\!23", ["the backslashes"]),
+        (r"C\:\\temp", ["the backslashes"]),
+        (r"$HOME/My\ Files", ["the backslashes", "the value is stored as it is written"]),
+        (r"HOST\NAME", []),
+        (r"^(a|b)\.example\.com$", []),
+        (r"C:\$Recycle.Bin\uface", []),
+        (r"-Dhome=C:\temp\ -Dx", []),
+        (r"\\host\$share", []),
+        (r"a\\:b", []),
+    ],
+)
+def test_an_unquoted_value_keeps_its_backslashes(value: str, warnings: list[str]) -> None:
+    found = read(f"A={value}\n")
+
+    assert found.values == encoded({"A": value})
+    for line, warning in zip(found.warnings, warnings, strict=True):
+        assert line.startswith(f"Warning: 'A': {warning}")
+
+
 def test_an_env_file_of_version_0_4_is_read_as_before() -> None:
     """That version wrote escape sequences in double quotes."""
     lines = (

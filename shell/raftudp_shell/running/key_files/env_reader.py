@@ -57,7 +57,12 @@ _ESCAPE = re.compile(
 )
 _BACKSLASH_AND_NEXT = re.compile(r"\\(.)", re.DOTALL)
 _WINDOWS_PATH = re.compile(r"(?:[A-Za-z]:|\.\.?|%\w+%|\\\\[\w.-]+)\\(?!\\)")
+_DRIVE = re.compile(r"\b[A-Za-z]:\\")
 _VARIABLE = re.compile(r"\$(?:[{(]|[A-Z_]{2})")
+_FOREIGN_ESCAPE = re.compile(r"""\\(?:[ !"#$&',:;<=>`]|u[\da-fA-F]{4})""")
+"""Matches an escape of a `.properties` file or of a shell. Those that are usual in a regular
+expression or a name, such as `\\.` and `\\N`, are left out.
+"""
 
 _NO_ENTRY: Final = "NAME=VALUE is expected. A value with several lines needs quotes"
 _NO_VALUE: Final = "left out, because the line has no = and no value."
@@ -71,6 +76,10 @@ _PATH_WITH_ESCAPES: Final = (
     " pattern, put it in single quotes."
 )
 _NOT_REPLACED: Final = "the value is stored as it is written: $NAME and $(...) are not replaced."
+_KEPT_BACKSLASHES: Final = (
+    "the backslashes are stored too. If they are escapes of a shell or of a .properties file, write"
+    " the value without them."
+)
 _BASH_QUOTES: Final = "$'...' of bash is stored as it is written. Use double quotes in its place."
 
 
@@ -105,7 +114,7 @@ def read_env(
         name = found[1]
         try:
             name = _name_of(name)
-            value, end, problem = _value_at(text, found.end())
+            value, end, problems = _value_at(text, found.end())
             add(bytes_of(name), bytes_of(value))
         except ValueError as error:
             raise ValueError(f"line {window.line()}, key {shown_name(name)}: {error}") from None
@@ -113,7 +122,7 @@ def read_env(
         _end_entry(window, end)
         has_keys = True
         alone.pop(name, None)
-        if problem:
+        for problem in problems:
             warnings.add(problem, name)
 
     if alone and not has_keys:  # a list of words is no .env file
@@ -153,25 +162,23 @@ def _name_of(word: str) -> str:
     return word[1:-1] if word.startswith("'") else word
 
 
-def _value_at(text: str, start: int) -> tuple[str, int, str]:
-    """Parse the value at index `start`. Returns the value, the index of its end, and a warning (''
-    if there is none).
-    """
+def _value_at(text: str, start: int) -> tuple[str, int, list[str]]:
+    """Parse the value at index `start`. Returns the value, the index of its end, and warnings."""
     if value := _SIMPLE_VALUE.match(text, start):
-        return value[0].strip(" \t"), value.end(), ""
+        return value[0].strip(" \t"), value.end(), []
     # The exact text comes first, so that 'C:\temp\' ends at its second quote, as in a shell.
     if value := _IN_SINGLE_QUOTES.match(text, start):
-        return value[1][1:-1], value.end(), ""
+        return value[1][1:-1], value.end(), []
     if value := _IN_DOUBLE_QUOTES.match(text, start):
         inner = value[1][1:-1]
-        return _in_double_quotes(inner), value.end(), _double_quotes_problem(inner)
+        return _in_double_quotes(inner), value.end(), _double_quotes_problems(inner)
     if value := _WITH_ESCAPED_QUOTE.match(text, start):
-        return re.sub(r"\\([\\'])", r"\1", value[1][1:-1]), value.end(), ""
+        return re.sub(r"\\([\\'])", r"\1", value[1][1:-1]), value.end(), []
     if value := _WITH_JOINED_QUOTE.match(text, start):
         joined = _JOINED_PART.sub(lambda part: "'" if part[1] is None else part[1], value[1])
-        return joined, value.end(), ""
+        return joined, value.end(), []
     if value := _IN_BACKTICKS.match(text, start):
-        return value[1][1:-1], value.end(), _BACKTICKS
+        return value[1][1:-1], value.end(), [_BACKTICKS]
     if quote := _BEGINS_WITH_QUOTE.match(text, start):
         advice = ". Put a path that ends in a backslash in single quotes"
         is_path = _rest_of_line(text, start).rstrip().endswith('\\"')
@@ -181,14 +188,14 @@ def _value_at(text: str, start: int) -> tuple[str, int, str]:
     return _plain_value_at(text, start)
 
 
-def _plain_value_at(text: str, start: int) -> tuple[str, int, str]:
-    """Parse an unquoted value. Returns the value, the index of its end, and a warning or ''.
+def _plain_value_at(text: str, start: int) -> tuple[str, int, list[str]]:
+    """Parse an unquoted value. Returns the value, the index of its end, and warnings.
 
     Shells and systemd continue a value after a backslash at the end of the line. python-dotenv and
     Node don't, so `DIR=C:\\temp\\` is usual in their files.
     """
     parts: list[str] = []
-    problem = ""
+    problems: list[str] = []
     while True:
         line = _rest_of_line(text, start)
         end = start + len(line)
@@ -199,15 +206,29 @@ def _plain_value_at(text: str, start: int) -> tuple[str, int, str]:
 
         is_indented = following[0] in " \t"
         if _NAME.match(following) and not is_indented and not line.endswith((" \\", "\t\\")):
-            problem = _LAST_BACKSLASH
+            problems.append(_LAST_BACKSLASH)
             break
         parts.append(line[:-1])
         start = end + 1
 
     value = "".join([*parts, part]).strip(" \t")
     if value.startswith("$'") and value.endswith("'"):
-        problem = _BASH_QUOTES
-    return value, end, problem or (_NOT_REPLACED if _VARIABLE.search(value) else "")
+        return value, end, [_BASH_QUOTES]
+
+    if _has_foreign_escape(value):
+        problems.append(_KEPT_BACKSLASHES)
+    if _VARIABLE.search(value):
+        problems.append(_NOT_REPLACED)
+    return value, end, problems
+
+
+def _has_foreign_escape(value: str) -> bool:
+    """Whether an unquoted value has an escape of another format, and is no path of Windows."""
+    if _WINDOWS_PATH.match(value) or _DRIVE.search(value):
+        return False
+
+    without_pairs = value.replace("\\\\", "")
+    return _FOREIGN_ESCAPE.search(without_pairs) is not None
 
 
 def _in_double_quotes(inner: str) -> str:
@@ -217,12 +238,12 @@ def _in_double_quotes(inner: str) -> str:
     return _ESCAPE.sub(lambda match: match[1] or ("" if match[2] else unescaped(match[0])), inner)
 
 
-def _double_quotes_problem(inner: str) -> str:
+def _double_quotes_problems(inner: str) -> list[str]:
     """Return a warning if a double-quoted value looks like a path or pattern whose backslashes are
-    read as escapes, or has a variable that is not replaced. Otherwise return ''.
+    read as escapes, or has a variable that is not replaced.
     """
     escaped = set(_BACKSLASH_AND_NEXT.findall(inner))
     has_unknown = bool(escaped - set("nrtxuU\"'\\$`\n"))
     if escaped & set("nrt") and (has_unknown or _WINDOWS_PATH.match(inner)):
-        return _PATH_WITH_ESCAPES
-    return _NOT_REPLACED if _VARIABLE.search(_BACKSLASH_AND_NEXT.sub("", inner)) else ""
+        return [_PATH_WITH_ESCAPES]
+    return [_NOT_REPLACED] if _VARIABLE.search(_BACKSLASH_AND_NEXT.sub("", inner)) else []
