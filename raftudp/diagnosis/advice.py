@@ -6,6 +6,7 @@
 
 from __future__ import annotations
 
+from raftudp.common.python_advice import REPEAT_CALL
 from raftudp.diagnosis import commands
 from raftudp.diagnosis.commands import CommandLine, Subject
 from raftudp.diagnosis.failed_request import Condition
@@ -562,6 +563,11 @@ START_EMPTY = Case(
     "",
     purpose="To start {servers[0]}",
     command=lambda it: commands.serve_command(it.site.servers, it.servers[0], it.site.places),
+)
+START_EMPTY_WITH_MACHINE = START_EMPTY._replace(
+    command=lambda it: commands.serve_command(
+        it.site.servers, it.servers[0], it.site.places, has_machine=True
+    ),
 )
 _AS_BEFORE = "Start {servers} again in the same way as before"
 START_IN_MEMORY = Case("", _AS_BEFORE + ".")
@@ -1226,9 +1232,7 @@ ERROR_UP_SILENT = Case(
     "no-answer",
     "no server answered (asked {asked}): `raftudp up` has ended or was started again, or its"
     " replicas are stopped.",
-    "What to do: start it with the same options as before, and repeat the call. The client"
-    " continues with a new cluster when its `with` blocks for locks, leases and `present` have"
-    " ended",
+    f"What to do: start it with the same options as before, and {REPEAT_CALL}",
 )
 ERROR_ONE_OF_UP_SILENT = Case(
     "no-answer", "{asked} did not answer. 'status' in the shell of `raftudp up` shows why"

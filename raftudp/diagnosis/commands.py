@@ -45,6 +45,7 @@ UNKNOWN_BACKUP: Final = "BACKUP"
 UNKNOWN_SAVED: Final = "SAVED"
 UNKNOWN_CLUSTER: Final = "CLUSTER-ID"
 UNKNOWN_ADDRESS: Final = "HOST:PORT"
+UNKNOWN_MACHINE: Final = "MODULE:CLASS"
 ANOTHER_TERMINAL: Final = "in another terminal (keep this shell open)"
 DEFAULT_NAMESPACE: Final = "default"
 """The default namespace of `kubectl`, which advised commands leave out."""
@@ -273,13 +274,23 @@ def cancel_restore(it: Subject) -> CommandLine:
     return _command("restore", *it.site, ["--cancel"])
 
 
-def serve_command(servers: NamedAddresses, name: str, places: Places) -> CommandLine:
-    """Build the `raftudp serve` command for the server `name`, which need not be in `servers`."""
+def serve_command(
+    servers: NamedAddresses, name: str, places: Places, *, has_machine: bool = False
+) -> CommandLine:
+    """Build the `raftudp serve` command for the server `name`, which need not be in `servers`.
+    `has_machine` says that the other replicas run a user's state machine.
+    """
     address = dict(servers).get(name, UNKNOWN_ADDRESS)
     listed = {**dict(servers), name: address}
     words = ["raftudp", "serve", "--name", name, "--listen", address]
     words += ["--servers", _named(list(listed.items()))]
-    command = _line([*words, *_files(places)])
+    words += _files(places)
+
+    if has_machine:
+        command = _line([*words, "--machine", UNKNOWN_MACHINE])
+        command = _noted(command, UNKNOWN_MACHINE, "the state machine of the other replicas")
+    else:
+        command = _line(words)
     return command if name in dict(servers) else _noted(command, UNKNOWN_ADDRESS, "its address")
 
 

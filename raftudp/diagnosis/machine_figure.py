@@ -1,13 +1,15 @@
-"""How an empty server reports which user-defined state machine it is configured to run."""
+"""How a server reports that it runs a user's state machine, and an empty server which one."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final
 
 from raftudp.core.store.commands import UseMachine
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer
 from raftudp.limits import STATUS_TEXT_BYTES_MAXIMUM
 
+HAS_MACHINE: Final = "has_machine"
 _PREFIX: Final = "machine:"
 
 
@@ -23,3 +25,8 @@ def runs_other_machine(answer: DiagnosisAnswer, machine: UseMachine) -> bool:
     """Whether a server reports that it does not run `machine`. Earlier versions report nothing."""
     told = {name: value for name, value in answer.figures if name.startswith(_PREFIX)}
     return bool(told) and told != machine_figure(machine)
+
+
+def any_has_machine(answers: Iterable[DiagnosisAnswer]) -> bool:
+    """Whether one of these servers reports that it was started with `--machine`."""
+    return any(figure.name == HAS_MACHINE for answer in answers for figure in answer.figures)

@@ -10,6 +10,7 @@ from raftudp.diagnosis import advice
 from raftudp.diagnosis.commands import start_command
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Case, Finding
+from raftudp.diagnosis.machine_figure import any_has_machine
 from raftudp.diagnosis.voters import Voters
 
 
@@ -135,7 +136,10 @@ def _add_how_to_start(check: Finding, evidence: Evidence, names: Sequence[str]) 
     if may_start_empty and are_all_names_known:
         # The replica must listen where the members expect it. This client may use another name.
         servers = [(name, evidence.members.get(name, at)) for name, at in site.servers]
-        return check.then(advice.START_EMPTY.found(site._replace(servers=servers), names))
+        case = advice.START_EMPTY
+        if any_has_machine(evidence.diagnoses.values()):
+            case = advice.START_EMPTY_WITH_MACHINE
+        return check.then(case.found(site._replace(servers=servers), names))
 
     if evidence.newest:
         return advice.START_IN_MEMORY.found(site, names).then(check)

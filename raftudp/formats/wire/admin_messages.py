@@ -52,6 +52,7 @@ class DiagnosisAnswer(NamedTuple):
     #   of the leader.
     # `machine_stopped_at`: that of a command for which it has not enough memory; then there is also
     #   `class:` with its name.
+    # `has_machine`: 1 if the server runs a user's own state machine.
     # `request_wait_us`: the longest wait of a request for its turn in the last 10 to 20 s.
     # `dropped_ago_us`: since a request was dropped or refused for overload, for 10 s after that.
     # `datagram_bytes`: the size of datagrams on the narrowest path to another replica.

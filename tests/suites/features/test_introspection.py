@@ -10,8 +10,11 @@ from collections.abc import Iterator
 from typing import Any
 from unittest import mock
 
+import pytest
+
 import raftudp
 from raftudp import AsyncClient, Client, LocalCluster
+from raftudp_shell.shell import Shell
 from tests.suites.features.both_clients import LONG_S
 from tests.suites.integration.replicas import TIMEOUT_S
 
@@ -87,3 +90,14 @@ def test_the_objects_in_each_state() -> None:
         second = AsyncClient(cluster.addresses, key_file=cluster.key_file, timeout=TIMEOUT_S)
         asyncio.run(use_async(second))
     inspect_all([*seen, cluster])
+
+
+def test_the_advice_to_start_a_replica_names_the_state_machine(
+    other: Client, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """The replica of these tests runs one."""
+    Shell(other).onecmd("member add new")
+
+    told = capsys.readouterr().err
+    assert "state machine in place of MODULE:CLASS" in told
+    assert told.endswith(" --machine MODULE:CLASS\n")

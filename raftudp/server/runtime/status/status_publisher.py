@@ -14,7 +14,7 @@ from raftudp.diagnosis.backup_reports import last_backup_s, report_key
 from raftudp.diagnosis.commands import NO_SITE, Site
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.level_figure import level_figure
-from raftudp.diagnosis.machine_figure import machine_figure
+from raftudp.diagnosis.machine_figure import HAS_MACHINE, machine_figure
 from raftudp.diagnosis.path_figures import lasting_loss_figure, path_figures
 from raftudp.diagnosis.stopped_machine import StoppedMachine
 from raftudp.diagnosis.wait_figures import (
@@ -289,6 +289,8 @@ class StatusPublisher:
             "request_wait_us": load.wait_us,
             **rare,
             **({} if stopped is None else stopped.figures()),
+            # A full answer drops its last figures, and this one matters least.
+            **({} if store.own_machine.latest is None else {HAS_MACHINE: 1}),
         }
 
     def _check_disk(self, now_us: int) -> dict[str, int]:

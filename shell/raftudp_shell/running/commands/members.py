@@ -16,6 +16,7 @@ from raftudp.core.consensus.vocabulary import Member
 from raftudp.diagnosis.advice import START_BESIDE_UP, START_WITH_DISK, WOULD_BE_FEW
 from raftudp.diagnosis.commands import (
     UNKNOWN_ADDRESS,
+    UNKNOWN_MACHINE,
     CommandLine,
     kubectl_command,
     serve_command,
@@ -23,6 +24,7 @@ from raftudp.diagnosis.commands import (
 )
 from raftudp.diagnosis.environment import is_started_by_up
 from raftudp.diagnosis.evidence import Evidence
+from raftudp.diagnosis.machine_figure import any_has_machine
 from raftudp.diagnosis.voters import SAFE_MEMBERS, tolerated_failures
 from raftudp.errors import NotDone
 from raftudp.formats.wire.client_messages import StatusAnswer
@@ -215,8 +217,12 @@ def _start_advice(context: CommandContext, best: StatusAnswer, name: str, runnin
     has_directory = best.durability == "disk" and command.program == "raftudp"
     if has_directory and best.membership.member(name) is not None:
         return f". {START_WITH_DISK.found(servers=[name])}"
-    is_complete = not command.note
-    where = "" if is_complete else f", with its address in place of {UNKNOWN_ADDRESS}"
+
+    where = ""
+    if UNKNOWN_ADDRESS in command.note:
+        where += f", with its address in place of {UNKNOWN_ADDRESS}"
+    if UNKNOWN_MACHINE in command.note:
+        where += f", with the others' state machine in place of {UNKNOWN_MACHINE}"
     disk = ", and with a --data-directory of its own like the other servers"
     return f". To start it{where}{disk if has_directory else ''}:\n{command}"
 
@@ -244,7 +250,11 @@ def _serve_command(context: CommandContext, best: StatusAnswer, name: str) -> Co
     members = {member.name: member.address for member in best.membership.members}
     if name in known:
         members[name] = known[name]
-    return serve_command(list(members.items()), name, context.places)
+
+    informed = [address for server, address in known.items() if server == best.name]
+    diagnoses = context.client.ask_diagnosis(informed)
+    has_machine = any_has_machine(diagnoses.values())
+    return serve_command(list(members.items()), name, context.places, has_machine=has_machine)
 
 
 def _text(members: Sequence[MemberEntry], width: int) -> Table:
