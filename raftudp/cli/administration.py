@@ -22,6 +22,7 @@ from raftudp.common.program import (
     timeout_option,
     together,
 )
+from raftudp.common.python_advice import for_command
 from raftudp.errors import ConfigurationError, RaftudpError
 from raftudp.limits import IDENTIFIER_BYTES
 from raftudp.operations.administration.administrative_command import TIMEOUT_S, Confirm
@@ -106,8 +107,9 @@ def explaining(
     except ConfigurationError as error:
         raise WrongSettings(str(error)) from error
     except (RaftudpError, KeyboardInterrupt) as error:
-        is_broken_off = isinstance(error, KeyboardInterrupt)
-        message = f"interrupted; to continue, run {command} again" if is_broken_off else str(error)
+        message = for_command(str(error))
+        if isinstance(error, KeyboardInterrupt):
+            message = f"interrupted; to continue, run {command} again"
         if as_json:
             click.echo(json.dumps({**dict.fromkeys(fields), "error": message}), err=to_stderr)
         raise click.ClickException(message) from error

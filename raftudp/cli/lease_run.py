@@ -36,6 +36,7 @@ from raftudp.common.program import (
     timeout_option,
     variable,
 )
+from raftudp.common.python_advice import for_command
 from raftudp.common.start import start_collecting
 from raftudp.common.system import IS_LINUX
 from raftudp.errors import ConfigurationError, InvalidRequest, LeaseNotFound, RaftudpError
@@ -123,9 +124,10 @@ def lease_run(
     except (ConfigurationError, InvalidRequest) as error:
         raise WrongSettings(str(error)) from error
     except RaftudpError as error:
+        message = for_command(str(error))
         if as_json:
-            click.echo(json.dumps({"operation": "lease run", "error": str(error)}))
-        click.echo(f"{_NAME}: {error}", err=True)
+            click.echo(json.dumps({"operation": "lease run", "error": message}))
+        click.echo(f"{_NAME}: {message}", err=True)
         sys.exit(FAILED)
 
     sys.exit(status)

@@ -17,7 +17,15 @@ from raftudp.client.calls import LOCK_TTL_S, TIMEOUT_S, TIMEOUT_S_MAXIMUM
 from raftudp.client.locks.held_lock import Held
 from raftudp.client.locks.leader_loop import wait_for
 from raftudp.client.locks.lock_progress import key_of
-from raftudp.common.program import Duration, examples, key_file_option, option, some_servers_option
+from raftudp.common.program import (
+    UNITS,
+    Duration,
+    examples,
+    key_file_option,
+    option,
+    some_servers_option,
+)
+from raftudp.common.python_advice import for_command
 from raftudp.common.system import IS_LINUX
 from raftudp.errors import ConfigurationError, InvalidRequest, LockHeld, RaftudpError
 from raftudp.limits import TTL_MS_MAXIMUM, TTL_MS_MINIMUM
@@ -46,7 +54,8 @@ _LEASE_S_MAXIMUM: Final = TTL_MS_MAXIMUM / 1_000
     default=LOCK_TTL_S,
     type=Duration(TTL_MS_MINIMUM / 1_000, _LEASE_S_MAXIMUM),
     metavar="SECONDS",
-    help="If this machine fails, another one gets the lock within about this time plus 20%.",
+    help="If this machine fails, another one gets the lock within about this time plus 20%."
+    f" {UNITS}",
 )
 @option(
     "--hold",
@@ -63,7 +72,7 @@ _LEASE_S_MAXIMUM: Final = TTL_MS_MAXIMUM / 1_000
     default=0.0,
     type=Duration(0.0, TIMEOUT_S_MAXIMUM),
     metavar="SECONDS",
-    help="How long to wait if another process has the lock.",
+    help=f"How long to wait if another process has the lock. {UNITS}",
 )
 @option(
     "--forever",
@@ -133,9 +142,6 @@ def lock_command(
             sys.exit(HELD_BY_ANOTHER)
         _refuse(error, HELD_BY_ANOTHER)
     except RaftudpError as error:
-        if error.finding is not None and error.finding.cause == "other-cluster":
-            advice = "Check the addresses. If the cluster was replaced, start this command again"
-            _refuse(RaftudpError(f"{error.without_advice}. {advice}"), FAILED)
         _refuse(error, FAILED)
 
     sys.exit(status)
@@ -181,7 +187,7 @@ def _until_us(held: Held) -> int:
 
 
 def _say(text: str) -> None:
-    click.echo(f"raftudp lock: {text}", err=True)
+    click.echo(f"raftudp lock: {for_command(text)}", err=True)
 
 
 def _refuse(error: RaftudpError, status: int) -> NoReturn:

@@ -63,6 +63,7 @@ from raftudp.client.slots import Slots
 from raftudp.client.typed.async_view import AsyncTypedView
 from raftudp.client.watches.async_watches import AsyncMirror, AsyncWatch
 from raftudp.common.clock import monotonic_us
+from raftudp.common.python_advice import BEGUN_ANEW
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.keys.items import Item
 from raftudp.diagnosis.reports import Explanation
@@ -266,7 +267,7 @@ class AsyncClient(ClientBase):
         self._directory.forget_clusters()
         link = self._open_link(self._wake)
         link.session.terms.is_followed = self._link.session.terms.is_followed
-        self._abandon(calls.BEGUN_ANEW)
+        self._abandon(BEGUN_ANEW)
         self._link = link
         if self._raftudp_has_loop and not self._loop.is_closed():
             self._loop.add_reader(link.socket.fileno(), self._turn)

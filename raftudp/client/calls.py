@@ -52,7 +52,6 @@ to change the membership, before it refuses the change.
 """
 
 CLOSED: Final = "the client is closed"
-BEGUN_ANEW: Final = "the client was reset by begin_anew(), or by a restart of `raftudp up`"
 FORKED: Final = (
     "this process was forked, and this call or iterator belongs to the parent process, which may"
     " still complete it. New calls of the client work here"

@@ -80,7 +80,6 @@ WAIT_MS: Final = 1_000
 """How long a replica normally holds the request of an idle watch or a lock waiter before it answers
 that nothing has changed. A client needs about this long to notice that the replica has failed.
 """
-START_AGAIN: Final = "Start a new watch without `after`: it begins with the current contents"
 
 
 class Release(NamedTuple):

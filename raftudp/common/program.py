@@ -29,6 +29,8 @@ indentation and backslash.
 """
 SETTINGS: Final = {"help_option_names": ["-h", "--help"]}
 """The settings of click for all programs and subcommands."""
+UNITS: Final = "Units work too, as in 5s or 2m."
+"""The end of the help for an option of the type `Duration`."""
 PathT = TypeVar("PathT", bound=str | Path | None)
 
 
@@ -96,9 +98,9 @@ def _possible_path_in_variable(
     return path
 
 
-class Duration(click.FloatRange):
+class Duration(click.ParamType):  # type: ignore[type-arg]  # it is not generic in click 8.1
     """The type of an option that takes a length of time, such as `30`, `10m` or `1h30m`. Its value
-    is in seconds. Help shows the range, as for the base class.
+    is in seconds.
     """
 
     name = "duration"
@@ -114,8 +116,9 @@ class Duration(click.FloatRange):
         """Create the type. `min_open` excludes `minimum_s` itself from the range. With `is_whole`,
         fractions of a second are refused, and the value is an `int`.
         """
-        super().__init__(minimum_s, maximum_s, min_open=min_open)
         self._minimum_s = minimum_s
+        self._maximum_s = maximum_s
+        self._min_open = min_open
         self._is_whole = is_whole
 
     def convert(
@@ -137,22 +140,22 @@ class Duration(click.FloatRange):
         return int(seconds)
 
     def _is_in_range(self, seconds: float) -> bool:
-        if self.max is not None and seconds > self.max:
+        if self._maximum_s is not None and seconds > self._maximum_s:
             return False
 
         # Both comparisons are false if `seconds` is not a number.
-        if self.min_open:
+        if self._min_open:
             return seconds > self._minimum_s
         return seconds >= self._minimum_s
 
     def _range_text(self) -> str:
         lowest = f"{self._minimum_s:,g}"
-        if self.min_open:
+        if self._min_open:
             lowest = f"{lowest} (excluded)"
 
-        if self.max is None:
+        if self._maximum_s is None:
             return f"{lowest} or more seconds"
-        return f"{lowest} to {self.max:,.0f} seconds"
+        return f"{lowest} to {self._maximum_s:,.0f} seconds"
 
 
 def _find_servers(context: click.Context, _option: click.Parameter, servers: str | None) -> str:
@@ -198,7 +201,7 @@ def timeout_option(default: float, help_text: str) -> Callable[[FC], FC]:
         default=default,
         type=Duration(0.0, TIMEOUT_OPTION_S_MAXIMUM, min_open=True),
         metavar="SECONDS",
-        help=f"{help_text} Units work too, as in 5s or 2m.",
+        help=f"{help_text} {UNITS}",
     )
 
 

@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from enum import Enum
 from typing import Final, NamedTuple, Protocol
 
+from raftudp.common.python_advice import NEW_CLIENT
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.diagnosis.places import Places
 from raftudp.errors import Diagnosis, NameNotResolved, NoAnswer
@@ -36,7 +37,7 @@ _REASONS: Final = {
     Condition.SERVING: "slow",
 }
 """The value of `NoAnswer.reason` for each condition of the cluster."""
-_BEGIN_ANEW: Final = " If the cluster was replaced by a new one, create a new client"
+_BEGIN_ANEW: Final = f" If the cluster was replaced by a new one, {NEW_CLIENT}"
 """The sentence added to a client's error message after a cluster ID mismatch. It is not part of the
 `Finding`, because a shell switches to the new cluster by itself.
 """

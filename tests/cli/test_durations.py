@@ -42,6 +42,13 @@ def seconds_of(name: str, *words: str, variable: str | None = None) -> object:
     return received[0][option.name]
 
 
+@pytest.mark.parametrize("name", ["--ttl", "--wait"])
+def test_the_help_of_lock_names_units_and_no_range(name: str) -> None:
+    context = click.Context(COMMANDS["raftudp lock"])
+    _, text = OPTIONS[f"raftudp lock {name}"].get_help_record(context)
+    assert "Units work too" in text and "<=" not in text
+
+
 @pytest.mark.parametrize("name", OPTIONS)
 def test_an_option_and_its_variable_take_units(name: str) -> None:
     assert seconds_of(name, "90") == 90

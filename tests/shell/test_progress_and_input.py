@@ -18,14 +18,16 @@ from raftudp.cli import restore, up, work_display
 from raftudp.common.user_files import is_pipe_or_terminal
 from raftudp.operations.administration.backup_file import BackupWriter
 from raftudp.operations.administration.backup_places import InMemory
+from raftudp_shell.printing.command_results import ExitStatus
 from raftudp_shell.printing.output import Output
 from raftudp_shell.program import launcher
 from raftudp_shell.program.program_arguments import separate
 from raftudp_shell.program.session import run_shell
 from raftudp_shell.running.commands import export, why
+from raftudp_shell.running.signals import Ended
 from raftudp_shell.shell import Shell
 from tests.operations.administration.backup_source import stream
-from tests.shell.fakes import FakeCluster, context_for
+from tests.shell.fakes import Captured, FakeCluster, context_for
 from tests.shell.slow_input import ProgressMessages, pipe_with, slow_standard_input
 
 REASON = "no server answers"
@@ -298,3 +300,27 @@ def test_up_starts_without_progress_if_its_shell_gets_a_pipe(
 
     expected = ["starting the replicas", "creating the cluster"] if has_progress else []
     assert messages.shown == expected
+
+
+@pytest.mark.parametrize("interruption", [KeyboardInterrupt, Ended])
+@pytest.mark.parametrize("command", COMMANDS)
+def test_a_signal_during_the_reading_leaves_nothing_unknown(
+    command: str, interruption: type[BaseException], capsys: Captured
+) -> None:
+    """It also ends the script, like any other interruption."""
+    cluster = FakeCluster()
+    cluster.call = cluster.ask = Mock()
+    with slow_standard_input(pipe_with(DATA), Mock(side_effect=interruption)):
+        commands = [f"{command} -", "put later 1"]
+        status = run_shell(cluster, named={}, commands=commands, as_json=False)
+
+    assert status is ExitStatus.FAILED and not cluster.values
+    assert "nothing was sent" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("command", ["put a --file", "import --yes"])
+def test_a_signal_after_the_reading_leaves_the_outcome_unknown(command: str) -> None:
+    cluster = FakeCluster(failure=KeyboardInterrupt())
+    with slow_standard_input(pipe_with(DATA), Mock()):
+        status = run_shell(cluster, named={}, commands=[f"{command} -"], as_json=False)
+    assert status is ExitStatus.UNKNOWN

@@ -29,6 +29,7 @@ from raftudp.client.requests import ClientOperation, Release, changes_nothing, c
 from raftudp.client.results import Value
 from raftudp.client.uwsgi import PassingThreads, Pause
 from raftudp.common.clock import monotonic_us
+from raftudp.common.python_advice import BEGUN_ANEW
 from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown
 from raftudp.formats.wire.forks import fork_count, keep_inherited
 
@@ -198,7 +199,7 @@ class SessionThread:
 
         for _ in range(renewal_count):
             self._selector.unregister(self.link.socket)
-            self._abandon(calls.BEGUN_ANEW)
+            self._abandon(BEGUN_ANEW)
             self.link = self._renewals[0].link
             self._selector.register(self.link.socket, selectors.EVENT_READ)
             self._renewals.popleft().done.put(None)

@@ -14,7 +14,6 @@ from typing import Final, NamedTuple, TypeAlias
 from raftudp.client.calls import in_bytes
 from raftudp.client.keys.failures import error_of
 from raftudp.client.requests import (
-    START_AGAIN,
     WAIT_MS,
     Get,
     ListKeys,
@@ -26,6 +25,7 @@ from raftudp.client.requests import (
 )
 from raftudp.client.results import Change, Changes, Listing, RangeKeys, Value
 from raftudp.client.shared_changes import SharedChanges
+from raftudp.common.python_advice import START_AGAIN
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.keys.commands import Failure, GetRange
 from raftudp.core.store.keys.items import Item

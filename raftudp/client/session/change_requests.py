@@ -28,7 +28,7 @@ from copy import copy
 from random import Random
 from typing import Final
 
-from raftudp.client.requests import START_AGAIN, ReadChanges
+from raftudp.client.requests import ReadChanges
 from raftudp.client.results import Changes, Value
 from raftudp.client.session.pending import PendingRequest, PendingRequests, Submission
 from raftudp.client.session.refusals import (
@@ -43,6 +43,7 @@ from raftudp.client.session.roster import AnswerSource, KnownServer
 from raftudp.client.session.timers import Deadlines
 from raftudp.client.session.window import RequestWindow
 from raftudp.client.shared_changes import SharedChanges
+from raftudp.common.python_advice import START_AGAIN
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.keys.changes import KeyChange, Loss, Place, change_of
 from raftudp.core.store.keys.commands import Failure

@@ -10,6 +10,7 @@ from typing import Final
 from raftudp.client import results
 from raftudp.client.session.roster import KnownServer, Roster
 from raftudp.client.session.terms import Terms
+from raftudp.common.python_advice import OLDER_DATA
 from raftudp.errors import NoAnswer
 from raftudp.formats.wire import client_messages as wire
 
@@ -133,7 +134,6 @@ class StaleRead:
         names = ", ".join(sorted({server.name or server.address for server in self.behind}))
         return NoAnswer(
             f"no answer: the replicas that answered ({names}) are behind what this client has"
-            " already seen. Start or reconnect the others; `raftudp why` names them. A new client"
-            " can read the older data",
+            f" already seen. Start or reconnect the others; `raftudp why` names them. {OLDER_DATA}",
             "no-leader",
         )

@@ -5,7 +5,7 @@ from __future__ import annotations
 import copy
 import threading
 from abc import ABC, abstractmethod
-from typing import Final, Self
+from typing import Self
 
 from raftudp.client import calls
 from raftudp.client.client_base import ClientBase, follow_up
@@ -14,13 +14,9 @@ from raftudp.client.coroutines import run_blocking
 from raftudp.client.keys.watches import WatchProgress, WatchStep
 from raftudp.client.not_copied import NotCopied
 from raftudp.client.results import Change, Value
+from raftudp.common.python_advice import NOT_BEGUN
 from raftudp.errors import ClientError, NoAnswer, NotDone
 from raftudp.formats.wire.forks import fork_count
-
-NOT_BEGUN: Final = (
-    "the watch could not begin with its `with` block, and the next read begins it. When the block"
-    " was entered: "
-)
 
 
 class WatchState(NotCopied, ABC):

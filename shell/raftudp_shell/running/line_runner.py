@@ -11,6 +11,7 @@ from typing import TypeAlias
 
 from raftudp.client.blocking_client import Client
 from raftudp.client.inspection.json_fields import JsonObject
+from raftudp.common.python_advice import for_command
 from raftudp.common.user_text import unusual_characters
 from raftudp.common.working_directory import with_deleted_directory
 from raftudp.errors import NotDone, OutcomeUnknown, RaftudpError
@@ -31,7 +32,7 @@ from raftudp_shell.printing.output import TRACEBACK_VARIABLE, Output
 from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.replaced_cluster import places_after_restart, replacement
 from raftudp_shell.running.signals import Ended
-from raftudp_shell.running.value_files import ENCODING_ADVICE, STANDARD_INPUT
+from raftudp_shell.running.value_files import ENCODING_ADVICE, STANDARD_INPUT, InputInterrupted
 
 Implementation: TypeAlias = CommandCode | Mapping[str, CommandCode]
 """The code of a command, or that of each of its subcommands by name. The key "" stands for the
@@ -207,10 +208,12 @@ class Runner:
         if failed.words and code:
             command = locate(self.context.command_tree, failed.words).node.commands()[0]
             fields = _code_of(command, code).failed_fields(failed)
-        fields["error"] = failed.message
+
+        message = for_command(failed.message)
+        fields["error"] = message
         if failed.request_id is not None:
             fields["request_id"] = failed.request_id
-        return CommandResult(None, [fields], failed.status, failed.message)
+        return CommandResult(None, [fields], failed.status, message)
 
     def _tell_replacement(self, result: CommandResult | FailedCommand) -> None:
         """If another cluster has replaced the shell's cluster, tell the user and switch to it."""
@@ -313,6 +316,10 @@ class Runner:
                 lambda: self._reason_to_wait(call),
             ):
                 return chosen.run(context, *call.values, **call.keywords)
+        except InputInterrupted as interruption:
+            self._note_interruption(interruption.__cause__)
+            text = f"'{words}' was interrupted while it read its input; nothing was sent"
+            return self._failed(call, text, ExitStatus.FAILED)
         except (KeyboardInterrupt, Ended) as interruption:
             self._note_interruption(interruption)
             if call.command.is_endless and "count" not in call.options:
@@ -351,7 +358,7 @@ class Runner:
 
         return error_text(self.context, error)
 
-    def _note_interruption(self, interruption: BaseException) -> None:
+    def _note_interruption(self, interruption: BaseException | None) -> None:
         self.was_interrupted = True
         self.is_ended = isinstance(interruption, Ended)
 

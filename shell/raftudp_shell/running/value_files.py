@@ -13,6 +13,7 @@ from raftudp.common.user_files import chunks_of
 from raftudp.common.user_text import decode
 from raftudp.errors import NotDone, TextError
 from raftudp.limits import VALUE_BYTES_MAXIMUM
+from raftudp_shell.running.signals import Ended
 
 STANDARD_INPUT = "-"
 ENCODING_ADVICE = "save it as UTF-8, or name its encoding, for example --encoding cp1252"
@@ -32,6 +33,12 @@ AwaitingInput: TypeAlias = Callable[[str | os.PathLike[str]], AbstractContextMan
 """A function that returns the context manager in which the file with the given name is opened and
 read: see `Output.awaiting_input`.
 """
+
+
+class InputInterrupted(KeyboardInterrupt):
+    """A signal came while a command read its file, and so before it sent anything. `__cause__` is
+    the signal's own exception.
+    """
 
 
 def input_once() -> ReadInput:
@@ -56,7 +63,7 @@ def read_chunks(
     awaiting_input: AwaitingInput,
 ) -> Iterator[bytes]:
     """Yield up to `size` bytes of the file `name` (`-` for standard input) in chunks. Raises
-    `NotDone` if the file can't be read.
+    `NotDone` if the file can't be read, and `InputInterrupted`.
 
     `read_input` is None if the shell reads its commands from standard input.
     """
@@ -81,6 +88,8 @@ def read_chunks(
                 release_terminal() if file.isatty() else nullcontext(),
             ):
                 yield from chunks_of(file, size)
+    except (KeyboardInterrupt, Ended) as interruption:
+        raise InputInterrupted from interruption
     except (OSError, RuntimeError, ValueError) as error:  # no home directory; a null character
         why = error.strerror if isinstance(error, OSError) else str(error)
         raise NotDone(f"{name} can't be read ({why}); nothing was written") from None

@@ -8,8 +8,9 @@ from typing import Any
 import pytest
 
 from raftudp import Client, NoAnswer
+from raftudp_shell.shell import Shell
 from tests.suites.features.both_clients import following
-from tests.suites.integration.replicas import RealCluster, until_timeout
+from tests.suites.integration.replicas import RealCluster, free_ports, until_timeout
 
 
 def entered(watch: Any) -> Any:
@@ -98,3 +99,12 @@ def test_the_first_read_raises_the_error_of_the_start(
         with suppress(NoAnswer):  # the timeout is short for a busy machine
             assert done(following(watch)).key == b"a"
             break
+
+
+def test_the_command_does_not_speak_of_a_block(capsys: pytest.CaptureFixture[str]) -> None:
+    (port,) = free_ports(1)
+    with Client(f"127.0.0.1:{port}", timeout=0.1) as client:
+        Shell(client).onecmd("watch a")
+
+    told = capsys.readouterr().err
+    assert "no server answered" in told and "block" not in told

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.client.results import ServerReport
+from raftudp.common.python_advice import for_command
 from raftudp.errors import NotDone, RaftudpError
 from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp_shell.parsing.texts import bytes_of, visible
@@ -81,7 +82,8 @@ def _store_or_error(context: CommandContext, prefix: bytes, report: ServerReport
     try:
         return _Listing(_store(context, name, prefix, report.answer), has_failed=False)
     except RaftudpError as error:
-        return _failure(name, error=str(error), text=f"{name}: {error}")
+        message = for_command(str(error))
+        return _failure(name, error=message, text=f"{name}: {message}")
 
 
 def _failure(name: str, *, error: str, text: str) -> _Listing:

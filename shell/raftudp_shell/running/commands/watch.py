@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Iterable, Sequence
 from itertools import chain
 
 from raftudp.client.inspection.json_fields import JsonObject, change_fields
 from raftudp.client.keys.watches import Position
-from raftudp.client.requests import START_AGAIN
 from raftudp.client.results import Change, Listing
-from raftudp.errors import ChangesLost
 from raftudp_shell.parsing.arguments import WrongUsage
 from raftudp_shell.parsing.texts import bytes_of, revision_note, shown_value, text_of, visible
 from raftudp_shell.printing.command_results import CommandResult, FailedCommand, LongResult
@@ -38,7 +35,7 @@ def run(
         page = context.client.read_page(start, limit=1)
         after = watch_position(page, page.revision)
 
-    with _advice_for_the_shell(), context.client.watch(start, after=after) as watched:
+    with context.client.watch(start, after=after) as watched:
         while watched.is_starting:
             watched.read()
         contents = watched.take_all()
@@ -61,19 +58,6 @@ def run(
                 if not left:
                     break
     return CommandResult()
-
-
-@contextmanager
-def _advice_for_the_shell() -> Iterator[None]:
-    """Re-raise a `ChangesLost` from the `with` block with advice for the shell's `watch` command,
-    in place of the advice for the Python client.
-    """
-    # The client's advice names the parameter `after`, which the shell does not have.
-    try:
-        yield
-    except ChangesLost as error:
-        advice = "Run 'watch' again. Without --changes, it begins with the current keys"
-        raise ChangesLost(str(error).replace(START_AGAIN, advice)) from error
 
 
 def watch_position(page: Listing, revision: int) -> str:
