@@ -5,6 +5,8 @@ from __future__ import annotations
 from itertools import count
 from random import Random
 
+import pytest
+
 from raftudp.client.session.leadership import ASKED_AT_A_TIME, LeaderSearch
 from raftudp.client.session.roster import AnswerSource, KnownServer, Roster
 from raftudp.client.session.timers import Timers
@@ -53,21 +55,42 @@ class Search:
         )
 
 
-def test_former_addresses_of_members_fill_no_round() -> None:
+@pytest.mark.parametrize("has_leader", [False, True], ids=["no leader", "listed leader crashed"])
+def test_former_addresses_of_members_fill_no_round(has_leader: bool) -> None:
     """Each is still asked in its turn, because a member can move back."""
     search = Search()
+    search.answer(1, None)
+    search.answer(2, None, SECOND + 1)
+    if has_leader:
+        search.answer(0, 0)
+        search.search.doubt(search.server(0), SECOND)
+
     former = {f"former-{number}" for number in range(12)}
     for address in sorted(former):
         search.roster.went_unanswered(search.roster.server_at(address))
 
     rounds = []
-    for now_us in range(2 * SECOND, 8 * SECOND, SECOND):
+    for now_us in range(2 * SECOND, 7 * SECOND, SECOND):
         count_before = len(search.asked)
         search.timers.fire(now_us)
         rounds.append({server for server, _ in search.asked[count_before:]})
+        if "host-2" in rounds[-1]:
+            search.answer(2, None, now_us)
 
-    assert all(asked - former for asked in rounds), rounds
     assert former <= set().union(*rounds)
+    added = [asked - former - {"host-0"} for asked in rounds[1:4]]  # the turns of former addresses
+    assert added == [{"host-2"}] * 3
+
+
+def test_a_round_with_a_server_that_answers_gets_no_other() -> None:
+    search = Search()
+    for number in range(6):
+        search.roster.server_at(f"unlisted-{number}")
+    search.timers.fire(2 * SECOND)
+
+    search.asked.clear()
+    search.timers.fire(3 * SECOND)
+    assert [server for server, _ in search.asked] == ["unlisted-1", "unlisted-2", "unlisted-3"]
 
 
 def test_servers_that_answer_late_are_asked_less_often() -> None:

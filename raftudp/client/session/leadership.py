@@ -295,7 +295,9 @@ class LeaderSearch:
         if self.leader is not None and self.leader not in servers:
             servers.append(self.leader)
 
-        if not any(server.configured or server.is_answering for server in servers):
+        # The doubted leader is in each round, so it does not count as a listed server.
+        has_listed = any(server.configured and server is not self.leader for server in servers)
+        if not has_listed and not any(server.is_answering for server in servers):
             answering = [known for known in self._roster.servers.values() if known.is_answering]
             if answering:
                 servers.append(max(answering, key=lambda known: known.answered_us or 0))
