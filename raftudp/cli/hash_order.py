@@ -10,7 +10,6 @@ import os
 import subprocess
 import sys
 from collections.abc import Sequence
-from itertools import zip_longest
 from random import Random
 from typing import Final, NamedTuple, TextIO
 
@@ -31,11 +30,12 @@ _NO_CLOCK: Final = (
 
 
 class _Step(NamedTuple):
-    """One command that a process has executed."""
+    """One command that a process has executed, or the failure of that process."""
 
-    command_hex: str
+    command_hex: str | None
+    """None for a failure."""
     text: str
-    """The command, its result, and the state after it."""
+    """The command, its result and the state after it, or the last line of the error."""
 
 
 def hash_order_problem(name: str) -> str | None:
@@ -44,7 +44,7 @@ def hash_order_problem(name: str) -> str | None:
     """
     first = _steps(name, FIRST_SEED, ())
     # The other processes get these commands, because `random_command` may iterate over a set too.
-    commands = [step.command_hex for step in first]
+    commands = [step.command_hex for step in first if step.command_hex is not None]
 
     for seed in OTHER_SEEDS:
         if difference := _difference(first, _steps(name, seed, commands)):
@@ -55,9 +55,9 @@ def hash_order_problem(name: str) -> str | None:
 
 
 def _difference(first: Sequence[_Step], second: Sequence[_Step]) -> tuple[str, str] | None:
-    failed = _Step("", "the process has failed")
-    for one, other in zip_longest(first, second, fillvalue=failed):
-        if one != other:
+    for one, other in zip(first, second, strict=False):
+        have_both_failed = one.command_hex is None and other.command_hex is None
+        if one != other and not have_both_failed:
             return one.text, other.text
     return None
 
@@ -80,13 +80,18 @@ def _steps(name: str, hash_seed: str, commands_hex: Sequence[str]) -> list[_Step
         [sys.executable, *command],
         env={**os.environ, "PYTHONHASHSEED": hash_seed, PARENT_VARIABLE: str(os.getpid())},
         input="".join(f"{one}\n" for one in commands_hex),
-        stdout=subprocess.PIPE,
-        stderr=subprocess.DEVNULL,
+        capture_output=True,
         text=True,
+        errors="replace",
         check=False,
     )
+
     lines = (line.partition("\t") for line in ended.stdout.splitlines())
-    return [_Step(command_hex, text) for command_hex, tab, text in lines if tab]
+    steps = [_Step(command_hex, text) for command_hex, tab, text in lines if tab]
+    if ended.returncode:
+        last_line = ended.stderr.rstrip().rpartition("\n")[2]
+        steps.append(_Step(None, f"the process has failed: {last_line}"))
+    return steps
 
 
 def main(name: str, output: TextIO) -> None:

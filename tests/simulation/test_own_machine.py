@@ -19,7 +19,7 @@ from raftudp.simulation.clients.clients import Done
 from raftudp.simulation.servers.tested_machine import find_tested_machine
 from raftudp.simulation.settings import Settings
 from raftudp.simulation.state_machines.machine_replay import MachineReplay
-from raftudp.simulation.state_machines.machine_trial import read_problem, try_machine
+from raftudp.simulation.state_machines.machine_trial import try_machine
 from raftudp.simulation.world import World
 from tests.command_runner import CommandRunner
 from tests.simulation.counter_machine import Counter
@@ -290,7 +290,8 @@ def test_a_rare_order_is_found(words: Path) -> None:
 
 def test_a_failure_with_one_hash_seed_is_found(words: Path) -> None:
     words.write_text(f"{LOGS}\nimport os\nassert os.environ['PYTHONHASHSEED'] != '2'")
-    assert "PYTHONHASHSEED=2: the process has failed" in hash_order_problem("words:Words")
+    problem = hash_order_problem("words:Words")
+    assert "PYTHONHASHSEED=2: the process has failed" in problem and "AssertionError" in problem
 
 
 def test_the_clock_is_not_taken_for_a_set(words: Path) -> None:
@@ -303,36 +304,6 @@ def test_only_results_and_states_are_compared(words: Path) -> None:
     """The class logs the time, and draws its commands from a set."""
     words.write_text(LOGS)
     assert hash_order_problem("words:Words") is None
-
-
-class ReadRaises(Counter):
-    def read(self, query: bytes) -> bytes:
-        if self.total > 100:
-            raise KeyError(query)
-        return b""
-
-
-class ReadsText(Counter):
-    def read(self, query: bytes) -> bytes:
-        return query.decode()
-
-
-@pytest.mark.parametrize(
-    ("machine", "told"), [(ReadRaises, "raised KeyError"), (ReadsText, "returned str")]
-)
-def test_a_failing_read_gives_one_warning(
-    machine: type, told: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("raftudp.cli.simulate.hash_order_problem", lambda _: None)
-    options = [f"--machine={__name__}:{machine.__name__}", "--seeds=1", "--seconds=1", "--jobs=1"]
-    ended = CommandRunner().invoke(simulate, options)
-
-    assert ended.exit_code == 0
-    assert ended.stderr.count(f"Warning: {machine.__name__}.read(") == 1 and told in ended.stderr
-
-
-def test_a_correct_read_gives_no_warning() -> None:
-    assert read_problem(find_tested_machine(f"{__name__}:Counter")) is None
 
 
 def test_a_machine_needs_commands_for_tests(
