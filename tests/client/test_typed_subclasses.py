@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import make_dataclass
-from datetime import UTC, date, datetime
+from datetime import UTC, date, datetime, timedelta, tzinfo
 from decimal import Decimal
 from pathlib import PurePosixPath
 from typing import Any
@@ -98,6 +98,15 @@ def test_a_subclass_is_stored_as_the_plain_value(place: str) -> None:
     ):
         kind, wrap = PLACES[place](type(plain))
         assert stored(kind, wrap(value)) == stored(kind, wrap(plain))
+
+
+def test_the_second_of_two_equal_local_times_keeps_its_offset() -> None:
+    class Autumn(tzinfo):
+        def utcoffset(self, time: datetime) -> timedelta:
+            return timedelta(hours=1 if time.fold else 2)
+
+    second = Coarse(2020, 10, 25, 2, 30, tzinfo=Autumn(), fold=1)
+    assert stored(Any, second) == b'"2020-10-25T02:30:00+01:00"'
 
 
 def test_nan_is_plain_although_it_equals_nothing() -> None:

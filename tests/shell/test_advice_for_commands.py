@@ -26,8 +26,9 @@ def assert_is_for_people(told: str) -> None:
 
 
 @pytest.mark.parametrize("as_json", [False, True])
-def test_the_shell(capsys: Captured, as_json: bool) -> None:
-    run(FakeCluster(failure=ERROR), "get a", as_json=as_json)
+@pytest.mark.parametrize("line", ["get a", "store ss-0"])
+def test_the_shell(capsys: Captured, line: str, as_json: bool) -> None:
+    run(FakeCluster(failure=ERROR), line, as_json=as_json)
     assert_is_for_people("".join(capsys.readouterr()))
 
 

@@ -57,4 +57,7 @@ def request_link(url: str, token: str) -> str:
         case {"error": str(text)} if text.isprintable():
             raise RaftudpError(text)
         case _:
-            raise RaftudpError(f"{url} is not a raftudp gateway: give its address with --url")
+            raise RaftudpError(
+                f"{url} is not a raftudp gateway: give its address with --url, and write https://"
+                " if it has a certificate"
+            )

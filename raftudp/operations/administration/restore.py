@@ -103,7 +103,7 @@ _STATES: Final = {
     RestoreStage.UNCHANGED: "Nothing was changed.",
     RestoreStage.OTHER_MACHINE: (
         "Nothing was changed, except that the replicas' version of the state machine may now be in"
-        " force. Keep their code, because older code may no longer start."
+        " force. Code with an older version then no longer starts."
     ),
     RestoreStage.BEGINNING: f"The cluster has its earlier data, and may refuse requests. {_FINISH}",
     RestoreStage.READ_ONLY: f"The cluster has its earlier data, and refuses writes. {_FINISH}",

@@ -340,6 +340,7 @@ class RestoreSteps:
         name = self._command.machine
         version = self._command.machine_version
         return BackupError(
-            f"The state machine {name}, version {version}, was not restored: {why}. Restore it into"
-            f" a new cluster whose replicas run that version. {KEYS_ONLY}"
+            f"The state machine {name}, version {version}, was not restored: {why}. The replicas"
+            " must run that version. If theirs is older, update the class. Otherwise restore into a"
+            f" new cluster. {KEYS_ONLY}"
         )

@@ -9,9 +9,10 @@ from functools import partial
 
 import pytest
 
-from raftudp import AsyncClient
+from raftudp import AsyncClient, NoAnswer
 from raftudp.core.store.commands import Put
 from tests.gateways.http.world import ADMINISTRATOR_TOKEN, GatewayWorld, Served
+from tests.in_memory_async_client import failing
 
 TOKEN = {"Authorization": ADMINISTRATOR_TOKEN}
 PREFIX = {"key": "YQ==", "range_end": "Yg=="}
@@ -38,6 +39,12 @@ def test_probes_can_be_compared_whole(served: Served) -> None:
     assert re.fullmatch(
         rb'{"etcdserver":"[\d.]+","etcdcluster":"[\d.]+"}', served("GET /version").body
     )
+
+
+def test_health_without_a_leader(served: Served) -> None:
+    served.client.before = failing(NoAnswer("no answer", "silent"), lambda _: True)
+    answer = served("GET /health")
+    assert (answer.status, answer.body) == (503, b'{"health":"false","reason":"RAFT NO LEADER"}')
 
 
 @pytest.mark.parametrize("size_bytes", [1, 5_000, 100_000], ids=["small", "in steps", "large"])

@@ -338,8 +338,9 @@ def test_a_dry_run_refuses_another_machine(with_machine: Path, in_force: Machine
         run_restore(with_machine, target, is_dry=True)
 
     assert run_restore(with_machine, target, is_dry=True, keys_only=True).is_changed
-    target.machine = BANK._replace(data=b"others")
-    assert run_restore(with_machine, target, is_dry=True).is_changed
+    for accepted in (None, BANK._replace(data=b"others")):
+        target.machine = accepted
+        assert run_restore(with_machine, target, is_dry=True).is_changed
 
 
 def test_a_refusal_says_that_the_version_may_be_in_force(with_machine: Path) -> None:

@@ -218,11 +218,9 @@ def _start_advice(context: CommandContext, best: StatusAnswer, name: str, runnin
     if has_directory and best.membership.member(name) is not None:
         return f". {START_WITH_DISK.found(servers=[name])}"
 
-    where = ""
-    if UNKNOWN_ADDRESS in command.note:
-        where += f", with its address in place of {UNKNOWN_ADDRESS}"
-    if UNKNOWN_MACHINE in command.note:
-        where += f", with the others' state machine in place of {UNKNOWN_MACHINE}"
+    meanings = {UNKNOWN_ADDRESS: "its address", UNKNOWN_MACHINE: "the others' state machine"}
+    unknown = [f"{meanings[word]} in place of {word}" for word in meanings if word in command.note]
+    where = f", with {' and '.join(unknown)}" if unknown else ""
     disk = ", and with a --data-directory of its own like the other servers"
     return f". To start it{where}{disk if has_directory else ''}:\n{command}"
 
