@@ -84,8 +84,10 @@ def test_former_addresses_of_members_fill_no_round(has_leader: bool) -> None:
 
 def test_a_round_with_a_server_that_answers_gets_no_other() -> None:
     search = Search()
-    for number in range(6):
-        search.roster.server_at(f"unlisted-{number}")
+    for number in range(12):
+        server = search.roster.server_at(f"unlisted-{number}")
+        if number != 2:
+            search.roster.went_unanswered(server)
     search.timers.fire(2 * SECOND)
 
     search.asked.clear()

@@ -22,6 +22,10 @@ ASKED_AT_A_TIME: Final = 3
 """Number of servers that are asked at once in one round of the leader search, so that a server that
 is down causes no delay.
 """
+MANY_FORMER_ADDRESSES: Final = 2 * ASKED_AT_A_TIME
+"""The number of silent, unlisted addresses that can fill two rounds of the search in a row. Fewer
+delay it by no more than one round, as listed servers that are down do.
+"""
 ROUND_US_MAXIMUM: Final = 150_000
 """The usual limit of the time between two rounds of the leader search. It is short, because an
 election takes a few hundred milliseconds. Slow answers or a long search raise the limit.
@@ -288,8 +292,8 @@ class LeaderSearch:
     def _servers_for_round(self) -> list[KnownServer]:
         """The next servers in turn, and the doubted leader.
 
-        The roster keeps the former addresses of moved members, because members can move back. A
-        round that has only such silent addresses also asks the server that answered last.
+        The roster keeps the former addresses of moved members, because members can move back. If
+        there are many, a round with only such addresses also asks the server that answered last.
         """
         servers = self._roster.take_turns(ASKED_AT_A_TIME)
         if self.leader is not None and self.leader not in servers:
@@ -297,10 +301,14 @@ class LeaderSearch:
 
         # The doubted leader is in each round, so it does not count as a listed server.
         has_listed = any(server.configured and server is not self.leader for server in servers)
-        if not has_listed and not any(server.is_answering for server in servers):
-            answering = [known for known in self._roster.servers.values() if known.is_answering]
-            if answering:
-                servers.append(max(answering, key=lambda known: known.answered_us or 0))
+        if has_listed or any(server.is_answering for server in servers):
+            return servers
+
+        known = self._roster.servers.values()
+        former = [server for server in known if not (server.configured or server.is_answering)]
+        answering = [server for server in known if server.is_answering]
+        if answering and len(former) >= MANY_FORMER_ADDRESSES:
+            servers.append(max(answering, key=lambda server: server.answered_us or 0))
         return servers
 
     def ask_once(self, address: str, now_us: int) -> None:
