@@ -7,155 +7,76 @@ or expects a fault. A test of the exact JSON fields gets each new field by a rep
 
 from __future__ import annotations
 
+import fnmatch
 import shutil
 import subprocess
 import sys
+from functools import cache
 from pathlib import Path
 
 import pytest
 
 from tests.suites.integration.replicas import ROOT, clean_environment
-from tests.suites.released.sources import COMPATIBLE, unpack
+from tests.suites.released.sources import COMPATIBLE, texts_of, unpack
+from tests.suites.released.versions_of_tests import newest_versions
 
 FILES = {
-    "client": "calls drivers imports results typed_updates typed_writes wrong_arguments",
+    "client": """
+        calls claims counting drivers imports job_order named_replicas results typed_updates
+        typed_writes wrong_arguments
+    """,
     "shell": "*",
     "suites/features": """
-        administration clients counters encryption fixtures introspection mirror_sync queues shell
-        subcommands typed_values up
+        address_forms administration clients counters deleted_directory durations encryption
+        fixtures introspection mirror_sync moved_members queues shared_host_name shell shell_class
+        shell_scripts subcommands typed_values up watch_start
     """,
-    "suites/real_time": "live_status shell_signals",
+    "suites/real_time": "live_status repeated_signals shell_signals",
     "suites/real_time/client": """
-        abandoned_locks elected_workers event_loops hanging_calls lock_calls mirrors
-        shared_lock_objects timeouts
+        abandoned_locks disturbed_calls disturbed_threads elected_workers event_loops hanging_calls
+        leader_table lock_calls mirrors nested_calls restarted_up shared_lock_objects timeouts
     """,
     "suites/integration": """
-        blocks clients default_connection env_files expiring_keys forks gevent lease_calls manual
-        many_keys one_program pytest_plugin queue_command reads replaced_clusters shell_command
-        shell_faults shell_revisions shell_terminal subclasses watches
+        blocks clients default_connection django env_files expiring_keys forks gevent
+        leader_examples lease_calls manual many_keys one_program pytest_plugin queue_command reads
+        replaced_clusters shell_command shell_faults shell_revisions shell_terminal short_lists
+        signals_at_exit subclasses watches
     """,
 }
-"""By folder. The other files test internal parts or replicas, or mostly wait for timeouts."""
-_FILES_SINCE_0_11_2 = {
-    "client": "claims counting",
-    "suites/features": "durations shell_class shell_scripts",
-    "suites/real_time": "repeated_signals",
-    "suites/integration": "django signals_at_exit",
-}
-_FILES_SINCE_0_11_8 = {
-    "client": "claims counting named_replicas",
-    "suites/features": """
-        address_forms durations shared_host_name shell_class shell_scripts watch_start
-    """,
-    "suites/real_time": "repeated_signals",
-    "suites/real_time/client": "disturbed_calls disturbed_threads nested_calls restarted_up",
-    "suites/integration": "django signals_at_exit",
-}
-LATER_FILES = {
-    "0.11.0": {
-        "client": "claims counting",
-        "suites/real_time": "repeated_signals",
-        "suites/integration": "signals_at_exit",
-    },
-    "0.11.1": {
-        "client": "claims counting",
-        "suites/features": "durations shell_class",
-        "suites/real_time": "repeated_signals",
-        "suites/integration": "django signals_at_exit",
-    },
-    "0.11.2": _FILES_SINCE_0_11_2,
-    "0.11.3": _FILES_SINCE_0_11_2,
-    "0.11.4": _FILES_SINCE_0_11_2,
-    "0.11.5": {
-        "client": "claims counting",
-        "suites/features": "address_forms durations shell_class shell_scripts",
-        "suites/real_time": "repeated_signals",
-        "suites/integration": "django signals_at_exit",
-    },
-    "0.11.6": {
-        "client": "claims counting named_replicas",
-        "suites/features": "address_forms durations shared_host_name shell_class shell_scripts",
-        "suites/real_time": "repeated_signals",
-        "suites/real_time/client": "restarted_up",
-        "suites/integration": "django signals_at_exit",
-    },
-    "0.11.7": {
-        "client": "claims counting named_replicas",
-        "suites/features": """
-            address_forms durations shared_host_name shell_class shell_scripts watch_start
-        """,
-        "suites/real_time": "repeated_signals",
-        "suites/real_time/client": "restarted_up",
-        "suites/integration": "django signals_at_exit",
-    },
-    "0.11.8": _FILES_SINCE_0_11_8,
-    "0.11.9": _FILES_SINCE_0_11_8,
-    "0.11.10": {
-        "client": "claims counting named_replicas",
-        "suites/features": """
-            address_forms deleted_directory durations shared_host_name shell_class shell_scripts
-            watch_start
-        """,
-        "suites/real_time": "repeated_signals",
-        "suites/real_time/client": """
-            disturbed_calls disturbed_threads leader_table nested_calls restarted_up
-        """,
-        "suites/integration": "django short_lists signals_at_exit",
-    },
-    "0.11.11": {
-        "client": "claims counting job_order named_replicas",
-        "suites/features": """
-            address_forms deleted_directory durations moved_members shared_host_name shell_class
-            shell_scripts watch_start
-        """,
-        "suites/real_time": "repeated_signals",
-        "suites/real_time/client": """
-            disturbed_calls disturbed_threads leader_table nested_calls restarted_up
-        """,
-        "suites/integration": "django leader_examples short_lists signals_at_exit",
-    },
-}
-"""By release: its files that the previous release lacks."""
-_SINCE_0_11_9 = {"It starts again at once": "It ends when the others can continue"}
-_SINCE_0_11_6 = _SINCE_0_11_9 | {"wanted.letters": "wanted.typed"}
-_SINCE_0_11_1 = _SINCE_0_11_6 | {
-    # These tests fake a terminal.
-    'setenv("FORCE_COLOR", "1")': 'setattr("raftudp_shell.printing.output.is_terminal", bool)',
-    # The help of a command has an explanation below its table.
-    '"help sub del") ==': r'"help sub del").split("\n\n")[0] + "\n" ==',
-    '"help leader") ==': r'"help leader").split("\n\n")[0] + "\n" ==',
-    "start a server in the same way as before, for example with 'raftudp serve'": "'why' shows",
-}
-_SINCE_0_11_0 = _SINCE_0_11_1 | {
-    "raftudp_shell.line_runner import Runner": "raftudp_shell.shell import Shell",
-    "Runner(context": "Shell.with_context(context",
-    'runner.run("': 'runner.onecmd("',
-    "import NOT_STARTED, StuckPod": "import StuckPod",
-    "(NOT_STARTED, False)": '("has not started yet", False)',
-    "runner.status": "runner.exit_status",
-    '"is new", "leader")': '"is new")',
-}
-_MODULE_LIMIT = {'assert sum(name.startswith("raftudp") for name in loaded) <= 260': ""}
-_OLD_PATHS = {"raftudp_shell import MOVED": "raftudp_shell.old_paths import MOVED"}
-MOVED = {
-    "0.10.0": _SINCE_0_11_0,
-    "0.11.0": _SINCE_0_11_0 | _MODULE_LIMIT,
-    "0.11.1": _SINCE_0_11_1 | _MODULE_LIMIT | _OLD_PATHS,
-    "0.11.2": _SINCE_0_11_6,
-    "0.11.3": _SINCE_0_11_6,
-    "0.11.4": _SINCE_0_11_6,
-    "0.11.5": _SINCE_0_11_6 | {" and spinner.called != is_data": ""},
-    "0.11.6": _SINCE_0_11_6,
-    "0.11.7": _SINCE_0_11_9,
-    "0.11.8": _SINCE_0_11_9,
-    "0.11.9": _SINCE_0_11_9,
-    "0.11.10": {},
-    "0.11.11": {},
-}
-"""By release: replacements in the old tests, for internal parts, the wording of advice, and new
-JSON fields.
+"""By folder. Each release runs those that it has. The other files test internal parts or replicas,
+or mostly wait for timeouts.
 """
-_UP_TO_0_11_1 = {
+PATTERNS = [
+    f"tests/{folder}/test_{name}.py" for folder, names in FILES.items() for name in names.split()
+]
+MOVED = {
+    "0.11.9": {"It starts again at once": "It ends when the others can continue"},
+    "0.11.6": {"wanted.letters": "wanted.typed"},
+    "0.11.5": {" and spinner.called != is_data": ""},
+    "0.11.1": {
+        # These tests fake a terminal.
+        'setenv("FORCE_COLOR", "1")': 'setattr("raftudp_shell.printing.output.is_terminal", bool)',
+        # The help of a command has an explanation below its table.
+        '"help sub del") ==': r'"help sub del").split("\n\n")[0] + "\n" ==',
+        '"help leader") ==': r'"help leader").split("\n\n")[0] + "\n" ==',
+        "start a server in the same way as before, for example with 'raftudp serve'": "'why' shows",
+        'assert sum(name.startswith("raftudp") for name in loaded) <= 260': "",
+        "raftudp_shell import MOVED": "raftudp_shell.old_paths import MOVED",
+    },
+    "0.11.0": {
+        "raftudp_shell.line_runner import Runner": "raftudp_shell.shell import Shell",
+        "Runner(context": "Shell.with_context(context",
+        'runner.run("': 'runner.onecmd("',
+        "import NOT_STARTED, StuckPod": "import StuckPod",
+        "(NOT_STARTED, False)": '("has not started yet", False)',
+        "runner.status": "runner.exit_status",
+        '"is new", "leader")': '"is new")',
+    },
+}
+"""Replacements in the old tests, for internal parts, the wording of advice, and new JSON fields.
+Each applies to its release and to all earlier ones.
+"""
+_INTERRUPTED_SCRIPT = {
     "shell/test_runner.py::test_an_interruption_between_two_lines_is_an_end_of_input": (
         "expects that an interrupted script succeeds"
     ),
@@ -176,14 +97,13 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         ),
     },
     "0.11.1": {
-        **_UP_TO_0_11_1,
+        **_INTERRUPTED_SCRIPT,
         "shell/test_membership.py::test_a_given_timeout_replaces_that_of_the_client": (
             "expects a timeout that ends before the leader's refusal"
         ),
     },
-    "0.11.0": _UP_TO_0_11_1,
+    "0.11.0": _INTERRUPTED_SCRIPT,
     "0.10.0": {
-        **_UP_TO_0_11_1,
         "client/test_typed_updates.py"
         "::test_a_changed_copy_of_an_item_has_the_fields_of_its_position": (
             "expects that items are matched by position or similarity"
@@ -225,11 +145,22 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         ),
     },
 }
-"""By release: the tests that are not run (`client/test_x.py::test_y`), each with its reason."""
+"""The tests that are not run (`client/test_x.py::test_y`), each with its reason, by the release
+that runs their file.
+"""
 NEW_WARNINGS = {"0.10.0": ["the function of `update` returned None"]}
 """By release: how the warnings begin that its tests would take for errors."""
 RETRIES = 2
 """For all tests together. Nobody can repair a released test that fails by chance."""
+
+
+@cache
+def files_to_run() -> dict[str, list[str]]:
+    """By release. Each version of a file runs once, with the newest release that has it."""
+    trees = {release: texts_of(release, "tests/*.py", "*.md") for release in COMPATIBLE}
+    for pattern in PATTERNS:
+        assert any(fnmatch.filter(tree, pattern) for tree in trees.values()), pattern
+    return newest_versions(trees, PATTERNS)
 
 
 def prepare(release: str, directory: Path) -> None:
@@ -238,36 +169,36 @@ def prepare(release: str, directory: Path) -> None:
         shutil.copytree(ROOT / package, directory / package, ignore=shutil.ignore_patterns("docs"))
     unpack(release, directory, ":!raftudp", ":!shell")
     unpack(release, directory, "raftudp/docs", "shell/README.md")
-    for old, new in MOVED.get(release, {}).items():
-        users = [path for path in directory.glob("tests/**/*.py") if old in path.read_text()]
-        assert users, f"no test has {old!r}"
-        for path in users:
-            path.write_text(path.read_text().replace(old, new))
+
+    for later in COMPATIBLE[COMPATIBLE.index(release) :]:
+        for old, new in MOVED.get(later, {}).items():
+            users = [path for path in directory.glob("tests/**/*.py") if old in path.read_text()]
+            assert users or later != release, f"no test has {old!r}"
+            for path in users:
+                path.write_text(path.read_text().replace(old, new))
 
 
 def selection(release: str, directory: Path) -> list[str]:
     """The arguments for pytest."""
+    files = files_to_run()[release]
     arguments = [f"-Wignore:{text}" for text in NEW_WARNINGS.get(release, ())]
-    for folder, names in (*FILES.items(), *LATER_FILES.get(release, {}).items()):
-        for name in names.split():
-            paths = sorted(directory.glob(f"tests/{folder}/test_{name}.py"))
-            assert paths, f"{release} has no {folder}/test_{name}.py"
-            arguments += [str(path.relative_to(directory)) for path in paths]
     for test in EXCEPTIONS.get(release, {}):
         file, _, name = f"tests/{test}".partition("::")
-        if name:
-            assert f"def {name.partition('[')[0]}(" in (directory / file).read_text(), test
-            arguments.append(f"--deselect=tests/{test}")
-        else:
-            arguments.remove(file)
-    return arguments
+        assert file in files and f"def {name}(" in (directory / file).read_text(), test
+        arguments.append(f"--deselect=tests/{test}")
+    return [*arguments, *files]
 
 
 @pytest.mark.release
 @pytest.mark.timeout(1_800)
-@pytest.mark.parametrize("release", COMPATIBLE)
+@pytest.mark.parametrize("release", COMPATIBLE[::-1])
 def test_the_tests_of_a_release_pass(release: str, tmp_path: Path) -> None:
-    """After a failure, the next run begins with that test."""
+    """After a failure, the next run begins with that test. The newest release takes longest, so it
+    comes first.
+    """
+    if not files_to_run()[release]:
+        return  # later releases have all of its files; without a path, pytest would run all tests
+
     prepare(release, tmp_path)
     command = [sys.executable, "-m", "pytest", "-q", "--stepwise", *selection(release, tmp_path)]
     assert any(

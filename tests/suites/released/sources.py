@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import io
 import subprocess
 import sysconfig
+import tarfile
 from pathlib import Path
 
 COMMITS = {
@@ -43,9 +45,19 @@ FILES = Path(__file__).parent / "files"
 
 def unpack(release: str, directory: Path, *paths: str) -> None:
     """Write these files of a release, or all of them."""
-    archive = ["git", "-C", str(Path(__file__).parents[3]), "archive", COMMITS[release], *paths]
-    packed = subprocess.run(archive, capture_output=True, check=True).stdout
-    subprocess.run(["tar", "-x", "-C", directory], input=packed, check=True)
+    subprocess.run(["tar", "-x", "-C", directory], input=_archive(release, *paths), check=True)
+
+
+def texts_of(release: str, *patterns: str) -> dict[str, str]:
+    """The text of these files of a release, by path."""
+    with tarfile.open(fileobj=io.BytesIO(_archive(release, *patterns))) as archive:
+        files = (member for member in archive if member.isfile())
+        return {file.name: archive.extractfile(file).read().decode() for file in files}
+
+
+def _archive(release: str, *paths: str) -> bytes:
+    command = ["git", "-C", str(Path(__file__).parents[3]), "archive", COMMITS[release], *paths]
+    return subprocess.run(command, capture_output=True, check=True).stdout
 
 
 def unpack_package(release: str, directory: Path) -> None:
