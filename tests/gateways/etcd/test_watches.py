@@ -147,6 +147,25 @@ def test_a_burst_of_watches_asks_the_cluster_once(
     assert [event.kv.value for event in stream.receive().events] == [b"after"]
 
 
+def test_progress_is_answered_when_the_feed_has_caught_up(
+    world: GatewayWorld, served: Served
+) -> None:
+    """The change is of another key, so only the feed itself can end the wait."""
+    stream = Watches(world, served)
+    stream.create(b"a")
+    late_feed = served.client.before = Pause(lambda one: isinstance(one, ReadChanges))
+    world.store.write(Put(b"b", b"1"))
+    world.until(lambda: late_feed.is_reached)
+
+    put = served("POST /v3/kv/put", {"key": "Yg=="}, {"Authorization": ADMINISTRATOR_TOKEN})
+    stream.caller.send(stream.call, framed(pb.WatchRequest(progress_request={})), ends=False)
+    world.skip(0.01)
+    served.read_what_has_arrived()
+    late_feed.resume()
+
+    assert stream.receive().header.revision == int(put["header"]["revision"])
+
+
 @pytest.mark.parametrize("name", ["administrator", "app"])
 def test_a_stream_outlasts_a_lost_quorum(
     world: GatewayWorld, served: Served, monkeypatch: pytest.MonkeyPatch, name: str

@@ -371,6 +371,22 @@ def test_a_job_that_returns_during_a_cancellation_is_finished(
     assert not other.list()
 
 
+def test_a_job_that_awaits_a_cancelled_task_has_failed(cluster: RealCluster, other: Client) -> None:
+    async def run(_: object) -> None:
+        task = asyncio.create_task(asyncio.Event().wait())
+        task.cancel()
+        await task
+
+    async def main() -> None:
+        async with async_client(cluster) as client:
+            await client.queue("q/", int, attempts=1, ttl=LONG_S).work(run, until_empty=True)
+
+    other.put("q/waiting/a", "1")
+    asyncio.run(main())
+    (failure,) = other.queue("q/", int).failures()
+    assert failure.id == "a"
+
+
 def test_a_cancelled_worker_returns_its_job(cluster: RealCluster, other: Client) -> None:
     async def main() -> None:
         async def run(_: object) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import os
 import socket
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from threading import Event
@@ -68,6 +69,13 @@ def test_the_ipv6_wildcard_works_where_the_kernel_has_no_ipv6(
     monkeypatch.setattr(binding, "_bound", without_ipv6)
     with bind("::", 0, socket.SOCK_DGRAM) as server:
         assert server.family == socket.AF_INET
+
+
+def test_a_udp_port_has_one_owner() -> None:
+    """Otherwise a second `serve` would take the datagrams of a running replica."""
+    in_use = os.strerror(errno.EADDRINUSE)
+    with bind("127.0.0.1", 0, socket.SOCK_DGRAM) as first, pytest.raises(OSError, match=in_use):
+        bind("127.0.0.1", first.getsockname()[1], socket.SOCK_DGRAM).close()
 
 
 def test_own_addresses_are_those_of_the_interfaces() -> None:
