@@ -10,6 +10,14 @@ import pytest
 from raftudp.core.consensus.outputs import Outputs
 from raftudp.core.consensus.vocabulary import NOTHING, Entry, EntryKind, Skip
 from raftudp.core.store.commands import Call, Command, OpenSession, Operation, Put, UseMachine
+from raftudp.core.store.keys.slices import RecordsSlice
+from raftudp.core.store.restores.commands import (
+    BeginRestore,
+    CancelRestore,
+    RestoreBlock,
+    Source,
+    SwitchRestore,
+)
 from raftudp.errors import BackupError
 from raftudp.feature_level import FLOOR
 from raftudp.formats.encoding.log_tail import TailDecoder, encode_tail
@@ -21,6 +29,7 @@ from raftudp.operations.administration.backup_places import InMemory
 from raftudp.operations.administration.member_backup import MachineChoice, back_up_directory
 from raftudp.system.disk.files import RealFiles
 from raftudp.system.disk.inspection import inspect
+from raftudp.system.disk.replay import Replay
 from tests.suites.integration.http_gateway.notes import Notes
 from tests.system.disk.written_instance import KEY, adopt, command, contents, created, write
 
@@ -122,6 +131,55 @@ def test_a_skipped_command_is_not_executed() -> None:
     replay = MachineChoice(Notes).replay([*entries, Entry(1, EntryKind.SKIP, Skip(5))])
     assert replay.finish(NOTHING).index == 6
     assert [one.data for one in replay.state.own_machine.slices()] == [b"kept"]
+
+
+BEGIN = BeginRestore(7, "monday", Source.OTHER_CLUSTER, 1, 1, False, "Notes", 1)
+BLOCK = RestoreBlock(7, 0, (RecordsSlice((b"restored",), ((1).to_bytes(8),)),))
+SWITCH = SwitchRestore(7, 1, 0)
+LATER = Put(b"later", b"")
+NEXT_BEGIN = BEGIN._replace(restore_id=8)
+FIRST_BEGIN = BEGIN._replace(expects_empty=True)
+
+
+@pytest.mark.parametrize(
+    ("operations", "keys"),
+    [
+        ([BEGIN, BLOCK, SWITCH, LATER], [b"later", b"restored"]),
+        ([BEGIN, LATER], [b"later"]),
+        ([BEGIN, BLOCK, SWITCH, CancelRestore(7), LATER], [b"later"]),
+        ([BEGIN, CancelRestore(7), BEGIN, BLOCK, SWITCH], [b"restored"]),
+        ([BEGIN._replace(machine_version=2), LATER, BEGIN, BLOCK, CancelRestore(7)], [b"later"]),
+        ([FIRST_BEGIN, BLOCK, SWITCH, CancelRestore()], []),
+        ([FIRST_BEGIN._replace(machine=""), BLOCK, SWITCH, CancelRestore()], [b"restored"]),
+        (
+            [FIRST_BEGIN, BLOCK, SWITCH, NEXT_BEGIN, CancelRestore()],
+            [b"restored"],
+        ),
+    ],
+    ids=[
+        "restored",
+        "version refused",
+        "state refused",
+        "second try",
+        "refused, then cancelled",
+        "state refused in a new cluster",
+        "no state machine",
+        "a later restore cancelled",
+    ],
+)
+def test_a_backup_of_only_the_keys_has_the_outcome_of_a_restore(
+    operations: list[Operation], keys: list[bytes]
+) -> None:
+    """Without the state machine, only the commands that follow show what it has refused."""
+    entries = [
+        Entry(1, EntryKind.LEVEL, FLOOR),
+        entry(UseMachine("Notes", 1)),
+        entry(OpenSession()),
+    ]
+    entries += [entry(operation, sequence) for sequence, operation in enumerate(operations, 1)]
+    replay = Replay(entries, None, keys_only=True)
+    replay.finish(NOTHING)
+    assert [key for key in (b"later", b"restored") if replay.state.get(key)] == keys
 
 
 @pytest.mark.parametrize(("sizes", "step"), [([1] * 600, 1), ([COMMAND_BYTES_MAXIMUM] * 3, 99_999)])

@@ -213,6 +213,20 @@ def test_a_snapshot_gets_its_name_only_when_it_is_complete(bench: Bench) -> None
     assert renamed.wait(TIMEOUT_S)
 
 
+def test_two_snapshots_at_once_have_a_file_each(bench: Bench) -> None:
+    """The leader's snapshot can arrive while the replica's own one waits for its name."""
+    streams = {index: bench.writer.stream() for index in (1, 9)}
+    for index, stream in streams.items():
+        stream.write(snapshot_stream(index, 1))
+        stream.finish()
+    for index, stream in streams.items():
+        bench.writer.adopt(stream, index)
+    bench.writer.close()
+
+    for index in streams:
+        assert bench.files.files[snapshot_name(index)].data == snapshot_stream(index, 1)
+
+
 def test_an_abandoned_snapshot_leaves_nothing(bench: Bench) -> None:
     """No matter how much of it was written."""
     stream = bench.writer.stream()

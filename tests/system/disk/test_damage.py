@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from itertools import product
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from raftudp.core.consensus.outputs import Outputs
@@ -18,7 +18,7 @@ from raftudp.core.consensus.server import Server, ServerConfiguration
 from raftudp.core.consensus.vocabulary import HardState
 from raftudp.errors import ConfigurationError
 from raftudp.simulation.environment.disk import SimulatedFiles
-from raftudp.system.disk.sectors import BEGINS, Sectors, sectors_of, to_sectors
+from raftudp.system.disk.sectors import BEGINS, ROOM, Sectors, sectors_of, to_sectors
 from tests.system.disk.crash_points import after_crash, before_sync, put_file
 from tests.system.disk.written_instance import (
     ME,
@@ -157,6 +157,7 @@ def test_a_lost_sector_before_a_later_write_is_detected() -> None:
 
 
 @given(st.binary(max_size=3_000), st.integers(0))
+@example(bytes(2 * ROOM - 1), 0)  # it fills its last sector
 def test_a_written_sector_with_a_cleared_byte_is_not_all_zero(batch: bytes, at: int) -> None:
     """With any content. The batch can be read back."""
     written = bytearray(to_sectors(batch + b"x"))

@@ -6,6 +6,7 @@ import errno
 import fcntl
 import os
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -89,6 +90,21 @@ def test_what_was_set_aside_in_a_directory_that_is_wiped(
     (tmp_path / "ss-0" / "set-aside-000001").mkdir(parents=True)
     delete_data(tmp_path / "ss-0")
     assert synced == [tmp_path, tmp_path / "ss-0"]
+
+
+def test_a_file_that_takes_each_write_and_read_in_pieces(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The kernel may do that on a network file system, or after a signal."""
+    pwrite = os.pwrite
+    pread = os.pread
+    monkeypatch.setattr(os, "pwrite", lambda file, data, at: pwrite(file, data[:2], at))
+    monkeypatch.setattr(os, "pread", lambda file, size, at: pread(file, min(size, 2), at))
+
+    with closing(RealFiles(tmp_path).create("log")) as file:
+        file.write(0, b"abcdefg")
+        assert file.read(1, 3) == b"bcd"
+    assert (tmp_path / "log").read_bytes() == b"abcdefg"
 
 
 def test_the_cache_of_the_drive_is_flushed_on_macos(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -7,6 +7,7 @@ from __future__ import annotations
 import json
 import zlib
 from collections.abc import Callable, Sequence
+from itertools import pairwise
 from pathlib import Path
 from typing import cast
 
@@ -27,6 +28,7 @@ from raftudp.limits import COMMAND_BYTES_MAXIMUM, SET_ASIDE_MAXIMUM
 from raftudp.simulation.environment.disk import SimulatedFile, SimulatedFiles
 from raftudp.system.disk.disk_log import DiskLog, set_aside
 from raftudp.system.disk.files import RealFiles
+from raftudp.system.disk.inspection import inspect
 from raftudp.system.disk.log_file import Segment, segment_name
 from raftudp.system.disk.log_records import (
     HEAD_BYTES,
@@ -337,6 +339,37 @@ def test_a_leaders_snapshot_is_not_joined_to_a_log_that_it_was_to_replace() -> N
         assert kept_of(reopen(files)) == Kept(CLUSTER, HardState(5, None), 0, tuple(entries))
 
 
+def test_a_leaders_snapshot_is_not_joined_to_later_entries_of_another_branch() -> None:
+    """Only the term of the log's own entry at the snapshot's index shows the conflict."""
+    files, log = begun()
+    write(log, Outputs(hard_state=HardState(5, None)))
+    entries = creation().entries + grow(log, 2, 1, term=2) + grow(log, 3, 1, term=4)
+    adopt(files, log, 2, term=3)
+    assert kept_of(reopen(files)) == Kept(CLUSTER, HardState(5, None), 0, tuple(entries))
+
+
+def test_a_new_segment_may_follow_a_start_at_once() -> None:
+    """Its header must say where the entries end that the start has written again."""
+    files, log = begun()
+    entries = creation().entries + grow(log, 2, 3)
+    large = command(1, bytes(2 * SEGMENT_BYTES))
+    write(reopen(files).log, Outputs(first_index=5, entries=[large]))
+    assert kept_of(reopen(files)) == Kept(CLUSTER, HardState(1, None), 0, (*entries, large))
+
+
+def test_a_new_name_is_durable_before_other_files_rely_on_it() -> None:
+    """A file system need not keep the order of renames and deletions, as the simulated one does."""
+    files, log = begun()
+    operations: list[str] = []
+    before_operation(files, lambda operation, _: operations.append(operation))
+    for first in range(2, 50, 12):
+        grow(log, first, 12)
+        adopt(files, log, first + 11)
+
+    after_renames = {later for earlier, later in pairwise(operations) if earlier == "rename"}
+    assert "remove" in operations and after_renames == {"sync_names"}
+
+
 def test_a_crash_during_a_start_changes_nothing() -> None:
     """It is tested at each file operation of a start. The next start recovers the same data."""
     files, log = begun()
@@ -386,6 +419,18 @@ def test_it_is_known_whether_this_instance_was_a_member() -> None:
     write(log, Outputs(first_index=1, entries=[leaving]))
     life = reopen(learner).instance
     assert life is not None and not life.state.was_member
+
+
+def test_a_membership_is_remembered_after_its_segment_is_deleted() -> None:
+    """Otherwise the leader would take a removed instance for a new one."""
+    files, log = begun()
+    without = Membership((Member("ss-1", "h-1:6000", OTHER.instance_id),))
+    save_snapshot(files, 9, 1, membership=without)
+    log.adopt_snapshot(ASIDE, 9)
+    write(log, Outputs(installed=head_at(9, 1)._replace(membership=without)))
+
+    life = reopen(files).instance
+    assert life is not None and life.state.was_member
 
 
 def test_a_process_that_ended_before_its_first_batch_left_nothing() -> None:
@@ -456,7 +501,33 @@ def test_a_manifest_that_does_not_fit_the_log_is_damage(manifest: Manifest, dama
     files, log = begun()
     grow(log, 2, 12)
     write_manifest(files, manifest)
+    assert inspect(files).damage == damage, "a backup of this directory would lack entries"
     assert damage_of(files) == damage
+
+
+def test_a_missing_manifest_is_damage() -> None:
+    """Otherwise the replica would start empty without a word, and overwrite the only copy."""
+    files, _ = begun()
+    del files.files["manifest"]
+    assert damage_of(files) == "manifest is missing"
+
+
+def test_a_changed_number_in_the_manifest_is_damage() -> None:
+    """The start would take the newest segment for an unfinished one, and delete it."""
+    files, _ = begun()
+    write(reopen(files).log, Outputs(hard_state=HardState(2, OTHER)))
+    text = bytes(files.files["manifest"].data)
+    put_file(files, "manifest", text.replace(b'"newest_segment": 2', b'"newest_segment": 1'))
+    assert damage_of(files) == "manifest is damaged"
+
+
+def test_a_vote_that_is_lost_at_the_end_of_an_earlier_segment_is_damage() -> None:
+    """No gap between entries shows this loss."""
+    files, log = begun()
+    write(log, Outputs(hard_state=HardState(2, OTHER)))
+    write(log, Outputs(first_index=2, entries=[command(2, bytes(2 * SEGMENT_BYTES))]))
+    files.files[segment_name(1)].write(2 * 512, bytes(512))
+    assert damage_of(files) == "log-000000000001 ends before segment 2 begins"
 
 
 def test_the_log_of_another_server_is_damage() -> None:
@@ -533,6 +604,30 @@ def test_the_next_instance_starts_empty() -> None:
     write(log, creation())
     life = reopen(files).instance
     assert life is not None and life.identity.instance_id == b"the-second-life."
+
+
+def test_the_next_instance_forgets_the_snapshots_and_segments_of_the_last() -> None:
+    """Otherwise it would take its own files for outdated ones."""
+    files, log = begun()
+    grow(log, 2, 40)
+    adopt(files, log, 30)
+    adopt(files, log, 40)
+    log.set_aside()
+
+    log.begin(ME)
+    write(log, creation())
+    entries = grow(log, 2, 20)
+    adopt(files, log, 10)
+    assert kept_of(reopen(files)) == Kept(CLUSTER, HardState(1, None), 10, tuple(entries[9:]))
+
+
+def test_damage_at_the_end_of_a_sector_does_not_look_torn() -> None:
+    """The last record ends at each place near the end of its sector. The next one is unwritten."""
+    for size in range(ROOM - 2 * HEAD_BYTES - 12, ROOM - HEAD_BYTES):
+        files, log = begun()
+        write(log, Outputs(first_index=2, entries=[command(1, b"a" * size)]))
+        files.files[segment_name(1)].write(2 * 512 + 100, b"b")
+        assert reopen(files).damage is not None, size
 
 
 def test_a_wrong_length_does_not_make_a_record_look_torn() -> None:

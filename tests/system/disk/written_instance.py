@@ -103,18 +103,20 @@ def head_at(index: Index, term: Term) -> SnapshotHead:
     return SnapshotHead(index, term, MEMBERSHIP, 1, 1, CLUSTER)
 
 
-def snapshot_stream(index: Index, term: Term) -> bytes:
+def snapshot_stream(index: Index, term: Term, membership: Membership = MEMBERSHIP) -> bytes:
     """A snapshot of a store with one key."""
     encoder = SnapshotEncoder()
-    stream = encoder.head(head_at(index, term))
+    stream = encoder.head(head_at(index, term)._replace(membership=membership))
     stream += encoder.slice(RecordsSlice((KEY,), ((1).to_bytes(8) + VALUE,)))
     return stream + encoder.slice(PartsSlice(0, 0, b"")) + encoder.end()
 
 
-def save_snapshot(files: Files, index: Index, term: Term, aside: str = ASIDE) -> None:
+def save_snapshot(
+    files: Files, index: Index, term: Term, aside: str = ASIDE, membership: Membership = MEMBERSHIP
+) -> None:
     """Write a snapshot as a complete and durable file with a temporary name."""
     writer = SnapshotWriter(files, aside)
-    writer.write(snapshot_stream(index, term))
+    writer.write(snapshot_stream(index, term, membership))
     writer.finish()
 
 
