@@ -9,7 +9,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
@@ -30,6 +30,7 @@ from raftudp import (
     StoreFull,
 )
 from raftudp.client.locks.leader_loop import RETRY_S
+from raftudp.client.queues import thread_workers
 from raftudp.client.queues.queue_keys import QueueKeys
 from raftudp.client.queues.task_workers import EXPIRED_TIMEOUT_S
 from raftudp.client.queues.worker import GIVE_BACK_S, QueueWorker
@@ -132,6 +133,38 @@ def test_imported_claims_hold_no_job(client: Any, other: Client, done: Any) -> N
     assert sorted(seen) == [("a", 2), ("b", 2), ("c", 1)] and not other.list()
 
 
+@pytest.mark.thorough
+def test_a_claim_that_is_imported_between_two_checks_holds_no_job(other: Client) -> None:
+    """Nothing changes in the queue afterwards, so only the worker's timer can end its wait."""
+    seen: list[str] = []
+
+    def run(job: Any) -> None:
+        seen.append(job.id)
+        if job.id == "a":
+            other.transact(put={"q/running/b": "2", "q/claims/b": "host:1 01"})
+
+    other.transact(put={"q/running/a": "1", "q/claims/a": "host:1 01"})
+    with patch("raftudp.client.queues.endless_claims.CHECK_INTERVAL_S", 2.0):
+        drain(other.queue("q/", int, ttl=LONG_S), run)
+
+    assert seen == ["a", "b"]
+
+
+def test_a_job_that_is_changed_just_before_its_claim_runs_later(other: Client) -> None:
+    claim = QueueKeys.claim
+    seen = []
+
+    async def change_and_claim(keys: QueueKeys[int], offer: Any) -> Any:
+        other.compare_and_set("q/waiting/a", "1", "2")
+        return await claim(keys, offer)
+
+    other.put("q/waiting/a", "1")
+    with patch.object(QueueKeys, "claim", change_and_claim):
+        drain(other.queue("q/", int, ttl=LONG_S), lambda job: seen.append(job.value))
+
+    assert seen == [2]
+
+
 def test_a_job_whose_start_was_undone_runs_again(other: Client) -> None:
     """A restore does that, and keeps the claim."""
 
@@ -178,6 +211,78 @@ def test_a_job_can_be_finished_after_its_lease_unless_it_was_claimed(
     with patch.object(other, "_raftudp_sleep", AsyncMock()):
         drain(queue, run)
     assert other.list_names() == [b"second" if is_taken else b"first"]
+
+
+@pytest.mark.parametrize("fails", [False, *thorough(True)])
+def test_a_job_that_was_told_of_its_loss_runs_again(
+    other: Client, caplog: pytest.LogCaptureFixture, fails: bool
+) -> None:
+    """Its function has stopped halfway, even if it returns. An error of its own is logged."""
+    seen = []
+
+    def run(job: Any) -> None:
+        seen.append(job.attempt)
+        if job.attempt > 1:
+            return
+
+        other.revoke_lease(job._lease.id)
+        job._lease._lose("it has expired")
+        with pytest.raises(JobLost):
+            job.check()
+        if fails:
+            raise ValueError("the clean-up has failed")
+
+    other.put("q/waiting/a", "1")
+    with patch.object(other, "_raftudp_sleep", AsyncMock()):
+        drain(other.queue("q/", int, ttl=LONG_S), run)
+
+    assert seen == [1, 2]
+    assert ("the clean-up has failed" in caplog.text) == fails
+
+
+@pytest.mark.thorough
+def test_a_job_that_swallows_the_cancellation_of_its_loss_runs_again(
+    cluster: RealCluster, other: Client
+) -> None:
+    """The cluster can't be reached when the lease ends, and no other worker takes the job."""
+    seen = []
+
+    async def run(job: Any) -> None:
+        seen.append(job.attempt)
+        if job.attempt > 1:
+            return
+
+        other.revoke_lease(job._lease.id)
+        job._lease._lose("it has expired")
+        with suppress(asyncio.CancelledError):
+            await asyncio.Future()
+
+    async def main() -> None:
+        async with async_client(cluster) as client:
+            await client.queue("q/", int, ttl=LONG_S).work(run, until_empty=True)
+
+    other.put("q/waiting/a", "1")
+    with patch.object(QueueKeys, "is_untouched", AsyncMock(side_effect=NotDone("no leader"))):
+        asyncio.run(main())
+
+    assert seen == [1, 2]
+
+
+@pytest.mark.thorough
+def test_an_invalid_job_is_put_aside_when_the_busy_workers_have_left_it(
+    cluster: RealCluster, other: Client
+) -> None:
+    busy_worker = other.grant_lease(LONG_S)
+    other.put("q/claims/valid", "host:1 0123", lease=busy_worker)
+    other.transact(put={"q/running/valid": "1", "q/running/invalid": '"text"'})
+
+    with ThreadPoolExecutor() as pool, cluster.client(timeout=TIMEOUT_S) as client:
+        queue = client.queue("q/", int, attempts=2, retry_delay=0, ttl=LONG_S)
+        pool.submit(queue.work, print)
+        wait_until(lambda: other.count("q/idle/"))
+
+        other.transact(delete=["q/claims/valid", "q/running/valid"])
+        wait_until(lambda: queue.counts() == (0, 0, 1))
 
 
 @pytest.mark.thorough
@@ -307,6 +412,76 @@ def test_sigterm_waits_for_the_job_and_a_death_counts(cluster: RealCluster, othe
     other.revoke_lease(other.get(f"q/claims/{fatal}").lease)
     drain(queue, print)
     assert queue.failed.items() == [(fatal, 9)]
+
+
+@pytest.mark.thorough
+def test_sigterm_waits_for_a_job_that_has_come_to_an_idle_worker(
+    cluster: RealCluster, other: Client
+) -> None:
+    command = [sys.executable, "-c", WORKER, cluster.servers, str(cluster.key_file)]
+    queue = other.queue("q/", int)
+
+    with subprocess.Popen(command) as worker:
+        wait_until(lambda: other.count("q/idle/"))
+        queue.put(15)
+
+    assert (worker.returncode, queue.counts()) == (0, (0, 0, 0))
+
+
+LEAVING_WORKER = """
+import sys, threading
+from raftudp import Client
+
+def run(job):
+    has_started.set()
+    threading.Event().wait()
+
+has_started = threading.Event()
+client = Client(sys.argv[1], key_file=sys.argv[2], timeout=60)
+threading.Thread(target=client.queue("q/", int, ttl=600).work, args=[run], daemon=True).start()
+has_started.wait()
+"""
+
+
+@pytest.mark.thorough
+def test_the_end_of_the_program_keeps_the_claim_of_a_running_job(
+    cluster: RealCluster, other: Client
+) -> None:
+    """The job's thread runs until the process is gone, so no other worker may have it yet."""
+    command = [sys.executable, "-c", LEAVING_WORKER, cluster.servers, str(cluster.key_file)]
+    other.put("q/waiting/a", "1")
+
+    subprocess.run(command, check=True, timeout=TIMEOUT_S)
+
+    claim = other.get("q/claims/a")
+    assert claim is not None
+    other.revoke_lease(claim.lease)
+
+
+FORKING_WORKER = """
+import os, sys
+from raftudp import Client
+
+def run(job):
+    if not (child := os.fork()):
+        sys.exit(3)
+    print(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
+
+with Client(sys.argv[1], key_file=sys.argv[2], timeout=60) as client:
+    client.queue("q/", int, ttl=600).work(run, concurrency=2, until_empty=True)
+"""
+
+
+@pytest.mark.thorough
+def test_the_child_of_a_job_in_a_thread_has_its_exit_status(
+    cluster: RealCluster, other: Client
+) -> None:
+    command = [sys.executable, "-c", FORKING_WORKER, cluster.servers, str(cluster.key_file)]
+    other.put("q/waiting/a", "1")
+
+    printed = subprocess.check_output(command, text=True, timeout=TIMEOUT_S)
+
+    assert printed == "3\n"
 
 
 def test_an_interrupted_job_keeps_its_place(other: Client) -> None:
@@ -456,6 +631,45 @@ def test_ctrl_c_shows_no_code_of_an_idle_worker(
     assert errors.endswith("KeyboardInterrupt\n") and "raftudp/client" not in errors
 
 
+@pytest.mark.thorough
+@pytest.mark.parametrize("kind", ["1", "3", "asyncio"])
+def test_sigterm_ends_an_idle_worker(cluster: RealCluster, other: Client, kind: str) -> None:
+    command = [sys.executable, "-c", IDLE_WORKER, cluster.servers, str(cluster.key_file), kind]
+
+    with subprocess.Popen(command) as worker:
+        try:
+            wait_until(lambda: other.count("q/idle/") == 1)
+            worker.terminate()
+            assert worker.wait(TIMEOUT_S) == 0
+        finally:
+            worker.kill()
+
+
+def test_the_error_of_one_thread_ends_all_workers_and_is_raised(other: Client) -> None:
+    def run(job: Any) -> None:
+        if job.attempt == 1:
+            sys.exit(3)
+
+    other.put("q/waiting/a", "1")
+    with pytest.raises(SystemExit, match="3"):
+        other.queue("q/", int, ttl=LONG_S).work(run, concurrency=2)
+
+
+def test_a_worker_that_gets_no_thread_ends_the_others(other: Client) -> None:
+    start = thread_workers._start
+
+    def start_only_the_first(function: Callable[..., None], *numbers: int) -> threading.Thread:
+        if any(numbers):
+            raise RuntimeError("can't start new thread")
+        return start(function, *numbers)
+
+    with (
+        patch.object(thread_workers, "_start", start_only_the_first),
+        pytest.raises(RuntimeError, match="new thread"),
+    ):
+        other.queue("q/", int, ttl=LONG_S).work(print, concurrency=2)
+
+
 @pytest.mark.parametrize(
     ("kind", "error"),
     [(Client, SystemExit), (Client, asyncio.CancelledError), (AsyncClient, SystemExit)],
@@ -507,6 +721,9 @@ def test_workers_empty_a_queue_that_has_filled_the_store(tmp_path: Path) -> None
 
 
 def test_wrong_arguments_cost_no_job(client: Any, done: Any) -> None:
+    async def generate() -> AsyncIterator[None]:
+        yield
+
     for wrong in ({"attempts": 0}, {"retry_delay": 0.5}, {"ttl": 0.5}):
         with pytest.raises(InvalidRequest, match=next(iter(wrong))):
             client.queue("q/", int, **wrong)
@@ -516,7 +733,7 @@ def test_wrong_arguments_cost_no_job(client: Any, done: Any) -> None:
     queue = client.queue("q/", int, ttl=LONG_S)
     done(queue.put(1))
     for_other = (lambda _: asyncio.sleep(0)) if isinstance(client, Client) else print
-    for function in (None, lambda: None, lambda _: (yield), for_other):
+    for function in (None, lambda: None, lambda _: (yield), lambda _: generate(), for_other):
         with pytest.raises(InvalidRequest, match="function"):
             done(queue.work(function, until_empty=True))
     assert done(queue.counts()) == (1, 0, 0)

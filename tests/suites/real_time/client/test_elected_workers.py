@@ -14,14 +14,15 @@ import pytest
 from raftudp import AsyncClient, AsyncHeld, Client, LockLost, NotDone, OutcomeUnknown
 from raftudp.client.locks import leader_loop
 from raftudp.client.locks.presence import RETRY_S, Presence
-from raftudp.client.results import Renewed, Written
+from raftudp.client.results import Renewed, Swapped, Written
 from tests.marks import thorough
+from tests.suites.integration.replicas import TIMEOUT_S
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
 PROGRAM = """
 import asyncio, contextlib, os, signal, threading
 from raftudp import AsyncClient, Client
-from raftudp.client.locks import termination
+from raftudp.client.locks import async_leader, termination
 
 def kill(*_):  # as the handlers of coverage and ddtrace do
     print("handler", flush=True)
@@ -53,6 +54,14 @@ async def work_async(held):
     finally:
         print("stopped", flush=True)
 
+async def wait_for_handler_async(held):
+    async_leader.EARLIER_HANDLER_S = 0.05
+    print("leads", flush=True)
+    while not told:
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.sleep(0.01)
+    print("stopped", flush=True)
+
 async def main():
     # Before Python 3.13, a failed TaskGroup leaves the count of `cancelling()` at 1 too.
     asyncio.current_task().cancel()
@@ -60,11 +69,11 @@ async def main():
         await asyncio.sleep(0)
 
     async with AsyncClient({servers!r}, key={key!r}) as client:
-        return await client.run_as_leader("n", work_async, ttl=600)
+        return await client.run_as_leader("n", {function}, ttl=600)
 
 told = []
 signal.signal(signal.SIGTERM, {handler})
-if {function} is work_async:
+if {function} in (work_async, wait_for_handler_async):
     print(asyncio.run(main()))
 else:
     with Client({servers!r}, key={key!r}) as client:
@@ -81,6 +90,7 @@ else:
             ("kill", "work_async", -signal.SIGTERM, "stopped handler"),
             ("tell", "work", 0, "stopped handler None"),
             ("tell", "wait_for_handler", 0, "handler stopped None"),
+            ("tell", "wait_for_handler_async", 0, "handler stopped None"),
             ("signal.SIG_DFL", "work", 0, "stopped"),
             ("signal.SIG_DFL", "work_async", 0, "stopped"),
         ),
@@ -92,11 +102,71 @@ def test_an_earlier_handler_of_sigterm_is_called_after_the_release(
     """It is called once. A function that waits for the handler does not wait for ever."""
     code = PROGRAM.format(servers=servers.addresses, key=KEY, handler=handler, function=function)
     with subprocess.Popen([sys.executable, "-c", code], stdout=subprocess.PIPE, text=True) as run:
-        assert run.stdout is not None and run.stdout.readline() == "leads\n"
-        run.terminate()
-        assert (run.stdout.read().split(), run.wait()) == (lines.split(), status)
+        try:
+            assert run.stdout is not None and run.stdout.readline() == "leads\n"
+            run.terminate()
+            assert (run.stdout.read().split(), run.wait()) == (lines.split(), status)
+        finally:
+            run.kill()  # otherwise a program that hangs would outlast the test's timeout
     with Client(servers.addresses, key=KEY) as client:
         assert client.holder("n") is None
+
+
+REPLACED = """
+import logging, sys
+from raftudp import Client
+
+def work(held):
+    client.transact(delete=list(held.condition))
+    rival.lock("n", ttl=600).acquire()
+    held.lost.wait()
+
+logging.basicConfig(stream=sys.stdout)
+with Client({servers!r}, key={key!r}) as client, Client({servers!r}, key={key!r}) as rival:
+    client.run_as_leader("n", work, ttl=3)
+    print("goes on")
+"""
+
+
+@pytest.mark.thorough
+def test_sigterm_ends_a_worker_that_waits_for_its_lock_again(servers: ScriptedServers) -> None:
+    code = REPLACED.format(servers=servers.addresses, key=KEY)
+
+    with subprocess.Popen([sys.executable, "-c", code], stdout=subprocess.PIPE, text=True) as run:
+        try:
+            assert any("waiting for it again" in line for line in run.stdout)
+            run.terminate()
+            assert run.wait(TIMEOUT_S) == 0
+        finally:
+            run.kill()
+
+        assert "goes on" not in run.stdout.read()
+
+
+@pytest.mark.parametrize(
+    ("error", "is_lost"), [(ValueError, True), (asyncio.CancelledError, False)]
+)
+def test_the_error_of_an_async_function_reaches_the_caller(
+    servers: ScriptedServers, error: type[BaseException], is_lost: bool
+) -> None:
+    """Only the cancellation that a loss of the lock has caused is no error."""
+    runs = []
+
+    async def work(held: AsyncHeld) -> None:
+        runs.append(held.token)
+        if len(runs) > 1:
+            return
+
+        if is_lost:
+            held.lost.set()
+        raise error
+
+    async def run() -> None:
+        async with AsyncClient(servers.addresses, key=KEY) as client:
+            with pytest.raises(error):
+                await client.run_as_leader("n", work, ttl=600)
+
+    asyncio.run(run())
 
 
 @pytest.mark.thorough
@@ -182,6 +252,18 @@ def test_a_key_that_may_have_been_created_again_is_deleted_by_its_value() -> Non
     assert presence.last.expected == ((b"k", b"v"),)
 
 
+def test_a_key_that_was_created_again_is_renewed_and_deleted() -> None:
+    presence = Presence("k", "v", 600)
+    renewal = presence.request
+    presence.begin(Written(5, "id"))
+
+    presence.receive(Renewed(False, 6, "id"))
+    presence.receive(Swapped(True, 7, "id"))
+
+    assert presence.request == renewal
+    assert presence.last.expected == ((b"k", b"v"), (b"k", 7))
+
+
 def test_a_cancelled_worker_keeps_its_lock_until_it_has_stopped(servers: ScriptedServers) -> None:
     """Also if it is cancelled again meanwhile. Otherwise two workers could run at once."""
     leads = asyncio.Event()
@@ -246,3 +328,33 @@ def test_sigterm_ends_a_child_of_a_worker_as_usual(servers: ScriptedServers) -> 
     code = FORKING.format(servers=servers.addresses, key=KEY)
     printed = subprocess.check_output([sys.executable, "-c", code], text=True)
     assert printed == f"{-signal.SIGTERM} False\n"
+
+
+RETURNING_CHILD = """
+import os, signal
+from raftudp import Client, LockLost
+
+def work(held):
+    if child := os.fork():
+        print(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
+    else:
+        signal.alarm(20)
+
+with Client({servers!r}, key={key!r}) as client:
+    try:
+        client.run_as_leader("n", work, ttl=600)
+    except LockLost:
+        os._exit(3)
+"""
+
+
+@pytest.mark.thorough
+def test_a_child_that_returns_from_the_function_does_not_wait_for_the_lock(
+    servers: ScriptedServers,
+) -> None:
+    """Its parent holds the lock, and may be waiting for the child."""
+    code = RETURNING_CHILD.format(servers=servers.addresses, key=KEY)
+
+    printed = subprocess.check_output([sys.executable, "-c", code], text=True)
+
+    assert printed == "3\n"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import gc
 import subprocess
 import sys
@@ -16,6 +17,8 @@ from unittest import mock
 import pytest
 
 from raftudp import AsyncClient, AsyncLock, Client, InvalidRequest, Lock, LockHeld
+from raftudp.client.coroutines import run_blocking
+from raftudp.client.locks.release_guard import ReleaseGuard
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 from tests.suites.real_time.client.taken_locks import TTL_S, taken, wait_until_free
 
@@ -139,6 +142,45 @@ def test_the_error_of_acquire_may_come_from_another_thread(servers: ScriptedServ
                 lock.release()
         assert taken(servers)
         lock.release()
+
+
+def test_another_thread_can_release_during_an_error_of_its_own(servers: ScriptedServers) -> None:
+    with Client(servers.addresses, key=KEY) as client, ThreadPoolExecutor(1) as pool:
+        lock = client.lock("n", ttl=TTL_S)
+        pool.submit(lock.acquire).result()
+
+        try:
+            int("no number")
+        except ValueError:
+            lock.release()
+
+        assert not taken(servers)
+
+
+def test_a_waiter_that_was_overtaken_does_not_release_the_winner() -> None:
+    """The winner has asked after the waiter. Real threads can't be made to race in that order."""
+    holders: list[mock.Mock] = []
+    users: list[tuple[int, object]] = []
+    guard = ReleaseGuard(lambda: next(iter(holders), None), lambda: next(iter(users), None))
+
+    async def lose_to_a_later_caller() -> bool:
+        winners_call, _ = contextvars.Context().run(guard.note_acquire)
+        holders.append(mock.Mock())
+        users.append((0, winners_call))
+        raise TimeoutError
+
+    def acquire() -> bool:
+        return run_blocking(guard.run_acquire, *guard.note_acquire(), lose_to_a_later_caller)
+
+    with ThreadPoolExecutor(1) as pool:
+        try:
+            pool.submit(acquire).result()
+        except TimeoutError:
+            may_release_during_error = guard.may_release()
+        next_job = pool.submit(guard.may_release)
+
+    assert not may_release_during_error
+    assert isinstance(next_job.exception(), RuntimeError)
 
 
 def test_a_retry_in_the_except_block_is_released(servers: ScriptedServers) -> None:
