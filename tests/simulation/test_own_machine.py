@@ -235,13 +235,14 @@ class Words(Counter):
 
 
 LOGS = """
-import logging, time
+import logging
+from datetime import datetime
 from tests.simulation.counter_machine import Counter
 
 class Words(Counter):
     def apply(self, command):
-        print(time.time_ns())
-        logging.warning("%d", time.time_ns())
+        print(datetime.now())
+        logging.warning("%s", datetime.now())
         return super().apply(command)
 
     @staticmethod
@@ -249,11 +250,11 @@ class Words(Counter):
         return random.choice(list({b"1", b"2", b"3", b"4", b"5"}))
 """
 CLOCK = """
-import time
+from datetime import datetime
 from tests.simulation.counter_machine import Counter
 
 class Words(Counter):
-    def apply(self, command): return b"%d" % time.time_ns()
+    def apply(self, command): return datetime.now().isoformat().encode()
 """
 TWO_WORDS = """
 import os

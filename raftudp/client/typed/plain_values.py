@@ -6,6 +6,7 @@ them. The conversions call only methods of the plain type, because a subclass ma
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from typing import Any, Final
 
@@ -31,8 +32,8 @@ def plain_value(value: object) -> object:
 
     plain = _CONVERSIONS[full_name(plain_type)](plain_type, value)
     has_attributes = object.__getstate__(value) is not None  # in `__dict__` or `__slots__`
+    is_nan = isinstance(plain, float) and math.isnan(plain)
     # Only a comparison shows what a compiled class holds, such as the nanoseconds of pandas.
-    is_nan = plain != plain  # noqa: PLR0124
     if has_attributes or not (is_nan or value == plain):
         raise TypeError(f"this {name} holds more than a plain {plain_type.__name__}. {CONVERT}")
     return plain
