@@ -278,11 +278,12 @@ def test_an_invalid_job_is_put_aside_when_the_busy_workers_have_left_it(
 
     with ThreadPoolExecutor() as pool, cluster.client(timeout=TIMEOUT_S) as client:
         queue = client.queue("q/", int, attempts=2, retry_delay=0, ttl=LONG_S)
-        pool.submit(queue.work, print)
+        worker = pool.submit(queue.work, print, until_empty=True)
         wait_until(lambda: other.count("q/idle/"))
 
         other.transact(delete=["q/claims/valid", "q/running/valid"])
-        wait_until(lambda: queue.counts() == (0, 0, 1))
+        worker.result(TIMEOUT_S)
+        assert queue.counts() == (0, 0, 1)
 
 
 @pytest.mark.thorough
@@ -422,10 +423,12 @@ def test_sigterm_waits_for_a_job_that_has_come_to_an_idle_worker(
     queue = other.queue("q/", int)
 
     with subprocess.Popen(command) as worker:
-        wait_until(lambda: other.count("q/idle/"))
-        queue.put(15)
-
-    assert (worker.returncode, queue.counts()) == (0, (0, 0, 0))
+        try:
+            wait_until(lambda: other.count("q/idle/"))
+            queue.put(15)
+            assert (worker.wait(TIMEOUT_S), queue.counts()) == (0, (0, 0, 0))
+        finally:
+            worker.kill()
 
 
 LEAVING_WORKER = """
