@@ -157,7 +157,11 @@ RETRIES = 2
 @cache
 def files_to_run() -> dict[str, list[str]]:
     """By release. Each version of a file runs once, with the newest release that has it."""
-    trees = {release: texts_of(release, "tests/*.py", "*.md") for release in COMPATIBLE}
+    try:
+        trees = {release: texts_of(release, "tests/*.py", "*.md") for release in COMPATIBLE}
+    except (OSError, subprocess.CalledProcessError) as error:
+        pytest.skip(f"a release needs git and the whole history: {error}")
+
     for pattern in PATTERNS:
         assert any(fnmatch.filter(tree, pattern) for tree in trees.values()), pattern
     return newest_versions(trees, PATTERNS)
@@ -187,6 +191,11 @@ def selection(release: str, directory: Path) -> list[str]:
         assert file in files and f"def {name}(" in (directory / file).read_text(), test
         arguments.append(f"--deselect=tests/{test}")
     return [*arguments, *files]
+
+
+def test_a_change_of_the_manual_makes_a_version_of_its_tests() -> None:
+    """0.11.10 has the same file of tests, but other pages."""
+    assert "tests/suites/integration/test_manual.py" in files_to_run()["0.11.9"]
 
 
 @pytest.mark.release

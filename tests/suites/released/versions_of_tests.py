@@ -32,6 +32,7 @@ WITHOUT_CASES = {
 """Many tests use these modules, which only provide clusters, commands and a parser. Any other
 module may have a table of cases, so its change makes a new version.
 """
+_PARAMETERS = re.compile(r"params=|parametrize")
 
 
 def newest_versions(trees: Mapping[str, Tree], patterns: Sequence[str]) -> dict[str, list[str]]:
@@ -50,11 +51,14 @@ def newest_versions(trees: Mapping[str, Tree], patterns: Sequence[str]) -> dict[
 
 
 def _version_of(path: str, tree: Tree) -> Version:
-    # The parameters of a fixture are cases too.
     conftest = f"{path.rpartition('/')[0]}/conftest.py"
     sources = {path, conftest} & tree.keys()
 
-    unread = list(sources)
+    # The parameters of a fixture are cases too. Without any, the fixtures' modules add no case.
+    unread = [path]
+    if _PARAMETERS.search(tree.get(conftest, "")):
+        unread.append(conftest)
+
     while unread:
         modules, pages = _named_in(tree[unread.pop()])
         new_modules = (modules & tree.keys()) - WITHOUT_CASES - sources
