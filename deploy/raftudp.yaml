@@ -293,7 +293,7 @@ spec:
         app: raftudp-http
         raftudp-client: "true"
       annotations:
-        raftudp/chart-version: 0.11.12
+        raftudp/chart-version: 0.11.13
     spec:
       automountServiceAccountToken: false
       # So the gateway is not process 1, for which the kernel ignores SIGTERM until there is a handler.
@@ -504,7 +504,7 @@ spec:
       labels:
         app: raftudp-secrets
       annotations:
-        raftudp/chart-version: 0.11.12
+        raftudp/chart-version: 0.11.13
     spec:
       serviceAccountName: raftudp-key
       automountServiceAccountToken: true
@@ -559,7 +559,7 @@ spec:
       labels:
         app: rep
       annotations:
-        raftudp/chart-version: 0.11.12
+        raftudp/chart-version: 0.11.13
     spec:
       serviceAccountName: raftudp-replica
       automountServiceAccountToken: true

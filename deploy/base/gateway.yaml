@@ -33,7 +33,7 @@ spec:
         app: raftudp-http
         raftudp-client: "true"
       annotations:
-        raftudp/chart-version: 0.11.12
+        raftudp/chart-version: 0.11.13
     spec:
       automountServiceAccountToken: false
       # So the gateway is not process 1, for which the kernel ignores SIGTERM until there is a handler.

@@ -17,7 +17,7 @@ spec:
       labels:
         app: rep
       annotations:
-        raftudp/chart-version: 0.11.12
+        raftudp/chart-version: 0.11.13
     spec:
       serviceAccountName: raftudp-replica
       automountServiceAccountToken: true

@@ -22,14 +22,14 @@ from tests.suites.released.versions_of_tests import newest_versions
 
 FILES = {
     "client": """
-        calls claims counting drivers imports job_order named_replicas results typed_updates
-        typed_writes wrong_arguments
+        calls claims counting drivers imports job_order named_replicas results
+        typed_subclasses typed_updates typed_writes wrong_arguments
     """,
     "shell": "*",
     "suites/features": """
         address_forms administration clients counters deleted_directory durations encryption
-        fixtures introspection mirror_sync moved_members queues shared_host_name shell shell_class
-        shell_scripts subcommands typed_values up watch_start
+        fixtures introspection mirror_sync moved_members openapi queues shared_host_name shell
+        shell_class shell_scripts subcommands typed_values up watch_start
     """,
     "suites/real_time": "live_status repeated_signals shell_signals",
     "suites/real_time/client": """
