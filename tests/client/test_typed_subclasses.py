@@ -4,6 +4,7 @@ from collections.abc import Callable
 from dataclasses import make_dataclass
 from datetime import UTC, date, datetime, timedelta, tzinfo
 from decimal import Decimal
+from enum import Enum
 from pathlib import PurePosixPath
 from typing import Any
 
@@ -64,6 +65,10 @@ class Nanoseconds(datetime):
 
     def __eq__(self, other: object) -> bool:
         return other is self
+
+
+class Switch(Enum):
+    ON = True
 
 
 def in_field(kind: Any) -> tuple[Any, Callable[[Any], Any]]:
@@ -169,3 +174,16 @@ def test_an_update_keeps_the_unknown_fields_below_such_a_key() -> None:
 
     updated = keys.updated(b"k", data, lambda old: {Coarse(*MOMENT): old[datetime(*MOMENT)]})
     assert updated == data
+
+
+@pytest.mark.parametrize("key", [True, False, Switch.ON])
+def test_a_bool_as_a_key_is_not_stored_as_a_number(key: object) -> None:
+    record, _ = in_field(Any)
+    for kind, value in (
+        (dict, {key: 1}),
+        (dict, {"outer": [{key: 1}]}),
+        (dict[int, int], {key: 1}),
+        (record, record({key: 1})),
+    ):
+        with pytest.raises(InvalidValue, match="bool can't be written as a key"):
+            stored(kind, value)

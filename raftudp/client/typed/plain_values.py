@@ -25,6 +25,10 @@ def plain_value(value: object) -> object:
     """The plain value of such an instance. Raises TypeError if it holds more than that value, and
     for any other object.
     """
+    # msgspec can't write a bool as a key. Its class is derived from int, but True must not be "1".
+    if isinstance(value, bool):
+        raise TypeError("bool can't be written as a key in JSON. Convert the key to str")
+
     name = full_name(type(value))
     plain_type = plain_type_of(value)
     if plain_type is None:
