@@ -37,7 +37,8 @@ def test_status_and_the_diagnosis_follow_moved_members(tmp_path: Path) -> None:
                 administrator.transfer("ss-1")
 
         wait_for_state(cluster, "ss-0", "ready")
-        assert addresses_in_status(client) == list(cluster.addresses.items())
+        # Only a ready replica's answer moves a member, so a status during an election moves none.
+        wait_until(lambda: addresses_in_status(client) == list(cluster.addresses.items()))
         assert client.explain().cause != "member-down"
 
         cluster.kill("ss-0")
