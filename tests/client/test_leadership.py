@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from raftudp.client.session.leadership import ASKED_AT_A_TIME, LeaderSearch
+from raftudp.client.session.leadership import ASKED_AT_A_TIME, MANY_FORMER_ADDRESSES, LeaderSearch
 from raftudp.client.session.roster import AnswerSource, KnownServer, Roster
 from raftudp.client.session.timers import Timers
 from raftudp.core.consensus.vocabulary import ServerId
@@ -80,6 +80,22 @@ def test_former_addresses_of_members_fill_no_round(has_leader: bool) -> None:
     assert former <= set().union(*rounds)
     added = [asked - former - {"host-0"} for asked in rounds[1:4]]  # the turns of former addresses
     assert added == [{"host-2"}] * 3
+
+
+def test_the_search_goes_on_if_none_of_many_servers_answers() -> None:
+    """In an outage, there is no answering server to add to a round of unlisted addresses."""
+    search = Search()
+    for number in range(MANY_FORMER_ADDRESSES):
+        search.roster.server_at(f"unlisted-{number}")
+    for server in list(search.roster.servers.values()):
+        search.roster.went_unanswered(server)
+
+    for now_us in range(2 * SECOND, 7 * SECOND, SECOND):
+        search.timers.fire(now_us)
+    assert {server for server, _ in search.asked} == set(search.roster.servers)
+
+    search.answer(1, leader=1, now_us=7 * SECOND)
+    assert search.search.open_leader is search.server(1)
 
 
 def test_a_round_with_a_server_that_answers_gets_no_other() -> None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import shlex
+import sys
 from contextlib import nullcontext
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -19,6 +21,18 @@ from tests.operations.administration.backup_source import CLUSTER, ITEMS, Source
 OWN = CLUSTER.cluster_id.hex()
 OTHER = "0" * 32
 MADE_AT = datetime(2020, 1, 1, tzinfo=UTC)
+DATING_RESTIC = """
+import sys
+from datetime import datetime
+from pathlib import Path
+
+if "--time" in sys.argv:
+    local = datetime.fromisoformat(sys.argv[sys.argv.index("--time") + 1])
+    Path("date").write_text(local.astimezone().isoformat())
+"""
+"""A stand-in for restic that records the date of an upload. Like restic, it reads `--time` in the
+time zone of its process.
+"""
 
 
 @pytest.mark.parametrize(
@@ -75,3 +89,21 @@ def test_old_backups_stay_unless_a_restore_would_fetch_this_data_or_newer(
         back_up_offsite(Source(), tmp_path, UploadSettings(1, None, 60), CommandSettings())
 
     assert delete_old.called == is_accepted
+
+
+def test_the_date_of_an_upload_does_not_depend_on_the_time_zone(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """An upload that is dated ahead would hide newer ones."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setenv("TZ", "PST8")
+
+    command = shlex.join([sys.executable, "-c", DATING_RESTIC])
+    Path("restic").write_text(f'#!/bin/sh\nexec {command} "$@"\n')
+    Path("restic").chmod(0o700)
+    Path("backup").touch()
+
+    restic.upload(Path("backup"), OWN, 0, MADE_AT, print)
+
+    assert datetime.fromisoformat(Path("date").read_text()) == MADE_AT
