@@ -239,10 +239,11 @@ class Administrators:
         return recovery(self._names(), best.name, self._gone())
 
     def _names(self) -> tuple[str, ...]:
-        """All running replicas and all known members."""
+        """All running replicas, and all members that they or the marker file know."""
         known = dict.fromkeys(self._pods.wanted)
         if self.marker.content is not None:
             known.update((member.name, None) for member in self.marker.content.membership.members)
+            known.update((name, None) for name, _ in self.marker.content.servers)
         for process in self._pods.running():
             known[process.name] = None
             known.update((member.name, None) for member in process.state.membership.members)
