@@ -102,7 +102,8 @@ def main(name: str, output: TextIO) -> None:
     machine = find_tested_machine(name)
     if not commands:
         random = Random(0)  # noqa: S311 (the same commands in each run)
-        commands = [machine.random_command(random) for _ in range(COMMANDS)]
+        # The other processes get these commands as `bytes`, and a `bytearray` prints differently.
+        commands = [bytes(machine.random_command(random)) for _ in range(COMMANDS)]
 
     runner = machine.in_use()
     for command in commands:

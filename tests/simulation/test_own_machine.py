@@ -256,6 +256,13 @@ from tests.simulation.counter_machine import Counter
 class Words(Counter):
     def apply(self, command): return datetime.now().isoformat().encode()
 """
+BYTEARRAYS = """
+from tests.simulation.counter_machine import Counter
+
+class Words(Counter):
+    @staticmethod
+    def random_command(random): return bytearray(Counter.random_command(random))
+"""
 TWO_WORDS = """
 import os
 from tests.simulation.counter_machine import Counter
@@ -305,6 +312,16 @@ def test_only_results_and_states_are_compared(words: Path) -> None:
     """The class logs the time, and draws its commands from a set."""
     words.write_text(LOGS)
     assert hash_order_problem("words:Words") is None
+
+
+def test_a_random_command_may_be_a_bytearray(words: Path) -> None:
+    # The module has its own name, because another test may have imported `words`.
+    words.with_name("arrays.py").write_text(BYTEARRAYS)
+    options = ["--machine", "arrays:Words", "--seeds", "1", "--seconds", "1", "--faults", "loss"]
+
+    ended = CommandRunner().invoke(simulate, options)
+
+    assert ended.exit_code == 0, ended.stderr
 
 
 def test_a_machine_needs_commands_for_tests(
