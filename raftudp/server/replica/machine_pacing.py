@@ -4,10 +4,9 @@ while a command lacks memory. See raftudp/core/state_machines/README.md.
 
 from __future__ import annotations
 
-from typing import Final
-
 from raftudp.core.consensus.inputs import EntriesApplied, Input, TransferRequested
 from raftudp.core.consensus.server import Server
+from raftudp.core.consensus.skipping import Applicable
 from raftudp.core.consensus.state import NEVER
 from raftudp.core.consensus.vocabulary import Index
 from raftudp.core.store.state_machine import ReplicatedState
@@ -16,12 +15,7 @@ from raftudp.formats.wire.client_messages import RefusalReason
 from raftudp.server.replica.admin.skip_requests import SkipRequests
 from raftudp.server.replica.applier import AT_ONCE, Applier
 from raftudp.server.replica.requests.write_requests import WriteRequests
-
-RETRY_US_MINIMUM: Final = 1_000_000
-RETRY_US_MAXIMUM: Final = 60_000_000
-"""The longest time between two attempts to execute a command for which the user's state machine
-lacked memory. Each failure doubles the pause.
-"""
+from raftudp.server.replica.scheduling.retries import RETRY_US_MINIMUM, next_pause_us
 
 
 class MachinePacing:
@@ -67,7 +61,7 @@ class MachinePacing:
         or a handover of leadership), and the units of work used."""
         store = self._state_machine
         work = 0
-        entries, is_skipped = self._server.applicable(store.last_applied)
+        entries, is_skipped = self._applicable()
         handover: list[Input] = []
 
         if is_skipped:
@@ -83,15 +77,28 @@ class MachinePacing:
             work = self._applier.work
 
         self.next_deadline_us = NEVER
-        if self._server.applicable(store.last_applied).entries:
+        if self._applicable().entries:
             self.next_deadline_us = self._retry_us if self.stopped_at else now_us
         work += self._continue_skip_check(allowance - work, now_us)
 
-        applied = EntriesApplied(store.last_applied, has_failed=bool(self.stopped_at))
+        # A retry that has begun may succeed, so the core must not append a SKIP entry meanwhile.
+        has_failed = bool(self.stopped_at) and not store.is_applying
+        applied = EntriesApplied(store.last_applied, has_failed)
         if applied == self._reported:
             return handover, work
         self._reported = applied
         return [applied, *handover], work
+
+    def _applicable(self) -> Applicable:
+        """The entries to apply next. The core decides whether a command may begin. One that has
+        begun counts as executed, so it is always finished.
+        """
+        store = self._state_machine
+        allowed = self._server.applicable(store.last_applied)
+        if store.is_applying and (allowed.is_skipped or not allowed.entries):
+            _, begun = self._server.latest_entries(store.last_applied + 1, 1)
+            return Applicable(begun)
+        return allowed
 
     def _continue_skip_check(self, allowance: int, now_us: int) -> int:
         """Continue to check whether the failed command may be skipped. No commands are applied
@@ -113,8 +120,7 @@ class MachinePacing:
         """
         is_repeated = bool(self.stopped_at)
         self._failed_at = self._state_machine.last_applied + 1
-        doubled_us = min(2 * self._retry_interval_us, RETRY_US_MAXIMUM)
-        self._retry_interval_us = doubled_us if is_repeated else RETRY_US_MINIMUM
+        self._retry_interval_us = next_pause_us(self._retry_interval_us if is_repeated else 0)
         self._retry_us = now_us + self._retry_interval_us
 
         status = self._server.status(now_us)
