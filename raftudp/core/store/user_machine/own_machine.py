@@ -28,7 +28,9 @@ from raftudp.errors import MachineError
 from raftudp.limits import DIGEST_BYTES
 
 COMMANDS_UNTIL_RETRY: Final = 1_000
-"""The number of commands to execute before a failed `save` is tried again."""
+"""The number of commands to execute before a failed `save` is tried again, unless `allow_save` is
+called earlier.
+"""
 
 
 class OwnMachine:
@@ -55,6 +57,8 @@ class OwnMachine:
         """The number of commands executed so far, and the count at which a failed save may be tried
         again.
         """
+        self.failed_saves = 0
+        """How many times in a row `is_savable` has called `save` without success."""
 
         self.has_new_results = False
         """Whether a command was executed since `compare` last computed the digest of results that
@@ -174,7 +178,7 @@ class OwnMachine:
         """
         self._saved = None
         self._restored = []
-        self._savable_after = 0
+        self.allow_save()
         self._running().continue_with(loaded)
 
     def read(self, query: bytes) -> CallAnswer | None:
@@ -211,7 +215,7 @@ class OwnMachine:
     def is_savable(self) -> bool:
         """Try to save the state, cache the result, and return whether saving succeeded. A failure
         of the user's `save` does not stop the replica; this method tries again after
-        `COMMANDS_UNTIL_RETRY` commands.
+        `COMMANDS_UNTIL_RETRY` commands, or after `allow_save`.
         """
         if self.in_use is None:
             return True
@@ -221,8 +225,14 @@ class OwnMachine:
             self._saved = self._running().save()
         except MachineError:
             self._savable_after = self._executed + COMMANDS_UNTIL_RETRY
+            self.failed_saves += 1
             return False
+        self.failed_saves = 0
         return True
+
+    def allow_save(self) -> None:
+        """Let the next `is_savable` try to save the state, although the latest attempt failed."""
+        self._savable_after = 0
 
     def _save(self) -> Sequence[bytes]:
         """Return the saved state in pieces, using the copy that `is_savable` has cached if there is

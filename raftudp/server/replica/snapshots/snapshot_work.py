@@ -26,6 +26,7 @@ from raftudp.server.replica.scheduling.alarms import NOW, Alarm
 from raftudp.server.replica.snapshots.backup_requests import Backups
 from raftudp.server.replica.snapshots.compaction import Compaction
 from raftudp.server.replica.snapshots.digest_requests import Digests
+from raftudp.server.replica.snapshots.save_retries import SaveRetries
 from raftudp.server.replica.snapshots.snapshot_saving import SnapshotFiles, SnapshotStream
 from raftudp.server.replica.snapshots.snapshot_steps import (
     IncomingSnapshots,
@@ -80,6 +81,7 @@ class SnapshotWork:
         """The time until which no snapshot is saved or sent, because one could not be encoded; 0 if
         there is no such pause.
         """
+        self._save_retries = SaveRetries()
 
         self.backups = Backups(state_machine, self._wake)
         """The backup that a client downloads."""
@@ -260,6 +262,9 @@ class SnapshotWork:
         if has_ended:  # the snapshots of a restore would keep a third copy of the data in memory
             self._drop_own()
 
+        machine = self._state_machine.own_machine
+        if machine.failed_saves or self._save_retries.failures:
+            self._save_retries.advance(machine, now_us)
         if 0 < self._retry_us <= now_us:
             self._retry_us = 0
         if (

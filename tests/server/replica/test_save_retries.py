@@ -1,0 +1,76 @@
+"""A replica calls a failed `save` of a user's state machine again, also if no calls arrive."""
+
+from __future__ import annotations
+
+from itertools import pairwise
+from unittest.mock import Mock
+
+import pytest
+
+from raftudp.core.store.commands import Call
+from raftudp.formats.wire.admin_messages import StartMachine
+from raftudp.formats.wire.client_messages import Backup, BackupBlock
+from raftudp.server.replica.snapshots.compaction import Compaction
+from tests.core.store.words_machine import Words
+from tests.in_memory_cluster import ELECTION_US, InMemoryClient, InMemoryCluster
+
+SECOND = 1_000_000
+
+
+@pytest.fixture
+def cluster() -> InMemoryCluster:
+    """A quiet cluster whose log no longer has the first calls."""
+    cluster = InMemoryCluster(3, Compaction(entries=4), machine=Words).create_cluster()
+    client = cluster.connect()
+    client.command(cluster.leader(), StartMachine())
+    client.execute(*[Call(b"a")] * 40)
+    cluster.run(5 * ELECTION_US)
+    return cluster
+
+
+def test_an_empty_replica_catches_up_after_a_failed_save(
+    cluster: InMemoryCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """After a success, the pauses begin with the shortest one again."""
+    for _ in range(3):
+        with monkeypatch.context() as patch:
+            patch.setattr(Words, "save", Mock(side_effect=OSError))
+            empty = cluster.restart(cluster.follower().name)
+            cluster.run(ELECTION_US)
+        assert empty.replica.state(cluster.now_us) == "returning"
+
+        cluster.run(2 * ELECTION_US)
+        assert empty.replica.state(cluster.now_us) == "ready"
+
+
+def test_the_pause_doubles_up_to_a_minute(
+    cluster: InMemoryCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    attempts_us = []
+
+    def save(_machine: Words) -> bytes:
+        attempts_us.append(cluster.now_us)
+        raise OSError
+
+    monkeypatch.setattr(Words, "save", save)
+    cluster.restart(cluster.follower().name)
+    cluster.run(130 * SECOND)
+
+    pauses_s = [(later - earlier) // SECOND for earlier, later in pairwise(attempts_us)]
+    assert pauses_s == [1, 2, 4, 8, 16, 32, 60]
+
+
+def test_a_backup_succeeds_after_a_failed_save(
+    cluster: InMemoryCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    client = InMemoryClient(cluster)
+    leader = cluster.leader()
+    request = Backup(1, b"a" * 16, 0)
+    with monkeypatch.context() as patch:
+        patch.setattr(Words, "save", Mock(side_effect=OSError))
+        client.send(leader, request)
+        cluster.run(SECOND // 2)
+    assert BackupBlock not in map(type, client.take(leader))
+
+    cluster.run(SECOND)
+    assert BackupBlock in map(type, client.send(leader, request))
