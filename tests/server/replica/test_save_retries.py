@@ -70,7 +70,7 @@ def test_a_backup_succeeds_after_a_failed_save(
         patch.setattr(Words, "save", Mock(side_effect=OSError))
         client.send(leader, request)
         cluster.run(SECOND // 2)
-    assert BackupBlock not in map(type, client.take(leader))
+    assert not client.ask(leader, request, BackupBlock).data
 
     cluster.run(SECOND)
-    assert BackupBlock in map(type, client.send(leader, request))
+    assert client.ask(leader, request, BackupBlock).data
