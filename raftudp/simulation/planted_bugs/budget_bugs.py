@@ -126,9 +126,9 @@ def _count_now(store: KeyValueStore, start: bytes, end: bytes, place: Place) -> 
 
 @bug("snapshot-in-half-a-command", [ASSERTION], script=snapshots_under_crowds)
 @replaces(SnapshotWork, "_begin")
-def _begin_at_once(self: SnapshotWork) -> None:
+def _begin_at_once(self: SnapshotWork, now_us: int) -> None:
     """A leader freezes its store for a follower in the middle of a command."""
-    _begin(self)
+    _begin(self, now_us)
     if self._is_wanted:
         self._is_wanted = False
         self._outgoing.begin(self._server.snapshot_head(self._state_machine.last_applied))

@@ -60,6 +60,19 @@ def test_the_pause_doubles_up_to_a_minute(
     assert pauses_s == [1, 2, 4, 8, 16, 32, 60]
 
 
+def test_no_time_ends_the_pause_if_nobody_waits(
+    cluster: InMemoryCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A snapshot for the disk asks like this in each step. Each attempt could cost an election."""
+    save = Mock(side_effect=OSError)
+    monkeypatch.setattr(Words, "save", save)
+
+    for _ in range(3):
+        assert not cluster.leader().state.own_machine.is_savable()
+        cluster.run(ELECTION_US)
+    assert save.call_count == 1
+
+
 def test_a_backup_succeeds_after_a_failed_save(
     cluster: InMemoryCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -57,8 +57,6 @@ class OwnMachine:
         """The number of commands executed so far, and the count at which a failed save may be tried
         again.
         """
-        self.failed_saves = 0
-        """How many times in a row `is_savable` has called `save` without success."""
 
         self.has_new_results = False
         """Whether a command was executed since `compare` last computed the digest of results that
@@ -225,9 +223,7 @@ class OwnMachine:
             self._saved = self._running().save()
         except MachineError:
             self._savable_after = self._executed + COMMANDS_UNTIL_RETRY
-            self.failed_saves += 1
             return False
-        self.failed_saves = 0
         return True
 
     def allow_save(self) -> None:

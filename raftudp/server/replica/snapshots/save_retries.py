@@ -1,4 +1,6 @@
-"""Decides when a replica may call `save` of a user's state machine again, after it has failed."""
+"""Decides when a failed `save` of a user's state machine is tried again for a follower or a backup
+that waits for it.
+"""
 
 from __future__ import annotations
 
@@ -7,26 +9,27 @@ from raftudp.server.replica.scheduling.retries import next_pause_us
 
 
 class SaveRetries:
-    """Ends the pause after a failed `save` when its time is over.
+    """Repeats a failed `save` after pauses that grow.
 
-    The store has no clock, and only counts calls. In a quiet cluster, a follower or a backup would
-    wait for them for ever.
+    The store has no clock, and only counts calls, which a quiet cluster does not get. That is
+    enough if nobody waits, because each attempt can block the replica and so cost an election.
     """
 
     def __init__(self) -> None:
-        self.failures = 0
-        """The machine's `failed_saves` at the latest call of `advance`."""
         self._pause_us = 0
         self._retry_us = 0
 
-    def advance(self, machine: OwnMachine, now_us: int) -> None:
-        """Begin a pause if `save` has failed again, or end the pause that is over."""
-        if not machine.failed_saves:
-            self._pause_us = 0
-        elif machine.failed_saves != self.failures:
-            self._pause_us = next_pause_us(self._pause_us)
-            self._retry_us = now_us + self._pause_us
-        elif now_us >= self._retry_us:
+    def is_savable(self, machine: OwnMachine, now_us: int) -> bool:
+        """Like `OwnMachine.is_savable`, but it also tries again when the pause is over."""
+        is_due = now_us >= self._retry_us
+        if is_due:
             machine.allow_save()
 
-        self.failures = machine.failed_saves
+        if machine.is_savable():
+            self._pause_us = self._retry_us = 0
+            return True
+
+        if is_due:
+            self._pause_us = next_pause_us(self._pause_us)
+            self._retry_us = now_us + self._pause_us
+        return False

@@ -204,7 +204,7 @@ class SnapshotWork:
         self._is_wanted = False
         work = 0
         if outputs.wants_snapshot or (was_wanted and outputs.serves_snapshot):
-            self._begin()
+            self._begin(now_us)
             # A compaction can outdate the snapshot at once, and again in each further step. So an
             # iteration that is far beyond its allowance leaves the first slice to `step`.
             if not self._is_wanted and allowance > -STEP_WORK:
@@ -262,9 +262,6 @@ class SnapshotWork:
         if has_ended:  # the snapshots of a restore would keep a third copy of the data in memory
             self._drop_own()
 
-        machine = self._state_machine.own_machine
-        if machine.failed_saves or self._save_retries.failures:
-            self._save_retries.advance(machine, now_us)
         if 0 < self._retry_us <= now_us:
             self._retry_us = 0
         if (
@@ -328,7 +325,11 @@ class SnapshotWork:
     def _back_up(self, now_us: int) -> None:
         """Freeze the store for a client's backup as soon as it is not frozen for something else."""
         self.backups.expire(now_us)
-        if self.backups.is_wanted and self._can_freeze:
+        if (
+            self.backups.is_wanted
+            and not self._is_busy
+            and self._save_retries.is_savable(self._state_machine.own_machine, now_us)
+        ):
             server = self._server
             applied = self._state_machine.last_applied
             count = server.last_log_index - applied if self.backups.with_log else 0
@@ -346,8 +347,12 @@ class SnapshotWork:
     @property
     def _can_freeze(self) -> bool:
         """Whether the store can be frozen now."""
-        state = self._state_machine
-        return not (self._is_frozen or state.is_applying) and state.own_machine.is_savable()
+        return not self._is_busy and self._state_machine.own_machine.is_savable()
+
+    @property
+    def _is_busy(self) -> bool:
+        """Whether the store is frozen already, or in the middle of a command."""
+        return self._is_frozen or self._state_machine.is_applying
 
     @property
     def _is_frozen(self) -> bool:
@@ -405,7 +410,7 @@ class SnapshotWork:
         self.digests.skip_to(head.index)
         self._incoming.retire(arrived)
 
-    def _begin(self) -> None:
+    def _begin(self, now_us: int) -> None:
         """Freeze the store for a follower that needs entries which the log no longer has. An
         existing snapshot is used if the log continues from it.
         """
@@ -423,7 +428,7 @@ class SnapshotWork:
             self.backups.drop_unfinished()
             self.digests.abandon()
 
-            if not self._state_machine.own_machine.is_savable():
+            if not self._save_retries.is_savable(self._state_machine.own_machine, now_us):
                 self._outgoing.release()
                 return
             self._outgoing.begin(self._server.snapshot_head(self._state_machine.last_applied))
