@@ -14,6 +14,7 @@ from raftudp.formats.wire.admin_messages import (
     ChallengeRequest,
     CreateCluster,
     ForceSkip,
+    RecoverEpoch,
     SkipCommand,
 )
 from raftudp.formats.wire.client_messages import Answer, RefusalReason
@@ -78,6 +79,7 @@ def test_a_request_goes_to_the_leader(operation: Administer) -> None:
     [
         (admin_calls.transfer(None), RefusalReason.NO_TARGET, "can become the leader"),
         (REMOVE, RefusalReason.UNSAFE, "caught up"),
+        (Administer("host-0:6000", RecoverEpoch(RECOVERED)), RefusalReason.UNSAFE, "erase its data"),
     ],
 )
 def test_a_refused_request_is_not_done(

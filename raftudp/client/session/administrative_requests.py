@@ -20,7 +20,13 @@ from typing import NamedTuple
 from raftudp.client.requests import Administer
 from raftudp.client.results import Administered, Value
 from raftudp.client.session.pending import PendingRequest, Submission
-from raftudp.client.session.refusals import NOT_THE_LEADER, OF_VERSIONS, RETRY_LATER, refusal_text
+from raftudp.client.session.refusals import (
+    NOT_THE_LEADER,
+    OF_VERSIONS,
+    RETRY_LATER,
+    UNSAFE_RECOVERY,
+    refusal_text,
+)
 from raftudp.client.session.request_table import REQUESTS
 from raftudp.client.session.response_timer import ResponseTimer
 from raftudp.client.session.roster import AnswerSource, KnownServer
@@ -36,6 +42,7 @@ from raftudp.formats.wire.admin_messages import (
     ForceSkip,
     OpenForRestore,
     RaiseLevel,
+    RecoverEpoch,
     RemoveMember,
     SkipCommand,
     StartMachine,
@@ -266,6 +273,8 @@ class PendingAction(PendingRequest):
         """
         _, reason, hint, member = answer
         text = refusal_text(server, reason, member.name if member else "")
+        if reason is RefusalReason.UNSAFE and isinstance(self.action, RecoverEpoch):
+            text = f"{server.name or server.address} refused the request: {UNSAFE_RECOVERY}"
         self.renumber()
 
         if not self._may_repeat():

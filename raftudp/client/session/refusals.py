@@ -127,6 +127,12 @@ TEXTS: Final = {
         " replicas with the same --machine"
     ),
 }
+UNSAFE_RECOVERY: Final = (
+    "it has executed a command that was skipped, so a recovery would erase its data. Recover from"
+    " another replica, or save its data with `raftudp backup --from` and restore that into a new"
+    " cluster"
+)
+"""The text for `RefusalReason.UNSAFE` if the request is a `RecoverEpoch`."""
 
 
 def _overload(problem: str) -> NoAnswer:

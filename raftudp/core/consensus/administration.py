@@ -128,6 +128,9 @@ def recover(
         return Proposal(token, None)
     if cluster.cluster_id != mine.cluster_id or cluster.epoch <= mine.epoch:
         return Proposal(token, Refusal.OTHER_EPOCH)
+    if skipping.skips_applied_command(state, state.log.last_index):
+        # This server would commit its whole log, and then drop the only copy of the data.
+        return Proposal(token, Refusal.UNSAFE)
 
     refusals.refuse_pending(state, outputs)
     member = Member(state.identity.name, state.address, state.identity.instance_id)

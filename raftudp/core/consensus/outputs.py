@@ -65,7 +65,9 @@ class Refusal(IntEnum):
     LAST_MEMBER = 17
     """The only member can't be removed."""
     UNSAFE = 18
-    """Too few other members answer and are caught up, so the removal could stop the cluster."""
+    """Too few other members answer and are caught up, so the removal could stop the cluster. For a
+    recovery: this server has executed a command that its log skips.
+    """
     OTHER_EPOCH = 19
     """The recovery names another cluster ID, or an epoch that is not higher than the current
     one.

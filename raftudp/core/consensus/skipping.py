@@ -83,7 +83,12 @@ def is_committed(state: State, skipped: Index) -> bool:
 
 def has_applied_skipped(state: State) -> bool:
     """Whether the store has executed a command that an administrator skipped afterwards."""
+    return skips_applied_command(state, state.commit_index)
+
+
+def skips_applied_command(state: State, last: Index) -> bool:
+    """Whether the log up to the index `last` skips a command that the store has executed."""
     return any(
-        skipped <= state.skipping.applied_index < decided_at <= state.commit_index
+        skipped <= state.skipping.applied_index < decided_at <= last
         for skipped, decided_at in state.log.skips.items()
     )

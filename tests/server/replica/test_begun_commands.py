@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import random
 from collections import defaultdict
+from unittest.mock import patch
 
 import pytest
 
-from raftudp.core.consensus.vocabulary import Role
+from raftudp.core.consensus.vocabulary import Index, Role
 from raftudp.core.store.commands import Call, Operation, Put
 from raftudp.core.store.keys.slices import RecordsSlice
 from raftudp.core.store.restores.commands import RestoreBlock
 from raftudp.feature_level import RESTORES
-from raftudp.formats.wire.admin_messages import ForceSkip, RaiseLevel, StartMachine
+from raftudp.formats.wire.admin_messages import ForceSkip, RaiseLevel, RecoverEpoch, StartMachine
 from raftudp.formats.wire.client_messages import RefusalReason
 from tests.core.store.restoring import BEGIN, RECORD, SWITCH, backup_of, state_with
 from tests.core.store.words_machine import Words
@@ -77,11 +78,19 @@ class Scene:
                 node.iterate([], [], self.cluster.now_us)
             self.cluster.deliver()
 
-    def send_backup(self) -> None:
-        """Do all of a restore but its switch."""
-        for operation in restore()[:-1]:
-            self.client.execute(operation)
+    def cut_off_during_switch(self) -> Index:
+        """Cut off the leader in the middle of a restore for which the others lack the memory.
+        Returns the index of the switch.
+        """
+        leader = self.cluster.leader()
+        self.without_memory = set(self.nodes) - {leader.name}
+        for operation in restore():
             self.cluster.run(SLOW_STEP_US)
+            self.client.execute(operation)
+
+        iterate_until(self.cluster, lambda: is_building(leader))
+        self.cluster.cut_off.add(leader.name)
+        return leader.state.last_applied + 1
 
     def force_skip(self, index: int) -> RefusalReason | None:
         """Ask the leader once to skip the command. Returns its refusal."""
@@ -132,14 +141,9 @@ def test_a_former_leader_does_not_keep_a_restore_that_was_skipped(returns: str) 
     """It was cut off during the switch, and the others lack the memory for `load`."""
     scene = Scene(3)
     former = scene.cluster.leader()
-    scene.without_memory = set(scene.nodes) - {former.name}
-    scene.send_backup()
-    scene.client.execute(SWITCH)
-    iterate_until(scene.cluster, lambda: is_building(former))
-    index = former.state.last_applied + 1
+    index = scene.cut_off_during_switch()
 
     former.replica.budget.share = 2
-    scene.cluster.cut_off.add(former.name)
     scene.run_slowly(ELECTION_US)
     iterate_until(scene.cluster, lambda: scene.force_skip(index) is None)
     assert former.state.is_applying
@@ -159,14 +163,8 @@ def test_a_former_leader_does_not_keep_a_restore_that_was_skipped(returns: str) 
 
 def test_a_leader_accepts_no_skip_during_a_retry_that_succeeds() -> None:
     scene = Scene(3)
-    former = scene.cluster.leader()
-    scene.without_memory = set(scene.nodes) - {former.name}
-    scene.send_backup()
-    scene.client.execute(SWITCH)
-    iterate_until(scene.cluster, lambda: is_building(former))
-    index = former.state.last_applied + 1
+    index = scene.cut_off_during_switch()
 
-    scene.cluster.cut_off.add(former.name)
     others = [scene.nodes[name] for name in scene.without_memory]
     while not any(node.replica.machine_stopped_at for node in others):
         scene.cluster.run(SLOW_STEP_US)
@@ -182,6 +180,42 @@ def test_a_leader_accepts_no_skip_during_a_retry_that_succeeds() -> None:
         assert node.replica.instances_started == 1
         assert node.replica.keys_count == len(KEYS)
     scene.assert_equal_data()
+
+
+def test_a_survivor_that_would_drop_its_data_refuses_a_recovery() -> None:
+    """It has executed the switch and received its SKIP entry. Then the others are lost."""
+    scene = Scene(3)
+    survivor = scene.cluster.leader()
+    index = scene.cut_off_during_switch()
+    scene.cluster.run(ELECTION_US)
+    scene.cluster.cut_off.clear()
+    scene.run_slowly(4 * SLOW_STEP_US)
+
+    leader = scene.cluster.leader()
+    scene.cluster.cut_off = set(scene.nodes) - {leader.name, survivor.name}
+    with patch.object(survivor, "send_messages"):  # so the entry is not committed
+        scene.force_skip(index)
+    scene.cluster.cut_off.add(leader.name)
+    scene.cluster.run(ELECTION_US)
+
+    epoch = scene.cluster.identity._replace(epoch=2, epoch_id=b"r" * 16)
+    answer = InMemoryClient(scene.cluster).command(survivor, RecoverEpoch(epoch))
+    scene.cluster.run(ELECTION_US)
+    assert survivor.replica.keys_count == len(KEYS)
+    assert answer.reason is RefusalReason.UNSAFE
+
+
+def test_the_end_of_a_command_does_not_end_the_iteration() -> None:
+    """A backlog would otherwise take twice as many iterations."""
+    scene = Scene(1)
+    leader = scene.cluster.leader()
+    scene.client.execute(set_all(b"new"), Put(b"next", b""))
+    iterate_until(scene.cluster, lambda: leader.state.is_applying)
+    assert not leader.state.is_half_applied  # otherwise the applier pauses for waiting reads
+
+    leader.replica.budget.share = 100_000
+    leader.iterate([], [], scene.cluster.now_us)
+    assert leader.state.get(b"next")
 
 
 class RandomSchedule:
