@@ -101,7 +101,9 @@ restore_key() { # restore_key PODS
   pod=$(pod_for_commands "$1")
   [[ -z $found && $pod != c1 ]] || return 0
   doing="taking the key from the pod $pod"
-  kubectl_here exec "$pod" -- cat /etc/raftudp/key/key >"$work/key"
+  kubectl_here exec "$pod" -c servidor -- cat /etc/raftudp/key/key >"$work/key"
+  [[ -s $work/key ]] \
+    || die "the Secret raftudp-key has no key, and the key file of the pod $pod is empty; the manifests were not applied. Don't restart the replicas, which still have the key in memory. Put your own copy of the key into the Secret, and run this again"
   doing='creating the Secret raftudp-key again'
   kubectl create secret generic raftudp-key --from-file=key="$work/key" --dry-run=client --output yaml >"$work/key.yaml"
   kubectl_here apply -f "$work/key.yaml" >/dev/null

@@ -50,7 +50,7 @@ def test_a_key_that_is_in_use_is_not_replaced(server: ApiServer) -> None:
     with pytest.raises(KubernetesError, match="ss-1 still runs with it") as refused:
         fill_secret(PLACE, server.api(), ["ss-0", "ss-1", "ss-2"])
     *_, command = str(refused.value).splitlines()
-    assert command.startswith("kubectl exec -n here ss-1 -- cat /etc/raftudp/key/key | ")
+    assert command.startswith("kubectl exec -n here ss-1 -c servidor -- base64 ")
     assert fill_secret(PLACE, server.api(), ["ss-0", "ss-2"])
 
 

@@ -597,6 +597,7 @@ def report_too_little_memory(cluster: StandIns, pod: str, readiness: str) -> Non
     cluster.answer(f"{get} statefulset ss", f"ss/raftudp-replica|3|{readiness.count('True')}||")
     cluster.answer(f"{get} configmap raftudp-marker", "{}")
     cluster.answer(f"{get} pods --selector app=rep", pods)
+    cluster.answer(f"{get} secret raftudp-key", "abc")
     cluster.answer(f"{get} pod {pod}", "small")
     cluster.answer(f"{get} events --field-selector {selector}", "event/one")
 
@@ -665,12 +666,26 @@ def test_a_deleted_key_is_taken_from_a_replica(cluster: StandIns) -> None:
     """A new key would lock out all clients."""
     cluster.answer("kubectl --namespace default get statefulset ss", "ss/raftudp-replica|3|3||")
     cluster.answer("kubectl --namespace default get pods --selector app=rep", "ss-0|True|now\n")
-    cluster.answer("kubectl --namespace default exec ss-0 -- cat /etc/raftudp/key/key", "the key")
+    cluster.answer("kubectl --namespace default exec ss-0 -c servidor -- cat /etc/", "the key")
     assert cluster.run("deployCluster.sh", "--no-build").returncode == 0
     assert cluster.called("kubectl create secret generic raftudp-key --from-file=key=")
     cluster.answer("kubectl --namespace default get secret raftudp-key", "abc")
     assert cluster.run("deployCluster.sh", "--no-build").returncode == 0
     assert not cluster.called("kubectl create secret")
+
+
+@pytest.mark.parametrize("status", [0, 1])
+def test_an_empty_key_is_not_put_back(cluster: StandIns, status: int) -> None:
+    """It would replace the copies of the other replicas."""
+    cluster.answer("kubectl --namespace default get statefulset ss", "ss/raftudp-replica|3|3||")
+    cluster.answer("kubectl --namespace default get pods --selector app=rep", "ss-0|True|now\n")
+    cluster.answer("kubectl --namespace default exec ss-0", status=status)
+
+    done = cluster.run("deployCluster.sh", "--no-build")
+
+    assert done.returncode == 1
+    assert "pod ss-0" in done.stderr
+    assert not [call for call in cluster.calls if " apply " in call]
 
 
 def test_settings_of_a_removed_deployment_are_used_again(cluster: StandIns) -> None:

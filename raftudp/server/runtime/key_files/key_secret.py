@@ -6,6 +6,8 @@ remove a key that was set by `kubectl apply`, and deleting them would delete the
 
 from __future__ import annotations
 
+import json
+import shlex
 from collections.abc import Iterable
 from typing import Final
 
@@ -14,6 +16,7 @@ from raftudp.diagnosis.commands import kubectl_command
 from raftudp.errors import ConfigurationError, KubernetesError
 from raftudp.server.runtime.key_files.key_creation import new_key_text
 from raftudp.system.kubernetes.api import KubernetesApi
+from raftudp.system.kubernetes.pod_status import CONTAINER
 from raftudp.system.kubernetes.replica_pods import pods_with_key
 from raftudp.system.kubernetes.secret_fields import DATA_KEY, Secret, SecretName
 
@@ -53,14 +56,18 @@ def _was_deleted(place: str, namespace: str, name: str, running: list[str]) -> s
     """Build the error message for a key that was deleted from its Secret, while running replicas
     still have it in their mounted key file.
     """
-    read = kubectl_command(namespace, "exec", running[0], "--", "cat", "/etc/raftudp/key/key")
-    create = kubectl_command(
-        namespace, "create", "secret", "generic", name, "--from-file=key=/dev/stdin"
-    )
+    # An empty key would replace the replicas' last copies. If `exec` fails, `sed` gets no line and
+    # prints no Secret. A shell variable would not work in fish, and would damage a UTF-16 key.
+    encode = ("base64", "-w0", "/etc/raftudp/key/key")
+    read = kubectl_command(namespace, "exec", running[0], "-c", CONTAINER, "--", *encode)
+    secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}}
+    manifest = json.dumps({**secret, "data": {DATA_KEY: "&"}})
+    wrap = shlex.join(["sed", f"s/..*/{manifest}/"])
     apply = kubectl_command(namespace, "apply", "-f", "-")
+
     run = "runs" if len(running) == 1 else "run"
     return (
         f"{place} has no key any more, but {listed(running)} still {run} with it. No other key was"
         " created, because it would lock out all clients. To put the key back:\n"
-        f"{read} | {create} --dry-run=client -o yaml | {apply}"
+        f"{read} | {wrap} | {apply}"
     )
