@@ -16,7 +16,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from raftudp.gateways.shared.foreign_pages import refuse_foreign_pages
+from raftudp.gateways.shared.foreign_pages import read_own_names, refuse_foreign_pages
 from raftudp.gateways.shared.gateway import Gateway
 from raftudp.gateways.shared.probes import Gauges, Probes
 from raftudp.gateways.shared.responses import UNKNOWN, BytesResponse, HttpError, JsonEncoder
@@ -50,6 +50,7 @@ class Application:
     ) -> None:
         self.gateway = gateway
         self.encode_json = encode_json
+        self._own_names = read_own_names()
         self._health = Probes(gateway, gauges)
         self._routes = RouteTable([*routes, *self._health.routes()])
         self._second = 0
@@ -74,7 +75,7 @@ class Application:
         began_s = time.monotonic()
 
         try:
-            refuse_foreign_pages(request, self.gateway.settings.allowed_hosts)
+            refuse_foreign_pages(request, self.gateway.settings.allowed_hosts, self._own_names)
             found = self._routes.find(scope)
             answer: ASGIApp = await found(request) if isinstance(found, Endpoint) else found
             if send_whole is not None and isinstance(answer, BytesResponse):

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import re
+import socket
 from functools import lru_cache
+from pathlib import Path
 from typing import Final
 
 from starlette.requests import Request
@@ -11,15 +13,43 @@ from starlette.requests import Request
 from raftudp.gateways.shared.proxies import ip_address_in
 from raftudp.gateways.shared.responses import HttpError
 
+HOSTS_FILE: Final = Path("/etc/hosts")
 _PORT: Final = re.compile(r":[0-9]*\Z")
 
 
-def refuse_foreign_pages(request: Request, allowed_hosts: frozenset[str]) -> None:
-    """Raise HttpError if `Host`, `Origin` or `Sec-Fetch-Site` show another site."""
+def read_own_names() -> frozenset[str]:
+    """The names on those lines of `/etc/hosts` that have this machine's name, in lower case.
+
+    Debian gives these names a loopback address. DNS is not asked, because it can be slow, and
+    others may control its answers.
+    """
+    try:
+        text = HOSTS_FILE.read_text("utf-8", errors="replace")
+    except OSError:
+        return frozenset()
+
+    machine = socket.gethostname().lower()
+    short_name = machine.partition(".")[0]
+
+    own_names: set[str] = set()
+    for line in text.lower().splitlines():
+        names = line.partition("#")[0].split()[1:]
+        if machine in names or short_name in names:
+            own_names.update(names)
+    return frozenset(own_names)
+
+
+def refuse_foreign_pages(
+    request: Request, allowed_hosts: frozenset[str], own_names: frozenset[str]
+) -> None:
+    """Raise HttpError if `Host`, `Origin` or `Sec-Fetch-Site` show another site.
+
+    `own_names` count only for `Host`, because other sites can run on the same machine.
+    """
     scope = request.scope
     headers = request.scope["state"]["headers"]
     sent = headers.get(b"host"), headers.get(b"origin"), headers.get(b"sec-fetch-site")
-    _check(sent, scope.get("server"), scope["path"] == "/", allowed_hosts)
+    _check(sent, scope.get("server"), scope["path"] == "/", allowed_hosts, own_names)
 
 
 @lru_cache(maxsize=64)
@@ -28,6 +58,7 @@ def _check(
     own_address: tuple[str, int] | None,
     is_start_page: bool,
     allowed_hosts: frozenset[str],
+    own_names: frozenset[str],
 ) -> None:
     """Raise HttpError if `sent`, the values of `Host`, `Origin` and `Sec-Fetch-Site`, shows another
     site. Successful checks are cached.
@@ -37,7 +68,7 @@ def _check(
     host = (host or "localhost").lower()
 
     # A site can point its own name to 127.0.0.1 (DNS rebinding). Then only Host shows it.
-    if not _is_known(host, allowed_hosts) and _is_loopback(own_address):
+    if not _is_known(host, allowed_hosts | own_names) and _is_loopback(own_address):
         raise HttpError(
             403,
             f"the host name {_PORT.sub('', host)!r} is not allowed: use localhost or an IP address,"
