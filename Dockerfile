@@ -56,7 +56,6 @@ ENV PATH=/opt/raftudp/bin:/usr/local/bin:/usr/bin:/bin \
     RAFTUDP_LOG_FORMAT=json
 USER 10001:10001
 EXPOSE 6000/udp 8080/tcp
-HEALTHCHECK NONE
 ENTRYPOINT ["raftudp"]
 CMD ["serve"]
 
@@ -70,6 +69,5 @@ ENV PATH=/opt/raftudp/bin:/usr/local/bin:/usr/bin:/bin \
     PYTHONDONTWRITEBYTECODE=1 \
     PYTHONPYCACHEPREFIX=/opt/raftudp/compiled
 USER 10001:10001
-HEALTHCHECK NONE
 # Runs until it is stopped. Users start the shell with `kubectl exec`.
 CMD ["sh", "-c", "trap 'exit 0' TERM INT; sleep infinity & wait"]
