@@ -10,7 +10,8 @@ import shlex
 import shutil
 import subprocess
 import sys
-from collections.abc import Mapping
+import sysconfig
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from tempfile import NamedTemporaryFile
 from typing import Final
@@ -53,6 +54,59 @@ def require_suitable_machine(programs: Path) -> None:
                 "umask 022 && python3 -m venv /opt/raftudp"
                 " && /opt/raftudp/bin/pip install '.[etcd]'"
             )
+
+    require_readable_packages(programs)
+
+
+def require_readable_packages(programs: Path) -> None:
+    """Raises ConfigurationError if the services could not read the program or Python's packages."""
+    libraries = {Path(sysconfig.get_path(name)) for name in ("purelib", "platlib")}
+    roots = [*sorted(libraries), programs / "raftudp"]
+
+    for root in roots:
+        for path, access in _needed_access(root):
+            if not _services_have_access(path, access):
+                command = shlex.join(["chmod", "-R", "go+rX", *map(str, roots)])
+                raise ConfigurationError(
+                    f"the services can't read {path}, probably because pip ran with a strict"
+                    f" umask. Run this, and then the same command again:\n{command}"
+                )
+
+
+def _needed_access(root: Path) -> Iterator[tuple[Path, int]]:
+    """The program `root`, or the directories and modules in it, each with the permission bits that
+    Python needs.
+    """
+    if root.is_file():
+        yield root, os.R_OK | os.X_OK
+
+    for directory, _, files in os.walk(root):
+        # Python uses the source if it can't read a compiled file.
+        if Path(directory).name == "__pycache__":
+            continue
+
+        yield Path(directory), os.R_OK | os.X_OK
+        for name in files:
+            if name.endswith((".py", ".so")):
+                yield Path(directory, name), os.R_OK
+
+
+def _services_have_access(path: Path, access: int) -> bool:
+    """Whether the mode of `path` gives `access` to everybody, or to the services' user or group."""
+    try:
+        status = path.stat()
+    except FileNotFoundError:  # a dangling link, which root can't import either
+        return True
+    if status.st_mode & access == access:
+        return True
+
+    try:
+        user = pwd.getpwnam(USER)
+    except KeyError:
+        return False
+    if status.st_uid == user.pw_uid:
+        return (status.st_mode >> 6) & access == access
+    return status.st_gid == user.pw_gid and (status.st_mode >> 3) & access == access
 
 
 def require_restic() -> None:

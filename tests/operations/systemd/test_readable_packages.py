@@ -1,0 +1,92 @@
+"""`raftudp setup` refuses an installation that the services can't read."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+import sysconfig
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from raftudp.errors import ConfigurationError
+from raftudp.operations.systemd import installation
+
+FILES = [
+    "bin/raftudp",
+    "site packages/raftudp/cli/main.py",
+    "site packages/raftudp/cli/__pycache__/main.pyc",
+    "site packages/cbor2/_cbor2.so",
+    "site packages/notes.txt",
+]
+
+
+@pytest.fixture
+def environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """A virtual environment that all can read, on a machine that has no user for the services."""
+    for name in FILES:
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).touch()
+    for path in tmp_path.rglob("*"):
+        path.chmod(0o755)
+
+    monkeypatch.setattr(sysconfig, "get_path", lambda _: str(tmp_path / "site packages"))
+    monkeypatch.setattr(installation, "pwd", SimpleNamespace(getpwnam={}.__getitem__))
+    return tmp_path
+
+
+@pytest.mark.parametrize(
+    ("name", "mode"),
+    [
+        ("bin/raftudp", 0o751),
+        ("site packages", 0o750),
+        ("site packages/raftudp", 0o750),
+        ("site packages/raftudp/cli", 0o754),
+        ("site packages/raftudp/cli/main.py", 0o640),
+        ("site packages/cbor2/_cbor2.so", 0o750),
+    ],
+)
+def test_the_printed_command_ends_the_refusal(environment: Path, name: str, mode: int) -> None:
+    (environment / name).chmod(mode)
+
+    with pytest.raises(ConfigurationError, match=f"can't read .*/{name},") as refusal:
+        installation.require_readable_packages(environment / "bin")
+
+    subprocess.run(["sh", "-c", str(refusal.value).splitlines()[-1]], check=True)
+    installation.require_readable_packages(environment / "bin")
+
+
+def test_files_that_python_does_not_need_may_be_private(environment: Path) -> None:
+    """Under a strict umask, any command of root can create a private `__pycache__`."""
+    (environment / "site packages/raftudp/cli/__pycache__").chmod(0o750)
+    (environment / "site packages/notes.txt").chmod(0o600)
+    (environment / "site packages/dangling.py").symlink_to("gone")
+
+    installation.require_readable_packages(environment / "bin")
+
+
+@pytest.mark.parametrize(("owner", "mode"), [("pw_uid", 0o700), ("pw_gid", 0o750)])
+def test_a_package_may_belong_to_the_services(
+    environment: Path, monkeypatch: pytest.MonkeyPatch, owner: str, mode: int
+) -> None:
+    package = environment / "site packages/raftudp"
+    package.chmod(mode)
+    ids = {"pw_uid": package.stat().st_uid, "pw_gid": package.stat().st_gid}
+    user = SimpleNamespace(**{"pw_uid": -1, "pw_gid": -1, owner: ids[owner]})
+    monkeypatch.setattr(installation, "pwd", SimpleNamespace(getpwnam=lambda _: user))
+
+    installation.require_readable_packages(environment / "bin")
+
+
+def test_the_check_of_the_machine_includes_the_packages(environment: Path) -> None:
+    """`setup` makes that check before it changes anything."""
+    (environment / "site packages/raftudp").chmod(0o750)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Path, "is_dir", lambda _: True)  # the machine runs systemd
+        patch.setattr(os, "geteuid", lambda: 0)
+        patch.setattr(sys, "executable", "/usr/bin/env")
+        with pytest.raises(ConfigurationError, match="chmod"):
+            installation.require_suitable_machine(Path("/usr/bin"))
