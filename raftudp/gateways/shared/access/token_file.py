@@ -13,7 +13,9 @@ from raftudp.errors import ConfigurationError, TextError
 from raftudp.gateways.shared.access.tokens import ADMINISTRATOR, new_token
 from raftudp.limits import KEY_FILE_BYTES_MAXIMUM
 
-HOW_TO_CREATE: Final = "To create a token file:\n(umask 077; raftudp keygen | tail -n 1 > token)"
+HOW_TO_CREATE: Final = (
+    "To create a token file:\n(umask 077; set -C; raftudp keygen | tail -n 1 > token)"
+)
 _TOKEN: Final = re.compile(r"[!-~]{16,1024}")
 
 
