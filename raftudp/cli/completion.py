@@ -3,6 +3,8 @@
 The completion scripts pass the command line up to the cursor, and get one candidate per line.
 Click's own scripts are not used, because they would insert keys without quotes, and split them at
 colons and commas.
+
+Users save the scripts, so the hidden options that they call must keep working in later releases.
 """
 
 from __future__ import annotations
@@ -24,11 +26,15 @@ SHELLS: Final = ("bash", "zsh", "fish")
 _SCRIPTS: Final = {
     "bash": r"""
 _raftudp_completion() {
-    local word
+    local word line=${COMP_LINE:0:COMP_POINT} redirection=$'[^\\][<>] *["\']?$'
     COMPREPLY=()
+    if [[ ${line%"$2"} =~ $redirection ]]; then
+        compopt -o default 2>/dev/null
+        return 0
+    fi
     while IFS= read -r word; do
         COMPREPLY+=("$word")
-    done < <(raftudp completion bash --line="${COMP_LINE:0:COMP_POINT}" --word="$2" 2>/dev/null)
+    done < <(raftudp completion bash --line="$line" --word="$2" 2>/dev/null)
     [[ ${COMPREPLY[0]-} != */ ]] || compopt -o nospace 2>/dev/null
     return 0
 }
@@ -51,6 +57,7 @@ compdef _raftudp_completion raftudp raftudp-shell
 """,
     "fish": r"""
 function __raftudp_completion
+    command -q raftudp; or return
     raftudp completion fish --line=(commandline -cp | string collect) 2>/dev/null
 end
 complete --command raftudp --command raftudp-shell --no-files --arguments '(__raftudp_completion)'
@@ -64,10 +71,10 @@ _CURSOR: Final = "\0"
     epilog=f"""{examples("raftudp completion bash")}
 
 \b
-To use it in each new shell:
-  bash  echo 'eval "$(raftudp completion bash)"' >> ~/.bashrc
-  zsh   echo 'eval "$(raftudp completion zsh)"' >> ~/.zshrc
-  fish  echo 'raftudp completion fish | source' >> ~/.config/fish/config.fish""",
+To use it in each new shell, save it once:
+  bash  raftudp completion bash >> ~/.bashrc
+  zsh   raftudp completion zsh >> ~/.zshrc
+  fish  raftudp completion fish >> ~/.config/fish/config.fish""",
 )
 @click.argument("shell", required=False, type=click.Choice(SHELLS))
 @click.option("--line", hidden=True, help="Complete this line.")

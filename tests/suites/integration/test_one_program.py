@@ -14,6 +14,7 @@ import pytest
 
 from raftudp import LocalCluster
 from raftudp.common.connection import recorded
+from tests.suites.manual import block
 from tests.suites.terminal_process import TerminalProcess
 
 DEADLINE_S = 50
@@ -141,3 +142,53 @@ def test_the_tab_key(up: None, name: str, options: list[str], setup: str) -> Non
             child.expect_exact(expected)
     finally:
         child.close(force=True)
+
+
+def test_bash_completes_a_file_after_a_redirection(up: None, tmp_path: Path) -> None:
+    (tmp_path / "saved output").touch()
+    options = {"env": environment(), "cwd": tmp_path, "encoding": "utf-8", "timeout": DEADLINE_S}
+    child = TerminalProcess("bash", ["--norc", "-i"], **options)
+    try:
+        child.sendline("eval \"$(raftudp completion bash)\"; printf 'is-%s\\n' loaded")
+        child.expect("is-loaded")
+
+        for redirection in ("> sav", ">>sav", "2> 'saved o", "< sav", ">"):
+            child.sendline(f"raftudp get a {redirection}\t; printf 'is-%s\\n' done")
+            child.expect("is-done")
+            assert "utput" in child.before, redirection
+    finally:
+        child.close(force=True)
+
+
+@pytest.mark.parametrize("name", ["bash", "zsh", "fish"])
+def test_a_new_terminal_needs_no_raftudp_for_the_completion(tmp_path: Path, name: str) -> None:
+    """The virtual environment is not active yet. The guide and the help give the same line."""
+    path = shutil.which(name)
+    if path is None:
+        pytest.skip(f"{name} is not installed")
+    lines = block("guides/use/shell.md", "raftudp completion").text.splitlines()
+    (line,) = (each for each in lines if f"completion {name}" in each)
+    assert line in run("raftudp completion --help").stdout
+
+    (tmp_path / ".config/fish").mkdir(parents=True)
+    active = environment() | {"HOME": str(tmp_path)}
+    subprocess.run(["sh", "-c", line], env=active, check=True)
+
+    defined = "functions __raftudp_completion" if name == "fish" else "type _raftudp_completion"
+    command = [path, "-i", "-c", defined]
+    inactive = active | {"PATH": os.defpath}
+    subprocess.run(command, env=inactive, check=True, start_new_session=True)
+
+
+def test_the_tab_key_of_fish_is_quiet_without_raftudp() -> None:
+    """fish reports an unknown command in spite of `2>/dev/null`."""
+    path = shutil.which("fish")
+    if path is None:
+        pytest.skip("fish is not installed")
+    script = run("raftudp completion fish").stdout
+    command = [path, "--no-config", "-c", f"{script}\n__raftudp_completion"]
+    inactive = environment() | {"PATH": os.defpath}
+
+    done = subprocess.run(command, env=inactive, capture_output=True, text=True, check=False)
+
+    assert done.stderr == ""
