@@ -964,7 +964,7 @@ MARKER_LOST = Case(
     " of the marker file, make a backup, and load it into new, empty servers with `raftudp"
     " restore`.",
     "To make the backup",
-    commands.backup,
+    commands.guarded_backup,
 )
 NOTHING_TO_REPLACE = NOT_CREATED._replace(
     problem="No cluster was created: the marker file {file} is missing, so there is no lost cluster"

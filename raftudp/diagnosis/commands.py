@@ -225,19 +225,25 @@ def backup(it: Subject, *options: str, file: str = NEW_BACKUP) -> CommandLine:
     return _line(["raftudp", "backup", "--servers", _addresses(servers), *key, *options, file])
 
 
-def member_backup(it: Subject) -> CommandLine:
-    """Build the `raftudp backup --from` command that saves the data of `it.survivor`. The file is
-    named after that server, so that an earlier backup is unlikely to have the same name.
-    """
-    member = it.survivor or UNKNOWN_NAME
-    command = backup(it, "--from", member, file=f"{NEW_BACKUP}-of-{member}")
+def guarded_backup(it: Subject, *options: str, file: str = NEW_BACKUP) -> CommandLine:
+    """Like `backup`, but the user's shell does not empty an existing `file` for a pod's output."""
+    command = backup(it, *options, file=file)
     if it.site.places.known_in_pod is None:
         return command
+
     # The user's shell creates the file. It has secrets, and an existing one may be the only copy.
     guarded = CommandLine(f"(umask 077; set -C; {command})")
     guarded.program = command.program
     guarded.arguments = command.arguments
     return guarded
+
+
+def member_backup(it: Subject) -> CommandLine:
+    """Build the `raftudp backup --from` command that saves the data of `it.survivor`. The file is
+    named after that server, so that an earlier backup is unlikely to have the same name.
+    """
+    member = it.survivor or UNKNOWN_NAME
+    return guarded_backup(it, "--from", member, file=f"{NEW_BACKUP}-of-{member}")
 
 
 def restore(it: Subject) -> CommandLine:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from raftudp.diagnosis import commands
+from raftudp.diagnosis import advice, commands
 from raftudp.diagnosis.commands import NamedAddresses, Site, Subject
 from raftudp.diagnosis.environment import places_of, pod_for_commands
 from raftudp.diagnosis.places import Places
@@ -109,3 +109,16 @@ def test_a_rescued_backup_is_private_and_is_not_overwritten(tmp_path: Path) -> N
     saved = tmp_path / "backup-of-ss-1"
     assert saved.read_text() == "exec -n raft c1 -- raftudp backup --from ss-1 -\n"
     assert saved.stat().st_mode & 0o777 == 0o600
+
+
+def test_the_backup_after_a_lost_marker_keeps_an_earlier_file(tmp_path: Path) -> None:
+    places = places_of(MARKER, KEY_FILE, SETTINGS, parent_process=0)
+    assert advice.MARKER_LOST.command is not None
+    command = advice.MARKER_LOST.command(Subject(Site(SERVERS, places)))
+    (tmp_path / "backup").write_text("saved")
+
+    subprocess.run(
+        ["/bin/sh", "-c", f"kubectl() {{ false; }}; {command}"], cwd=tmp_path, check=False
+    )
+
+    assert (tmp_path / "backup").read_text() == "saved"

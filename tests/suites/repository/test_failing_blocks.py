@@ -175,3 +175,31 @@ def test_no_upgrade_begins_while_a_pod_is_not_ready(tmp_path: Path) -> None:
     paste(programs + block("guides/operate/upgrade.md", "helm upgrade").text, tmp_path)
 
     assert not (tmp_path / "changed").exists()
+
+
+@pytest.mark.parametrize(
+    ("page", "text", "file"),
+    [
+        ("guides/etcd/move.md", "> keys.json", "keys.json"),
+        ("guides/kubernetes/helm.md", "--helm-values", "values.yaml"),
+        ("guides/operate/recover.md", "restic dump", "raftudp.backup"),
+        ("guides/secure/tokens.md", "access add reports", "reports.token"),
+        ("guides/secure/tokens.md", "access rotate", "reports-new.token"),
+    ],
+)
+def test_a_failed_repetition_keeps_the_saved_file(
+    tmp_path: Path, page: str, text: str, file: str
+) -> None:
+    """`>` empties its file before the command runs."""
+    programs = """
+        raftudp() { return 1; }
+        etcdctl() { return 1; }
+        curl() { return 1; }
+        restic() { [ "$1" = snapshots ]; }
+    """
+    (tmp_path / "restic.env").touch()
+    (tmp_path / file).write_text("saved")
+
+    paste(programs + block(page, text).commands, tmp_path)
+
+    assert (tmp_path / file).read_text() == "saved"
