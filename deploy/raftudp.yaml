@@ -293,6 +293,7 @@ spec:
         app: raftudp-http
         raftudp-client: "true"
       annotations:
+        kubectl.kubernetes.io/default-container: gateway
         raftudp/chart-version: 0.11.13
     spec:
       automountServiceAccountToken: false
@@ -428,6 +429,8 @@ metadata:
   labels:
     app: cliente
     raftudp-client: "true"
+  annotations:
+    kubectl.kubernetes.io/default-container: cliente
 spec:
   serviceAccountName: raftudp-operator
   automountServiceAccountToken: true
@@ -504,6 +507,7 @@ spec:
       labels:
         app: raftudp-secrets
       annotations:
+        kubectl.kubernetes.io/default-container: secrets
         raftudp/chart-version: 0.11.13
     spec:
       serviceAccountName: raftudp-key
@@ -559,6 +563,7 @@ spec:
       labels:
         app: rep
       annotations:
+        kubectl.kubernetes.io/default-container: servidor
         raftudp/chart-version: 0.11.13
     spec:
       serviceAccountName: raftudp-replica

@@ -7,6 +7,8 @@ metadata:
   labels:
     app: cliente
     raftudp-client: "true"
+  annotations:
+    kubectl.kubernetes.io/default-container: cliente
 spec:
   serviceAccountName: raftudp-operator
   automountServiceAccountToken: true

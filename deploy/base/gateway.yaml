@@ -33,6 +33,7 @@ spec:
         app: raftudp-http
         raftudp-client: "true"
       annotations:
+        kubectl.kubernetes.io/default-container: gateway
         raftudp/chart-version: 0.11.13
     spec:
       automountServiceAccountToken: false

@@ -17,6 +17,7 @@ spec:
       labels:
         app: raftudp-secrets
       annotations:
+        kubectl.kubernetes.io/default-container: secrets
         raftudp/chart-version: 0.11.13
     spec:
       serviceAccountName: raftudp-key

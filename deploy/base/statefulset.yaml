@@ -17,6 +17,7 @@ spec:
       labels:
         app: rep
       annotations:
+        kubectl.kubernetes.io/default-container: servidor
         raftudp/chart-version: 0.11.13
     spec:
       serviceAccountName: raftudp-replica

@@ -65,9 +65,9 @@ have its `podLabels` and `podAnnotations`.
 {{- else }}
 {{- /* A new version must replace the pods, even if the image keeps its tag. Jobs get new pods anyway. */}}
 {{- $_ := set $annotations "raftudp/chart-version" $root.Chart.AppVersion }}
-{{- end }}
-{{- if eq $component "shell" }}
-{{- $_ := set $annotations "kubectl.kubernetes.io/default-container" "cliente" }}
+{{- /* Without this, kubectl takes the first container, which can be the proxy of a service mesh. */}}
+{{- $container := get (dict "replica" "servidor" "shell" "cliente") $component | default $component }}
+{{- $_ := set $annotations "kubectl.kubernetes.io/default-container" $container }}
 {{- end }}
 {{- $labels = merge (dict) (omit ((last .).podLabels | default dict) "app") $labels }}
 {{- /* With the names of the scripts, these labels would restart the replicas in a move to Helm. */}}

@@ -149,6 +149,15 @@ spec:
 ---
 # Tells the cluster to expect backups, so that `raftudp why` reports a CronJob that never runs.
 {{ include "raftudp.job" (list . (print $names.prefix "-expect") "raftudp.expectPod") }}
+{{- /* Plain manifests can't leave this Job out later, and each new run would take the volume again. */}}
+{{- if not .Values.plainManifests }}
+{{- $claim := lookup "v1" "PersistentVolumeClaim" .Release.Namespace (print $names.prefix "-backups") }}
+{{- if ne (dig "status" "phase" "" $claim) "Bound" }}
+---
+# Many storage classes bind a claim only when a pod mounts it, and `helm --wait` waits for that.
+{{ include "raftudp.job" (list . (print $names.prefix "-bind") "raftudp.bindPod") }}
+{{- end }}
+{{- end }}
 {{- end }}
 
 {{- define "raftudp.env.overdue" -}}
@@ -181,4 +190,26 @@ spec:
         {{- include "raftudp.keyMount" $names | nindent 8 }}
   volumes:
     {{- include "raftudp.keyVolume" $names | nindent 4 }}
+{{- end }}
+
+{{- /* This pod must wait for nothing, or it could keep the volume from a restore. */}}
+{{- define "raftudp.bindPod" -}}
+{{- $names := include "raftudp.names" . | fromYaml -}}
+{{ include "raftudp.podMetadata" (list . (print $names.prefix "-backup") "backup" .Values.backup) }}
+spec:
+  automountServiceAccountToken: false
+  restartPolicy: OnFailure
+  {{- include "raftudp.pod" . | nindent 2 }}
+  containers:
+    - name: bind
+      {{- include "raftudp.image" . | nindent 6 }}
+      command: ["true"]
+      {{- include "raftudp.container" .Values.setup.resources | nindent 6 }}
+      volumeMounts:
+        - name: backups
+          mountPath: /backups
+  volumes:
+    - name: backups
+      persistentVolumeClaim:
+        claimName: {{ $names.prefix }}-backups
 {{- end }}

@@ -3,7 +3,8 @@
 # The administrator's shell, with the cluster key: kubectl exec {{ $names.shell }} -ti -- raftudp-shell
 apiVersion: v1
 kind: Pod
-{{ include "raftudp.metadata" (list . $names.shell (dict "app" "cliente" "labels" (dict "raftudp-client" "true"))) }}
+{{- $annotations := dict "kubectl.kubernetes.io/default-container" "cliente" }}
+{{ include "raftudp.metadata" (list . $names.shell (dict "app" "cliente" "labels" (dict "raftudp-client" "true") "annotations" $annotations)) }}
 spec:
   {{- include "raftudp.shellPod" . | nindent 2 }}
 {{- else if .Values.shell.enabled -}}

@@ -23,7 +23,10 @@ spec:
     {{- include "raftudp.replicaPod" . | nindent 4 }}
   {{- if .Values.persistence.enabled }}
   volumeClaimTemplates:
-    - metadata:
+    {{- /* The API server adds apiVersion and kind. Without them here, Argo CD can report a difference. */}}
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: raft
       spec:
         accessModes: [ReadWriteOnce]

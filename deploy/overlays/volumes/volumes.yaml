@@ -12,7 +12,9 @@
 - op: add
   path: /spec/volumeClaimTemplates
   value:
-  - metadata:
+  - apiVersion: v1
+    kind: PersistentVolumeClaim
+    metadata:
       name: raft
     spec:
       accessModes:

@@ -151,7 +151,7 @@ def test_releases_share_no_name_and_no_label() -> None:
 def test_all_pods_use_the_private_registry() -> None:
     """Also those of Jobs. One image is enough."""
     pods = pod_specs(templated(*EVERYTHING, "image.repository=private/store"))
-    assert len(pods) == 7
+    assert len(pods) == 8
     for pod in pods.values():
         assert pod["imagePullSecrets"] == [{"name": "registry"}]
         assert pod["containers"][0]["image"] == "private/store:20250101"
@@ -290,12 +290,44 @@ def test_all_objects_and_pods_have_the_usual_and_the_common_labels() -> None:
             assert one["spec"]["selector"] == {"matchLabels": {"app": one["metadata"]["name"]}}
 
 
+@pytest.mark.parametrize(
+    "values", ["etcd.enabled=true", "shell.enabled=false", "plainManifests=true,scriptNames=true"]
+)
+def test_kubectl_finds_the_container_behind_a_proxy(values: str) -> None:
+    """A mesh may put its proxy first in each pod, except in those of Jobs."""
+    found = templated(values)
+    single_pods = [one for one in found if one["kind"] == "Pod"]
+
+    for pod in (*single_pods, *pod_templates([one for one in found if one["kind"] != "Job"])):
+        default = pod["metadata"]["annotations"]["kubectl.kubernetes.io/default-container"]
+        assert default == pod["spec"]["containers"][0]["name"]
+
+
+def test_the_claim_template_has_its_kind() -> None:
+    """The API server adds both fields, and Argo CD would report that as a difference."""
+    replicas = find(templated("persistence.enabled=true"), "StatefulSet", "a-raftudp")
+
+    (claim,) = replicas["spec"]["volumeClaimTemplates"]
+
+    assert (claim["apiVersion"], claim["kind"]) == ("v1", "PersistentVolumeClaim")
+
+
+def test_the_job_that_mounts_the_backups_waits_for_nothing() -> None:
+    """A Job that waits for the cluster would keep the volume from a restore."""
+    pods = pod_specs(templated("backup.enabled=true")).values()
+
+    (pod,) = (one for one in pods if "a-raftudp-backups" in str(one.get("volumes")))
+
+    assert len(pod["volumes"]) == 1
+    assert [container["command"] for container in pod["containers"]] == [["true"]]
+
+
 def test_jobs_refuse_sidecars_and_get_their_values() -> None:
     """A Job never ends beside a sidecar."""
     values = "setup.podAnnotations.mesh=false,backup.podAnnotations.mesh=false"
     pods = pod_templates(templated("backup.enabled=true", values))
     jobs = [pod["metadata"] for pod in pods if "restartPolicy" in pod["spec"]]
-    assert len(jobs) == 4
+    assert len(jobs) == 5
     for job in jobs:
         assert job["labels"]["sidecar.istio.io/inject"] == "false"
         assert job["annotations"] == {"linkerd.io/inject": "disabled", "mesh": "false"}

@@ -9,19 +9,49 @@ from collections.abc import Iterator
 import pytest
 
 from raftudp.operations.administration.backup_file import verify
-from tests.suites.kubernetes.cluster import REGISTRY, run
+from tests.suites.kubernetes.cluster import REGISTRY, TAG, run
 from tests.suites.kubernetes.conftest import namespace
-from tests.suites.kubernetes.release import Release, needs_helm
+from tests.suites.kubernetes.release import WAIT, Release, needs_helm
 from tests.suites.manual import block
 
 pytestmark = [pytest.mark.release, pytest.mark.timeout(1200), needs_helm]
 FIVE = "replicaCount=5,gateway.enabled=false"
+SMALL = "replicaCount=1,persistence.enabled=true,shell.enabled=false,gateway.enabled=false"
 
 
 @pytest.fixture
 def release(images: None) -> Iterator[Release]:
     with namespace(made=True) as found:
         yield Release(found.namespace, "store")
+
+
+@pytest.fixture
+def late_class(release: Release) -> Iterator[str]:
+    """The name of a storage class whose only volume is bound when a pod needs it."""
+    name = release.namespace
+    storage_class = {
+        "apiVersion": "storage.k8s.io/v1",
+        "kind": "StorageClass",
+        "metadata": {"name": name},
+        "provisioner": "kubernetes.io/no-provisioner",
+        "volumeBindingMode": "WaitForFirstConsumer",
+    }
+    volume = {
+        "apiVersion": "v1",
+        "kind": "PersistentVolume",
+        "metadata": {"name": name},
+        "spec": {
+            "storageClassName": name,
+            "accessModes": ["ReadWriteOnce"],
+            "capacity": {"storage": "1Ti"},
+            "hostPath": {"path": "/var/tmp"},  # no test writes to it
+        },
+    }
+    manifests = json.dumps(storage_class) + json.dumps(volume)
+
+    release.kubectl("create", "-f", "-", text=manifests)
+    yield name
+    release.kubectl("delete", "--wait=false", "-f", "-", text=manifests)
 
 
 def scale(release: Release, count: int) -> None:
@@ -97,3 +127,35 @@ def test_members_without_pods_are_reported_and_do_not_end_the_service(release: R
     run("sh", "-c", re.findall("kubectl scale .*", told)[0])
     release.wait_until_recreated(before, last)
     release.wait_for_voters(*release.replicas(5))
+
+
+def test_helm_waits_for_a_volume_that_binds_late(release: Release, late_class: str) -> None:
+    """No backup is needed for that. Later upgrades don't mount the volume."""
+    backups = f"backup.enabled=true,backup.storageClass={late_class},backup.schedule=0 0 29 2 *"
+    release.install("--set", f"{SMALL},{backups}", *WAIT)
+
+    phase = release.kubectl("get", f"pvc/{release.name}-backups", "-o=jsonpath={.status.phase}")
+    assert phase == "Bound"
+
+    release.upgrade(*WAIT)
+    assert "claimName" not in release.kubectl("get", "jobs", "-o", "json")
+
+
+def test_commands_reach_the_replica_behind_a_proxy(release: Release) -> None:
+    """Some meshes put their container first. The repair of a deleted key works there too."""
+    release.install("--set", SMALL, *WAIT)
+    key = release.key()
+    proxy = {"name": "proxy", "image": f"{REGISTRY}/servidor:{TAG}", "command": ["sleep", "1d"]}
+    patch = [{"op": "add", "path": "/spec/template/spec/containers/0", "value": proxy}]
+    release.kubectl("patch", f"sts/{release.name}", "--type=json", "--patch", json.dumps(patch))
+    release.wait_for_rollout(1)
+
+    first = release.kubectl("get", "pod", release.client, "-o=jsonpath={.spec.containers[0].name}")
+    assert first == "proxy"
+    assert release.client in release.kubectl("logs", release.client)
+
+    release.kubectl("delete", "secret", f"{release.name}-key")
+    release.upgrade()
+    told = release.wait_for_output("\nkubectl exec", "logs", "-l", f"app={release.name}-key")
+    run("sh", "-c", re.findall("kubectl exec .*", told)[0])
+    assert release.key() == key
