@@ -37,6 +37,8 @@ if TYPE_CHECKING:
     from raftudp.operations.administration.quorum_recovery import Recovered
 
 PROGRESS_TIMEOUT_HELP: Final = "Fail after this time without progress."
+_STANDARD_OUTPUT_NAMES: Final = (STANDARD_STREAM, "/dev/stdout")
+"""A new file at /dev/stdout would replace the system's link of that name."""
 overdue_option = option(
     "--overdue-after",
     type=Duration(1, 365 * 86_400),
@@ -80,10 +82,10 @@ def client_of(servers: Sequence[tuple[str, str]], key_file: Path | None, marker:
 
 
 def destination(file: Path, refusal: str) -> Path | StandardOutput:
-    """Return the destination of a backup: the file, or standard output for `-`. If that output is a
-    terminal, raise an error whose text begins with `refusal`.
+    """Return the destination of a backup: the file, or standard output for `-` and /dev/stdout. If
+    that output is a terminal, raise an error whose text begins with `refusal`.
     """
-    if str(file) != STANDARD_STREAM:
+    if str(file) not in _STANDARD_OUTPUT_NAMES:
         return file
     if sys.stdout.isatty():
         raise WrongSettings(

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import json
+import os
+import stat
+import sys
 from contextlib import nullcontext
 from pathlib import Path
 from typing import Final
@@ -15,6 +18,7 @@ from raftudp.cli.administration import (
     explaining,
     overdue_option,
 )
+from raftudp.cli.misspelt_settings import misspelt_settings
 from raftudp.client.blocking_client import Client
 from raftudp.client.steps import AdminSteps
 from raftudp.common.connection import find_connection
@@ -26,6 +30,7 @@ from raftudp.common.program import (
     possible_path,
     timeout_option,
 )
+from raftudp.common.standard_streams import are_outputs_joined, messages_only_on_failure
 from raftudp.errors import BackupError
 from raftudp.operations.administration.administrative_command import TIMEOUT_S, CommandSettings
 from raftudp.operations.administration.backup import back_up
@@ -108,11 +113,22 @@ def backup_command(
         raise WrongSettings("give only one of --from and --from-directory")
     if keys_only and member is None and directory is None:
         raise WrongSettings("--keys-only needs --from or --from-directory")
+
     output = Output(as_json=as_json)
     settings = CommandSettings(timeout, output.note)
     place = destination(file, "no backup was made")
     is_stdout = not isinstance(place, Path)
-    with explaining("backup", _FIELDS, as_json=as_json, to_stderr=is_stdout):
+    is_joined = is_stdout and are_outputs_joined()
+    if is_joined:
+        _require_empty_output()
+
+    with (
+        explaining("backup", _FIELDS, as_json=as_json, to_stderr=is_stdout),
+        messages_only_on_failure() if is_joined else nullcontext(),
+    ):
+        for warning in misspelt_settings(os.environ):
+            output.note(f"Warning: {warning}")
+
         if directory is not None or member is not None:
             from raftudp.operations.administration import member_backup  # noqa: PLC0415 (it loads the store)
 
@@ -127,6 +143,10 @@ def backup_command(
                 run = recorded_run(client, settings, overdue_after, is_offsite=False)
                 with run if overdue_after else nullcontext():
                     facts = _back_up_cluster(client, place, settings)
+
+    if is_joined:
+        return  # the result would become a part of the backup
+
     text = (
         f"Saved {facts.size_text} of the cluster {facts.cluster.cluster_id.hex()}, up to index"
         f" {facts.index}: {place}"
@@ -134,6 +154,16 @@ def backup_command(
     for warning in facts.data_warnings:
         output.note(warning)
     click.echo(_json_line(file, facts) if as_json else text, err=is_stdout)
+
+
+def _require_empty_output() -> None:
+    """Raise WrongSettings if standard output is a file that has text, such as nohup's notice."""
+    found = os.fstat(sys.stdout.fileno())
+    if stat.S_ISREG(found.st_mode) and found.st_size:
+        raise WrongSettings(
+            "no backup was made: standard output and standard error go to the same file, and it"
+            " already has text. Give the name of a file in place of -, or add 2> LOG at the end"
+        )
 
 
 def _back_up_cluster(

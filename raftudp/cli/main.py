@@ -179,7 +179,8 @@ def main(context: click.Context) -> None:
     COMMAND --help` explains a command.
     """
     start_collecting()
-    if context.invoked_subcommand != "serve":  # `serve` writes these warnings to its log
+    # `serve` writes these warnings to its log, and `backup` must keep them out of its data.
+    if context.invoked_subcommand not in ("serve", "backup"):
         for warning in misspelt_settings(os.environ):
             click.echo(f"Warning: {warning}", err=True)
 

@@ -29,6 +29,7 @@ from raftudp.cli.administration import (
 from raftudp.cli.work_display import WorkDisplay
 from raftudp.common.program import examples, json_option, key_file_option, timeout_option
 from raftudp.common.sizes import size_text
+from raftudp.common.standard_streams import are_outputs_joined
 from raftudp.common.stop_signals import StopSignals
 from raftudp.common.user_files import is_pipe_or_terminal
 from raftudp.errors import BackupError
@@ -190,6 +191,10 @@ def restore_command(
     save_current = save_current or new_name(Path("stdin") if str(file) == STANDARD_STREAM else file)
     save_to = destination(save_current, "nothing was changed")
     is_stdout = isinstance(save_to, StandardOutput)
+    confirm_replacement = _asking(yes, output)
+    if is_stdout and are_outputs_joined():
+        confirm_replacement = _refusing_to_save(confirm_replacement)
+
     # A bar would erase a question of the program that writes to the pipe.
     hidden_step = _READING_STEP if is_pipe_or_terminal(str(file)) else None
 
@@ -214,7 +219,7 @@ def restore_command(
                 place,
                 client,
                 CommandSettings(timeout, display.note, key, show_work=display.show),
-                replacement=Replacement(display.hidden_for(_asking(yes, output)), save_to),
+                replacement=Replacement(display.hidden_for(confirm_replacement), save_to),
                 options=options,
                 loss=loss,
                 is_dry=dry_run,
@@ -370,6 +375,22 @@ def _asking(yes: str | None, output: Output) -> Confirm:
         raise BackupError(
             "The cluster has data that is not in this backup. To replace it,"
             f" add this to the same command:\n--yes {cluster_id.hex()}"
+        )
+
+    return refuse
+
+
+def _refusing_to_save(confirm: Confirm) -> Confirm:
+    """Wrap `confirm` so that it raises BackupError after the confirmation, because messages would
+    damage the saved data. A restore that saves nothing needs no confirmation, so it still works.
+    """
+
+    def refuse(cluster_id: bytes, lines: Sequence[str]) -> None:
+        confirm(cluster_id, lines)
+        raise BackupError(
+            "The present data can't be saved: standard output and standard error go to the same"
+            " place, so messages would damage it. Name a file with --save-current FILE, or add"
+            " 2> LOG at the end."
         )
 
     return refuse

@@ -7,7 +7,8 @@ import io
 import os
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager, redirect_stderr, suppress
+from pathlib import Path
 from typing import IO, TYPE_CHECKING, NoReturn, TextIO
 
 from raftudp.common.start import end_at_once_by_interrupts, raise_interrupts
@@ -53,6 +54,31 @@ def surviving_lost_output() -> Iterator[None]:
     except _OutputLost as lost:
         _discard_output()
         raise OSError(lost.number, os.strerror(lost.number)) from None
+
+
+def are_outputs_joined() -> bool:
+    """Whether standard error goes to the same place as standard output, as after `2>&1`. /dev/null
+    does not count, because nothing can be mixed up there.
+    """
+    try:
+        output = os.fstat(sys.stdout.fileno())
+        errors = os.fstat(sys.stderr.fileno())
+        nowhere = Path(os.devnull).stat()
+    except (OSError, ValueError):  # a program may have replaced the streams
+        return False
+    return os.path.samestat(output, errors) and not os.path.samestat(output, nowhere)
+
+
+@contextmanager
+def messages_only_on_failure() -> Iterator[None]:
+    """Hold back what this block writes to standard error, and print it only if the block fails."""
+    messages = io.StringIO()
+    try:
+        with redirect_stderr(messages):
+            yield
+    except BaseException:
+        sys.stderr.write(messages.getvalue())
+        raise
 
 
 def _discard_output() -> None:
