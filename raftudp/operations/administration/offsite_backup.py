@@ -49,8 +49,7 @@ def back_up_offsite(
         saved = path.replace(path.with_suffix(f".not-uploaded-{cluster_id[:8]}"))
         delete_earlier_attempts(saved)
         _require_own_repository(OwnBackup(saved, facts), upload)
-        keys = facts.keys - facts.dropped_keys
-        restic.upload(saved, cluster_id, keys, made_at, settings.progress)
+        restic.upload(saved, cluster_id, _tagged_keys(facts), made_at, settings.progress)
     except (BackupError, OSError) as error:
         raise BackupError(f"The backup was not uploaded, and is only in {saved}. {error}") from None
 
@@ -83,6 +82,16 @@ def delete_earlier_attempts(latest: Path) -> None:
     kept = {latest, *list(by_day.values())[-NOT_UPLOADED_DAYS:]}
     for path in set(attempts) - kept:
         path.unlink(missing_ok=True)
+
+
+def _tagged_keys(facts: BackupFacts) -> int | None:
+    """The number of keys for an upload's tag. None if all data is in the user's own state machine,
+    because a backup with 0 keys counts as empty.
+    """
+    keys = facts.keys - facts.dropped_keys
+    if facts.machine and not keys:
+        return None
+    return keys
 
 
 def _require_newer_data(

@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from hashlib import file_digest
 from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple
@@ -39,6 +39,11 @@ after 30 minutes.
 """
 _PAUSE_S_MAXIMUM: Final = 60
 _UNLOCK_TIMEOUT_S: Final = 120
+"""The time for reading all locks and removing the stale ones. An append-only repository has a lock
+of each earlier run.
+"""
+_STALE_LOCK_AGE: Final = timedelta(minutes=30)
+"""The age at which restic takes any lock for stale. A running restic renews its lock before."""
 _ERROR_LINES: Final = 8
 _LOCKED: Final = "repository is already locked"
 """restic's error text for a locked repository. Older versions have neither an exit status for this
@@ -102,23 +107,26 @@ def backups(timeout_s: float) -> list[UploadedBackup]:
 
 
 def upload(
-    backup: Path, cluster_id: str, keys: int, made_at: datetime, tell: Callable[[str], None]
+    backup: Path, cluster_id: str, keys: int | None, made_at: datetime, tell: Callable[[str], None]
 ) -> None:
     """Upload a backup file to the repository. Retries for about `LOCK_WAIT_S` while the repository
     is locked, as when another machine prunes it. Raises BackupError or OSError.
+
+    `keys` becomes the tag `keys=N`, unless it is None. The tag `keys=0` marks an empty backup.
     """
+    tags = TAG if keys is None else f"{TAG},keys={keys}"
     deadline_s = time.monotonic() + LOCK_WAIT_S
     pause_s = 1
     while True:
         with suppress(BackupError):  # the credentials may not allow it
-            _run("unlock", timeout_s=_UNLOCK_TIMEOUT_S)  # removes only stale locks
+            _remove_stale_locks()
 
         try:
             # From a pipe, restic would save a part of the file if this process is killed.
             with backup.open("rb") as file:
                 _run(
                     *("backup", "--stdin", "--stdin-filename", FILE_NAME),
-                    *("--host", cluster_id, "--tag", f"{TAG},keys={keys}"),
+                    *("--host", cluster_id, "--tag", tags),
                     # An upload that has waited must not hide newer data.
                     *("--time", f"{made_at.astimezone(UTC):%Y-%m-%d %H:%M:%S.%f}"),
                     stdin=file,
@@ -132,6 +140,45 @@ def upload(
         tell(f"The repository is locked. The next attempt is in {pause_s} s.")
         time.sleep(pause_s)
         pause_s = min(2 * pause_s, _PAUSE_S_MAXIMUM)
+
+
+def _remove_stale_locks() -> None:
+    """Run `restic unlock`, unless another user's restic may be running. Raises BackupError.
+
+    restic takes a lock of its own host for stale if it may not signal the lock's process. Without
+    that lock, one user's `prune` would delete what the other is uploading.
+    """
+    deadline_s = time.monotonic() + _UNLOCK_TIMEOUT_S
+
+    def run(*words: str) -> bytes:
+        return _run(*words, timeout_s=deadline_s - time.monotonic())
+
+    checked: set[str] = set()
+    while time.monotonic() < deadline_s:
+        # While locks were read, others may have been taken, or renewed under a new ID.
+        listed = run("list", "locks", "--no-lock").decode(errors="replace").split()
+        unchecked = sorted(set(listed) - checked)
+        if not unchecked:
+            run("unlock")
+            return
+
+        for lock_id in unchecked:
+            if time.monotonic() >= deadline_s:
+                return
+
+            # A damaged lock stays for good, so it must not prevent the removal of the others.
+            with suppress(BackupError, ValueError, KeyError, TypeError):
+                if _is_recent_lock_of_other_user(run("cat", "lock", lock_id, "--no-lock")):
+                    return
+            checked.add(lock_id)
+
+
+def _is_recent_lock_of_other_user(text: bytes) -> bool:
+    """Whether a lock, as `restic cat lock` prints it, has another user ID and may be in use."""
+    lock = json.loads(text)
+    age = datetime.now(UTC) - datetime.fromisoformat(lock["time"])
+    user_id = lock.get("uid", 0)  # restic leaves out root's ID
+    return user_id != os.getuid() and age < _STALE_LOCK_AGE
 
 
 def is_latest(backup: Path) -> bool:

@@ -12,10 +12,11 @@ from pathlib import Path
 import pytest
 
 from raftudp import LocalCluster
+from raftudp.core.store.slices import MachineSlice
 from raftudp.errors import BackupError
 from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.operations.administration.offsite_backup import UploadSettings, back_up_offsite
-from tests.operations.administration.backup_source import CLUSTER, Source
+from tests.operations.administration.backup_source import CLUSTER, Source, stream
 from tests.suites.integration.commands import call
 from tests.suites.integration.rest_store import RestStore
 from tests.suites.integration.s3_store import guide
@@ -160,6 +161,25 @@ def test_an_error_has_its_cause_and_no_stack_trace(
     with pytest.raises(BackupError, match="unable to read root certificate") as error:
         upload()
     assert not re.search(r"\.go:\d|runtime\.", str(error.value))
+
+
+@pytest.mark.parametrize(
+    ("machine", "status"),
+    [([], 0), ([MachineSlice("Bank", 1, b"balances")], 1)],
+    ids=["empty", "state machine"],
+)
+def test_only_an_empty_backup_is_replaced_without_a_restore(
+    store: RestStore, machine: list[MachineSlice], status: int
+) -> None:
+    """Neither backup has a key."""
+    source = Source(data=stream(held=[], machine=machine))
+    path, _ = back_up_offsite(source, Path(), UploadSettings(0, None, 300), CommandSettings(60))
+    lost = path.read_bytes()
+
+    with LocalCluster(1) as cluster:
+        run(cluster, f"offsite-backup --replaces={OWN} .", status)
+
+    assert (fetch() == lost) == bool(machine)
 
 
 def test_a_new_cluster_takes_over_only_after_the_restore(store: RestStore) -> None:
