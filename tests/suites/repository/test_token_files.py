@@ -14,6 +14,7 @@ COMMANDS = {
     "message": (HOW_TO_CREATE.splitlines()[-1], "token"),
     "http": (block("guides/hosts/gateways.md", "> token").text, "token"),
     "etcd": (block("guides/etcd/gateway.md", "> token").text, "token"),
+    "move": ("pki=.\n" + block("guides/etcd/move.md", "> $pki/token").text, "token"),
     "user": (block("guides/etcd/gateway.md", "> app.token").text, "app.token"),
 }
 
