@@ -24,7 +24,7 @@ from raftudp.client.session.refusals import (
     NOT_THE_LEADER,
     OF_VERSIONS,
     RETRY_LATER,
-    UNSAFE_RECOVERY,
+    UnsafeRecovery,
     refusal_text,
 )
 from raftudp.client.session.request_table import REQUESTS
@@ -273,11 +273,11 @@ class PendingAction(PendingRequest):
         """
         _, reason, hint, member = answer
         text = refusal_text(server, reason, member.name if member else "")
-        if reason is RefusalReason.UNSAFE and isinstance(self.action, RecoverEpoch):
-            text = f"{server.name or server.address} refused the request: {UNSAFE_RECOVERY}"
         self.renumber()
 
-        if not self._may_repeat():
+        if reason is RefusalReason.UNSAFE and isinstance(self.action, RecoverEpoch):
+            self.finish(UnsafeRecovery.of(server.name or server.address))
+        elif not self._may_repeat():
             self._fail(text)
         elif reason in RETRY_LATER:
             if reason in OF_VERSIONS:

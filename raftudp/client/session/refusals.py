@@ -127,12 +127,19 @@ TEXTS: Final = {
         " replicas with the same --machine"
     ),
 }
-UNSAFE_RECOVERY: Final = (
-    "it has executed a command that was skipped, so a recovery would erase its data. Recover from"
-    " another replica, or save its data with `raftudp backup --from` and restore that into a new"
-    " cluster"
-)
-"""The text for `RefusalReason.UNSAFE` if the request is a `RecoverEpoch`."""
+
+
+class UnsafeRecovery(NotDone):
+    """A replica has refused a recovery with `RefusalReason.UNSAFE`. It will always refuse."""
+
+    @classmethod
+    def of(cls, name: str) -> UnsafeRecovery:
+        """Build the error for the replica with this name."""
+        return cls(
+            f"{name} has executed a command that was skipped, so a recovery would erase its data."
+            f" Save the data with `raftudp backup --from {name}`, and stop {name}. Then recover"
+            f" from another replica with --gone {name}, or restore the backup into a new cluster."
+        )
 
 
 def _overload(problem: str) -> NoAnswer:

@@ -20,6 +20,7 @@ from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
 from raftudp.client.same_replica import ReplicaAddress
+from raftudp.client.session.refusals import UnsafeRecovery
 from raftudp.common.sentences import Names
 from raftudp.core.consensus.vocabulary import Cluster, Member, Membership
 from raftudp.diagnosis import advice
@@ -363,6 +364,8 @@ class _Recovery(AdministrativeCommand):
         address = ReplicaAddress(member.address, member.name)
         try:
             self._replicas.recover_epoch(address, content.cluster, timeout=ASK_TIMEOUT_S)
+        except UnsafeRecovery as error:
+            raise RecoveryError(f"The recovery failed: {error}") from None
         except ClientError as error:
             self._say(f"{member.name} has not started the new epoch yet: {error}")
 

@@ -12,6 +12,7 @@ from unittest.mock import patch
 
 import pytest
 
+from raftudp.client.session.refusals import UnsafeRecovery
 from raftudp.core.consensus.vocabulary import Cluster, Membership
 from raftudp.errors import RecoveryError
 from raftudp.system.marker.content import MarkerState
@@ -47,6 +48,20 @@ def test_the_request_for_the_new_epoch_names_the_surviving_server(lost: Operator
 
     address, _ = recover_epoch.call_args.args
     assert address.name == "ss-0"
+
+
+def test_a_survivor_that_refuses_gives_way_to_another(tmp_path: Path) -> None:
+    """The command ends at once, and its advice works."""
+    lost = Operator(tmp_path / "marker", size=5, empty=["ss-2", "ss-3", "ss-4"])
+    with (
+        patch.object(lost, "recover_epoch", side_effect=UnsafeRecovery.of("ss-0")) as asked,
+        pytest.raises(RecoveryError, match="another replica with --gone ss-0"),
+    ):
+        lost.recover()
+    assert asked.call_count == 1
+
+    lost["ss-0"].is_up = False
+    assert lost.recover("ss-1", gone=["ss-0"]).survivor == "ss-1"
 
 
 def test_an_old_server_is_not_shut_out(lost: Operator) -> None:
