@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from raftudp.gateways.shared.access.token_file import HOW_TO_CREATE
+from raftudp.errors import ConfigurationError
+from raftudp.gateways.shared.access.token_file import HOW_TO_CREATE, read_token_file
 from tests.suites.manual import block
 
 COMMANDS = {
@@ -28,3 +29,20 @@ def test_a_token_outlasts_a_failed_command(tmp_path: Path, name: str) -> None:
     subprocess.run(["sh", "-c", f"{programs}\n{command}"], cwd=tmp_path, check=False)
 
     assert (tmp_path / file).read_text() == "old-token\n"
+
+
+@pytest.mark.parametrize("content", [b"", b"\n", b"short\n", b"\x80\x81\x00"])
+def test_the_advice_repairs_a_token_file(tmp_path: Path, content: bytes) -> None:
+    path = tmp_path / "token"
+    path.write_bytes(content)
+    with pytest.raises(ConfigurationError) as refusal:
+        read_token_file(path)
+
+    *advice, command = str(refusal.value).splitlines()
+    if "delete it first" in advice[-1]:
+        path.unlink()
+    program = "raftudp() { echo a-new-token-that-is-valid; }"
+    subprocess.run(["sh", "-c", f"{program}\n{command}"], cwd=tmp_path, check=True)
+
+    assert read_token_file(path) == ["a-new-token-that-is-valid"]
+    assert ("delete it first" in advice[-1]) == bool(content)

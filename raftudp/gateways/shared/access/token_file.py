@@ -14,8 +14,9 @@ from raftudp.gateways.shared.access.tokens import ADMINISTRATOR, new_token
 from raftudp.limits import KEY_FILE_BYTES_MAXIMUM
 
 HOW_TO_CREATE: Final = (
-    "To create a token file:\n(umask 077; set -C; raftudp keygen | tail -n 1 > token)"
+    "To create a token file:\n[ -s token ] || (umask 077; raftudp keygen | tail -n 1 > token)"
 )
+_HOW_TO_REPLACE: Final = f"To replace the file, delete it first. {HOW_TO_CREATE}"
 _TOKEN: Final = re.compile(r"[!-~]{16,1024}")
 
 
@@ -25,10 +26,13 @@ def read_token_file(path: Path) -> list[str]:
     """
     try:
         text = decode(read_limited(path, KEY_FILE_BYTES_MAXIMUM))
-    except (OSError, TextError) as error:
-        why = error.strerror if isinstance(error, OSError) else "it is not text"
+    except OSError as error:
         raise ConfigurationError(
-            f"the token file {path} can't be read ({why}). {HOW_TO_CREATE}"
+            f"the token file {path} can't be read ({error.strerror}). {HOW_TO_CREATE}"
+        ) from None
+    except TextError:
+        raise ConfigurationError(
+            f"the token file {path} can't be read (it is not text). {_HOW_TO_REPLACE}"
         ) from None
 
     lines = (without_residue(line).strip() for line in text.splitlines())
@@ -36,7 +40,7 @@ def read_token_file(path: Path) -> list[str]:
     if len(tokens) not in (1, 2) or not all(map(_TOKEN.fullmatch, tokens)):
         raise ConfigurationError(
             f"the token file {path} must have one or two lines, each with 16 to 1,024 ASCII"
-            f" characters and no spaces. {HOW_TO_CREATE}"
+            f" characters and no spaces. {_HOW_TO_REPLACE if text else HOW_TO_CREATE}"
         )
     return tokens
 
