@@ -90,6 +90,8 @@ def completion(*, shell: str | None, line: str | None, word: str) -> None:
         raise click.UsageError(f"your shell is not known; name one of {', '.join(SHELLS)}")
 
     if line is None:
+        # The script may be appended to a file whose last line has no newline.
+        click.echo("\n# Tab completion for raftudp and raftudp-shell")
         click.echo(_SCRIPTS[name].strip())
         return
 

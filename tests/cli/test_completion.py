@@ -64,3 +64,13 @@ def test_an_unknown_login_shell_is_an_error(monkeypatch: pytest.MonkeyPatch) -> 
     monkeypatch.setenv("SHELL", "/bin/tcsh")
     done = CommandRunner().invoke(main, ["completion"])
     assert done.exit_code == 2 and "name one of bash, zsh, fish" in done.stderr
+
+
+@pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
+def test_a_script_can_follow_a_line_without_a_newline(shell: str) -> None:
+    script = CommandRunner().invoke(main, ["completion", shell]).stdout
+
+    earlier, comment, *_ = f"alias x=y{script}".splitlines()
+
+    assert earlier == "alias x=y"
+    assert comment.startswith("# ") and "raftudp" in comment
