@@ -12,6 +12,7 @@ import subprocess
 import sys
 import sysconfig
 from collections.abc import Iterator, Mapping
+from importlib import metadata
 from pathlib import Path
 from tempfile import NamedTemporaryFile
 from typing import Final
@@ -59,43 +60,72 @@ def require_suitable_machine(programs: Path) -> None:
 
 
 def require_readable_packages(programs: Path) -> None:
-    """Raises ConfigurationError if the services could not read the program or Python's packages."""
-    libraries = {Path(sysconfig.get_path(name)) for name in ("purelib", "platlib")}
-    roots = [*sorted(libraries), programs / "raftudp"]
-
-    for root in roots:
-        for path, access in _needed_access(root):
-            if not _services_have_access(path, access):
-                command = shlex.join(["chmod", "-R", "go+rX", *map(str, roots)])
-                raise ConfigurationError(
-                    f"the services can't read {path}, probably because pip ran with a strict"
-                    f" umask. Run this, and then the same command again:\n{command}"
-                )
-
-
-def _needed_access(root: Path) -> Iterator[tuple[Path, int]]:
-    """The program `root`, or the directories and modules in it, each with the permission bits that
-    Python needs.
+    """Raises ConfigurationError if the services could not read the program, raftudp's files, or
+    those of its requirements. Other files may be private.
     """
-    if root.is_file():
-        yield root, os.R_OK | os.X_OK
+    libraries = list({sysconfig.get_path(name) for name in ("purelib", "platlib")})
+    needed = {programs / "raftudp": os.R_OK | os.X_OK}
+    for library in map(Path, libraries):
+        # The directories that lead to the program have a check of their own.
+        needed |= dict.fromkeys(set(library.parents) - set(programs.parents), os.X_OK)
 
-    for directory, _, files in os.walk(root):
-        # Python uses the source if it can't read a compiled file.
-        if Path(directory).name == "__pycache__":
-            continue
+    for library, file in _installed_files(libraries):
+        needed[library / file] = os.R_OK
+        needed |= {library / parent: os.R_OK | os.X_OK for parent in file.parents}
 
-        yield Path(directory), os.R_OK | os.X_OK
-        for name in files:
-            if name.endswith((".py", ".so")):
-                yield Path(directory, name), os.R_OK
+    closed = [path for path in sorted(needed) if not _services_have_access(path, needed[path])]
+    if closed:
+        raise ConfigurationError(
+            f"the services can't read {closed[0]}, probably because pip ran with a strict umask."
+            f" Run this, and then the same command again:\n{_chmod_command(closed, set(needed))}"
+        )
+
+
+def _installed_files(libraries: list[str]) -> Iterator[tuple[Path, Path]]:
+    """The files of raftudp, of its installed extras and of all that they require, each as a
+    directory of packages and a path in it.
+    """
+    names = ["raftudp"]
+    for name in names:  # the list grows in this loop
+        for distribution in metadata.distributions(name=name, path=libraries):
+            library = Path(str(distribution.locate_file("")))
+            for file in distribution.files or ():
+                # Python can do without compiled files, and the services run no other scripts.
+                if file.suffix != ".pyc" and ".." not in file.parts:
+                    yield library, Path(file)
+
+            for requirement in distribution.requires or ():
+                required = re.split(r"[^\w.-]", requirement)[0]
+                is_used = name == "raftudp" or not re.search(r"\bextra *==", requirement)
+                if is_used and required not in names:
+                    names.append(required)
+
+
+def _chmod_command(closed: list[Path], needed: set[Path]) -> str:
+    """The command that lets everybody read the `closed` paths. To stay short, it uses -R for each
+    directory that has only `needed` files and compiled ones.
+    """
+    trees = {
+        directory
+        for directory in filter(Path.is_dir, needed)
+        if all(path in needed or "__pycache__" in path.parts for path in directory.rglob("*"))
+    }
+    # The outermost tree that contains a path stands for it.
+    named = {min(trees.intersection(path.parents), default=path) for path in closed}
+
+    commands = [
+        shlex.join(["chmod", *options, "go+rX", *sorted(map(str, paths))])
+        for options, paths in (([], named - trees), (["-R"], named & trees))
+        if paths
+    ]
+    return " && ".join(commands)
 
 
 def _services_have_access(path: Path, access: int) -> bool:
     """Whether the mode of `path` gives `access` to everybody, or to the services' user or group."""
     try:
         status = path.stat()
-    except FileNotFoundError:  # a dangling link, which root can't import either
+    except FileNotFoundError:  # root can't use a missing file either
         return True
     if status.st_mode & access == access:
         return True

@@ -20,7 +20,25 @@ FILES = [
     "site packages/raftudp/cli/__pycache__/main.pyc",
     "site packages/cbor2/_cbor2.so",
     "site packages/notes.txt",
+    "site packages/google/protobuf/message.py",
+    "site packages/google/mine.py",
+    "site packages/mdurl.py",
+    "site packages/mine/secrets.py",
 ]
+DISTRIBUTIONS = {
+    "raftudp": (
+        ["raftudp/cli/main.py", "raftudp/cli/__pycache__/main.pyc"],
+        [
+            "cbor2>=6",
+            *(f"{name}; extra == 'etcd'" for name in ("raftudp[http]", "protobuf", "hpack")),
+        ],
+    ),
+    "cbor2": (["cbor2/_cbor2.so"], ["mdurl~=0.1", "mine; extra == 'docs'"]),
+    "protobuf": (["google/protobuf/message.py"], []),
+    "mdurl": (["mdurl.py"], []),
+    "mine": (["mine/secrets.py", "google/mine.py"], ["raftudp"]),
+}
+"""The files and the requirements of each installed distribution."""
 
 
 @pytest.fixture
@@ -29,6 +47,14 @@ def environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     for name in FILES:
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).touch()
+
+    for name, (files, requirements) in DISTRIBUTIONS.items():
+        metadata = tmp_path / f"site packages/{name}-1.dist-info"
+        metadata.mkdir()
+        lines = [f"Name: {name}", *(f"Requires-Dist: {each}" for each in requirements)]
+        (metadata / "METADATA").write_text("\n".join(lines))
+        (metadata / "RECORD").write_text("".join(f"{file},,\n" for file in files))
+
     for path in tmp_path.rglob("*"):
         path.chmod(0o755)
 
@@ -46,6 +72,8 @@ def environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         ("site packages/raftudp/cli", 0o754),
         ("site packages/raftudp/cli/main.py", 0o640),
         ("site packages/cbor2/_cbor2.so", 0o750),
+        ("site packages/google/protobuf/message.py", 0o640),
+        ("site packages/mdurl.py", 0o640),
     ],
 )
 def test_the_printed_command_ends_the_refusal(environment: Path, name: str, mode: int) -> None:
@@ -62,6 +90,7 @@ def test_files_that_python_does_not_need_may_be_private(environment: Path) -> No
     """Under a strict umask, any command of root can create a private `__pycache__`."""
     (environment / "site packages/raftudp/cli/__pycache__").chmod(0o750)
     (environment / "site packages/notes.txt").chmod(0o600)
+    (environment / "site packages/mine/secrets.py").chmod(0o640)
     (environment / "site packages/dangling.py").symlink_to("gone")
 
     installation.require_readable_packages(environment / "bin")
@@ -90,3 +119,19 @@ def test_the_check_of_the_machine_includes_the_packages(environment: Path) -> No
         patch.setattr(sys, "executable", "/usr/bin/env")
         with pytest.raises(ConfigurationError, match="chmod"):
             installation.require_suitable_machine(Path("/usr/bin"))
+
+
+def test_the_printed_command_exposes_no_other_file(environment: Path) -> None:
+    library = environment / "site packages"
+    for path in (library, *library.rglob("*")):
+        path.chmod(0o750 if path.is_dir() else 0o640)
+    with pytest.raises(ConfigurationError) as refusal:
+        installation.require_readable_packages(environment / "bin")
+
+    command = str(refusal.value).splitlines()[-1]
+    subprocess.run(["sh", "-c", command], check=True)
+
+    installation.require_readable_packages(environment / "bin")
+    assert "main.py" not in command  # a real installation has too many files to name each
+    for name in ("mine", "mine/secrets.py", "google/mine.py", "notes.txt"):
+        assert not (library / name).stat().st_mode & 0o007
