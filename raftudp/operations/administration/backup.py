@@ -131,7 +131,7 @@ def _other_places() -> str:
         command = f"{kubectl_command(api.namespace_of_this_pod(), 'exec', pod, '--')} {command}"
     return (
         "An earlier file of that name is unchanged. Use a directory that is writable and has free"
-        f" space, or write to standard output:\n{command}"
+        f" space, or write to standard output, where FILE must be a new name:\n{command}"
     )
 
 

@@ -37,6 +37,8 @@ HELD_BYTES_MAXIMUM: Final = 32 * MIB
 """The maximum amount of a backup that is buffered before anything is written to standard output.
 While all of it is still in the buffer, a failed download can be started again.
 """
+DEVICE_DIRECTORIES: Final = (Path("/dev"), Path("/dev/fd"))
+"""The directories whose links, such as /dev/stderr, belong to the system."""
 _SYSTEM_DIRECTORIES: Final = ("/var/tmp", "/tmp")  # noqa: S108  # the files have no names
 """The system's temporary directories, in order of preference. /tmp comes last, because it is often
 kept in memory.
@@ -96,7 +98,7 @@ class NewFile:
 
         Raises BackupError if the path exists and is not a regular file.
         """
-        if path.exists() and not path.is_file():
+        if _is_system_link(path) or (path.exists() and not path.is_file()):
             raise BackupError(
                 f"The backup was not made: {path} exists, and is not a regular file. Give the name"
                 f" of a file, or {STANDARD_STREAM} for standard output."
@@ -141,6 +143,11 @@ class NewFile:
         with suppress(OSError):
             self._file.close()
         self._aside.unlink(missing_ok=True)
+
+
+def _is_system_link(path: Path) -> bool:
+    """Whether `path` is a link like /dev/stderr, which a new file of root would replace."""
+    return path.is_symlink() and path.parent.resolve() in map(Path.resolve, DEVICE_DIRECTORIES)
 
 
 def _private_file(path: Path, flags: int) -> BinaryIO:
