@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+import os
 import shlex
 import sys
 from contextlib import nullcontext
@@ -14,9 +16,9 @@ import pytest
 from raftudp.errors import BackupError
 from raftudp.operations.administration import offsite_backup, restic
 from raftudp.operations.administration.administrative_command import CommandSettings
-from raftudp.operations.administration.backup_file import verify
+from raftudp.operations.administration.backup_file import BackupFacts, verify
 from raftudp.operations.administration.offsite_backup import UploadSettings, back_up_offsite
-from tests.operations.administration.backup_source import CLUSTER, ITEMS, Source
+from tests.operations.administration.backup_source import CLUSTER, ITEMS, Source, backed_up
 
 OWN = CLUSTER.cluster_id.hex()
 OTHER = "0" * 32
@@ -107,3 +109,41 @@ def test_the_date_of_an_upload_does_not_depend_on_the_time_zone(
     restic.upload(Path("backup"), OWN, 0, MADE_AT, print)
 
     assert datetime.fromisoformat(Path("date").read_text()) == MADE_AT
+
+
+@pytest.mark.parametrize(
+    ("id_offset", "is_unlocked"), [(0, True), (1, False)], ids=["own", "other"]
+)
+def test_an_upload_keeps_the_recent_lock_of_another_user(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, id_offset: int, is_unlocked: bool
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    lock = json.dumps({"time": datetime.now(UTC).isoformat(), "uid": os.getuid() + id_offset})
+    Path("restic").write_text(
+        f"#!/bin/sh\ncase $1 in list) echo 1;; cat) echo '{lock}';; unlock) : > unlocked;; esac\n"
+    )
+    Path("restic").chmod(0o700)
+    Path("backup").touch()
+
+    restic.upload(Path("backup"), OWN, 0, MADE_AT, print)
+
+    assert Path("unlocked").exists() == is_unlocked
+
+
+@pytest.mark.parametrize(("machine", "tagged_keys"), [("", 0), ("Counter", None)])
+def test_an_upload_with_a_state_machine_is_not_tagged_as_empty(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, machine: str, tagged_keys: int | None
+) -> None:
+    def back_up(source: Source, path: Path, *_: object, **__: object) -> BackupFacts:
+        return backed_up(source, path)._replace(keys=0, machine=machine)
+
+    upload = Mock()
+    monkeypatch.setattr(offsite_backup, "back_up", back_up)
+    monkeypatch.setattr(restic, "backups", lambda _: [])
+    monkeypatch.setattr(restic, "upload", upload)
+    monkeypatch.setattr(restic, "is_latest", lambda _: True)
+
+    back_up_offsite(Source(), tmp_path, UploadSettings(0, None, 60), CommandSettings())
+
+    assert upload.call_args.args[2] == tagged_keys
