@@ -181,6 +181,8 @@ def test_no_upgrade_begins_while_a_pod_is_not_ready(tmp_path: Path) -> None:
     ("page", "text", "file"),
     [
         ("guides/etcd/move.md", "> keys.json", "keys.json"),
+        ("guides/etcd/move.md", "port-forward pod/etcd-0", "etcd-service.yaml"),
+        ("guides/etcd/move.md", "name: etcd-files", "etcd-service.yaml"),
         ("guides/kubernetes/helm.md", "--helm-values", "values.yaml"),
         ("guides/operate/recover.md", "restic dump", "raftudp.backup"),
         ("guides/secure/tokens.md", "access add reports", "reports.token"),
@@ -195,6 +197,7 @@ def test_a_failed_repetition_keeps_the_saved_file(
         raftudp() { return 1; }
         etcdctl() { return 1; }
         curl() { return 1; }
+        kubectl() { [ "$1" = delete ]; }
         restic() { [ "$1" = snapshots ]; }
     """
     (tmp_path / "restic.env").touch()
