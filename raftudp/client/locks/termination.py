@@ -3,11 +3,15 @@
 A program may have a handler already: its own, or one of a tool such as coverage or `ddtrace-run`.
 Such a handler often kills the process, which would keep the lock for its whole time to live. So it
 is called after the release.
+
+A forked child holds no lock and no job, so it gets the program's handler back. With a handler in
+Python, it could miss the signal of `multiprocessing.Pool.terminate`, which then waits for ever.
 """
 
 from __future__ import annotations
 
 import _thread
+import os
 import queue
 import signal
 import sys
@@ -24,6 +28,8 @@ EARLIER_HANDLER_S: Final = 5.0
 """Longest delay before the program's earlier SIGTERM handler is called, in seconds. The user's
 function may be waiting for that handler, for example for a flag that the handler sets.
 """
+_FORKING: Final = threading.local()
+"""Its attribute `has_blocked` is true while this thread has blocked SIGTERM for a fork."""
 
 
 def drop_traceback(interrupt: BaseException) -> None:
@@ -74,13 +80,20 @@ class SigtermHandler(ABC):
             signal.signal(number, signal.SIG_DFL)
             signal.raise_signal(number)
 
-    def __call__(self, _number: int, _frame: FrameType | None) -> None:
+    def __call__(self, number: int, frame: FrameType | None) -> None:
         """Handle the signal."""
-        if self._fork_count != fork_count():  # a child, for example of multiprocessing, has no lock
-            self.remove()
-            signal.raise_signal(signal.SIGTERM)
-        elif self._signals.accept():
-            self._stop()
+        if self._fork_count == fork_count():
+            if self._signals.accept():
+                self._stop()
+            return
+
+        # A child still gets here if C code has forked it, or if a library has wrapped this handler.
+        self.remove()
+        if callable(self._earlier):
+            self._earlier(number, frame)
+        else:
+            signal.signal(number, signal.SIG_DFL)
+            signal.raise_signal(number)
 
     @abstractmethod
     def _stop(self) -> None:
@@ -96,6 +109,41 @@ class SigtermHandler(ABC):
         if not self._was_passed_on:
             self._was_passed_on = True
             self._earlier(signal.SIGTERM, None)
+
+
+def _installed_handler() -> SigtermHandler | None:
+    """The object that handles SIGTERM now, itself or with `_while_exiting`, if it is raftudp's."""
+    handler = signal.getsignal(signal.SIGTERM)
+    owner = getattr(handler, "__self__", handler)
+    return owner if isinstance(owner, SigtermHandler) else None
+
+
+def _block_for_fork() -> None:
+    """Block SIGTERM until the child has the program's handler. Python discards the signals that a
+    child has caught before the hooks of the fork run.
+    """
+    if _installed_handler() and signal.SIGTERM not in signal.pthread_sigmask(signal.SIG_BLOCK, ()):
+        _FORKING.has_blocked = True
+        signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
+
+
+def _unblock_after_fork() -> None:
+    if getattr(_FORKING, "has_blocked", False):
+        _FORKING.has_blocked = False
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})
+
+
+def _restore_in_child() -> None:
+    try:
+        while handler := _installed_handler():  # calls of `run_as_leader` and `work` can be nested
+            signal.signal(signal.SIGTERM, handler._earlier)
+    finally:
+        _unblock_after_fork()
+
+
+os.register_at_fork(
+    before=_block_for_fork, after_in_parent=_unblock_after_fork, after_in_child=_restore_in_child
+)
 
 
 class _StopWaiting(SystemExit):
