@@ -14,7 +14,7 @@ from typing import Any, Final
 from raftudp.client.client_base import keyspace_of
 from raftudp.client.keys.leases import AsyncLease, Lease
 from raftudp.client.queues.oldest_jobs import OldestJobs
-from raftudp.client.queues.queue_keys import JobOffer, QueueKeys, QueueSurvey
+from raftudp.client.queues.queue_keys import JobOffer, QueueKeys, QueueSurvey, RunningPage
 from raftudp.client.queues.worker_group import WorkerGroup, runs_job
 from raftudp.core.store.keys.changes import KeyChange
 from raftudp.errors import ChangesLost, JobLost
@@ -32,6 +32,10 @@ the oldest jobs.
 """
 WINDOW_MAXIMUM: Final = 512
 """Maximum number of the oldest jobs among which a worker chooses."""
+RETRY_PAGE_KEYS: Final = 512
+"""Number of due retries that a worker lists at a time. Each listing continues after the previous
+one, so that jobs which fail again and again don't hide the others.
+"""
 BATCH_MAXIMUM: Final = 32
 BATCH_BYTES: Final = 64 * 1_024
 """The approximate limit on the total size of the jobs that a worker reads with one request.
@@ -156,11 +160,12 @@ class JobSearch:
         elif survey.claims:
             self._look_again_s = self._group.endless.due_s
 
-        self._unclaimed, claims = (
-            await queue.running_jobs() if survey.running > survey.claims else ([], [])
-        )
+        retries = await self._list_retries(survey)
+        self._unclaimed = retries.unclaimed
         self._random.shuffle(self._unclaimed)
-        await self._group.unfit.review(queue, self._unclaimed, claims)
+        await self._group.unfit.review(queue, retries)
+        if not retries.is_complete:  # no change of a key would announce the other retries
+            self._look_again_s = self._surveyed_s
 
         # An old job needs only one worker that finds it, so busy workers share these reads.
         if survey.waiting > 1 and self._random.random() * (1 + survey.claims) < 1:
@@ -177,6 +182,18 @@ class JobSearch:
         self._survey_due_s = now_s + self._random.uniform(SURVEY_INTERVAL_S, longest_s)
         self._lease_check_s = min(self._lease_check_s, self._survey_due_s) if survey.claims else inf
         return survey
+
+    async def _list_retries(self, survey: QueueSurvey) -> RunningPage:
+        if survey.running <= survey.claims:
+            return RunningPage([], [])
+
+        # The page also has room for all jobs that this worker may have to skip.
+        group = self._group
+        limit = RETRY_PAGE_KEYS + survey.claims + group.unfit.count
+        after = group.last_listed_retry if survey.running > limit else None
+        page = await self._queue.running_page(after, limit)
+        group.last_listed_retry = page.last
+        return page
 
     async def _check_lease(self) -> None:
         """Raise JobLost if a job is claimed under this worker's lease, although the worker runs no

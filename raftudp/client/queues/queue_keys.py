@@ -96,6 +96,28 @@ class QueueSurvey(NamedTuple):
     """Number of this worker's keys below `idle/`: 1 if it is announced as idle, otherwise 0."""
 
 
+class RunningPage(NamedTuple):
+    """The unclaimed jobs in a range of the keys below `running/`."""
+
+    unclaimed: list[bytes]
+    """The IDs of the jobs in the range that have no claim."""
+    claims: list[KeyValue]
+    """The claims of all jobs that workers are actually running, also outside the range."""
+    after: bytes | None = None
+    """The ID after which the range begins. None if it begins with the first job."""
+    last: bytes | None = None
+    """The last ID of the range. None if no job follows it."""
+
+    @property
+    def is_complete(self) -> bool:
+        return self.after is None and self.last is None
+
+    def covers(self, job_id: bytes) -> bool:
+        if self.after is not None and job_id <= self.after:
+            return False
+        return self.last is None or job_id <= self.last
+
+
 class QueueKeys(Generic[T]):
     """One queue in the store. It has no state, so threads and forked processes can share it."""
 
@@ -215,16 +237,19 @@ class QueueKeys(Generic[T]):
         result = await keyspace_of(self.client).txn(Txn((), tuple(map(GetRange, keys))))
         return [item for step in result.steps for item in step.items]
 
-    async def running_jobs(self) -> tuple[list[bytes], list[KeyValue]]:
-        """Return the IDs of the jobs that are stored as running but have no claim, and the claims
-        of the jobs that workers are actually running.
-        """
-        running = await self._ids(self.running)
+    async def running_page(self, after: bytes | None, limit: int) -> RunningPage:
+        """Find the unclaimed jobs among the next `limit` jobs that are stored as running."""
+        first = self.running if after is None else self.running + after + b"\0"
+        wanted = Range(first, prefix_end(self.running), limit, keys_only=True)
+        page = await keyspace_of(self.client).range(wanted)
+        running = [job.key.removeprefix(self.running) for job in page.items]
+
         wanted = Range(self._claims, prefix_end(self._claims))
         claims = (await keyspace_of(self.client).range(wanted)).items
         claimed = {claim.key.removeprefix(self._claims) for claim in claims}
         unclaimed = [job_id for job_id in running if job_id not in claimed]
-        return unclaimed, [claim for claim in claims if not claim.value.endswith((_DELAY, _UNFIT))]
+        busy = [claim for claim in claims if not claim.value.endswith((_DELAY, _UNFIT))]
+        return RunningPage(unclaimed, busy, after, running[-1] if page.more else None)
 
     async def drop_endless_claims(self, after: int) -> int:
         """Delete the claims that were written after revision `after` and have neither a lease nor a

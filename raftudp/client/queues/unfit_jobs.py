@@ -7,11 +7,11 @@ chance to claim it, and none is seen running a job that the old worker can't dec
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from math import inf
 from typing import Any, Final, NamedTuple
 
-from raftudp.client.queues.queue_keys import QueueKeys
+from raftudp.client.queues.queue_keys import QueueKeys, RunningPage
 from raftudp.core.store.keys.records import KeyValue
 
 PATIENCE_S_MINIMUM: Final = 1.0
@@ -44,14 +44,19 @@ class UnfitJobs:
         """When `review` must be called."""
         return min((left.until_s for left in self._left.copy().values()), default=inf)
 
-    async def review(
-        self, queue: QueueKeys[Any], unclaimed: Collection[bytes], claims: Sequence[KeyValue]
-    ) -> None:
+    @property
+    def count(self) -> int:
+        return len(self._left)
+
+    async def review(self, queue: QueueKeys[Any], page: RunningPage) -> None:
         """Update how long each job is left to other workers. A worker calls this each time it
-        counts the queue's keys. `claims` are the claims of the jobs that workers are running.
+        counts the queue's keys.
         """
-        for job_id in self._left.copy().keys() - unclaimed:
-            self._left.pop(job_id, None)
+        for job_id in self._left.copy().keys() - page.unclaimed:
+            if page.covers(job_id):
+                self._left.pop(job_id, None)
+
+        claims = page.claims
         self._is_anybody_busy = bool(claims)
         has_other_type = bool(self._left) and await _has_other_type(queue, claims)
         busy_since = min((claim.mod_revision for claim in claims), default=inf)

@@ -46,6 +46,8 @@ class WorkerGroup:
         """The workers that hold a claim on a job, or have sent a request to claim one."""
         self.endless: Final = EndlessClaims()
         self.unfit: Final = UnfitJobs()
+        self.last_listed_retry: bytes | None = None
+        """The ID after which the next listing of retries begins. None stands for the first job."""
 
         self._wake = wake
         self._lock = threading.Lock()
