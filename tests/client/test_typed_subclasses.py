@@ -167,6 +167,29 @@ def test_the_times_of_freezegun() -> None:
     assert data == b'["2020-01-02T03:04:05Z","2020-01-02"]'
 
 
+@pytest.mark.parametrize(
+    ("annotation", "value"),
+    [
+        ("datetime", datetime(*MOMENT)),
+        ("date | None", date(2020, 1, 2)),
+        ("dict[date, list[datetime]]", {date(2020, 1, 2): [datetime(*MOMENT)]}),
+    ],
+)
+def test_a_postponed_annotation_that_is_first_read_under_freezegun(
+    annotation: str, value: object
+) -> None:
+    record = make_dataclass("Record", [("field", annotation)])
+    record.__module__ = __name__
+
+    def copy() -> object:
+        keys: TypedKeys[Any] = TypedKeys("", record)
+        return keys.decode(b"k", keys.encode(b"k", record(value)))
+
+    with freeze_time("2020-01-02"):
+        assert copy() == record(value)
+    assert copy() == record(value)
+
+
 def test_an_update_keeps_the_unknown_fields_below_such_a_key() -> None:
     record, _ = in_field(int)
     keys: TypedKeys[Any] = TypedKeys("", dict[datetime, record])

@@ -369,6 +369,10 @@ def _write_as_own_type(record: object) -> bytes:
 def _nested_model(kind: Any, parsed: object) -> object:
     if kind is object:
         return parsed
+    # Under freezegun, a postponed annotation names its subclass of `datetime` or `date`. msgspec
+    # keeps that type with the class, also after the clock runs again.
+    if getattr(kind, "__module__", "") == "freezegun.api":
+        return msgspec.convert(parsed, kind.__base__)
     if not is_model(kind):
         raise TypeError(f"{kind!r} can't be read from JSON")
     return kind.__pydantic_validator__.validate_json(msgspec.json.encode(parsed))
