@@ -218,11 +218,11 @@ def compare_and_set(
     condition = expectation(expected)
     if ttl is not None:
         return PutWithTtl(in_bytes(key), in_bytes(value), in_ms(ttl), condition, None)
+    if not isinstance(condition, int):
+        return CompareAndSet(in_bytes(key), condition, in_bytes(value))
     if condition == 0:  # the key is absent
         return CompareAndSet(in_bytes(key), None, in_bytes(value))
-    if isinstance(condition, int):
-        return transact({key: condition}, {key: value})
-    return CompareAndSet(in_bytes(key), condition, in_bytes(value))
+    return transact({key: condition}, {key: value})
 
 
 def call(command: str | bytes) -> Call:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
 from typing import Any
 
 import pytest
@@ -290,3 +292,19 @@ def test_errors_have_a_common_base(client: Any, done: Any) -> None:
     error = raftudp.ConfigurationError.of_setting("name", "is empty")
     assert error.without_advice == str(error) and str(error).startswith("--name")
     assert "the reason" in str(error.because("the reason"))
+
+
+def test_compare_and_set_compares_no_bytes_with_a_number(cluster: RealCluster) -> None:
+    """`python -bb` raises BytesWarning for that."""
+    program = """
+import sys
+from raftudp import Client
+
+with Client(sys.argv[1], key_file=sys.argv[2], timeout=60) as client:
+    assert client.compare_and_set("a", None, "red")
+    assert client.compare_and_set("a", "red", "blue")
+    assert client.compare_and_set("a", "blue", "green", ttl=600)
+    assert client.delete("a")
+"""
+    command = [sys.executable, "-bb", "-c", program, cluster.servers, str(cluster.key_file)]
+    subprocess.run(command, check=True)

@@ -55,10 +55,10 @@ def adapted(program: str, cluster: LocalCluster) -> str:
     return re.sub(r'key_file="[^"]*"', lambda _: f"key_file={str(cluster.key_file)!r}", program)
 
 
-def ended(program: str) -> list[str]:
+def ended(program: str, *options: str) -> list[str]:
     """Run a program to its end, and return the lines that it prints."""
     done = subprocess.run(
-        [sys.executable, "-c", program],
+        [sys.executable, *options, "-c", program],
         capture_output=True,
         text=True,
         env=clean_environment(),
@@ -78,6 +78,7 @@ def value(client: Client, key: str) -> str | None:
 def first_steps(program: str, client: Client) -> None:
     """The program of the README."""
     assert ended(program) == ["b'blue'"]
+    assert ended(program, "-bb") == ["b'blue'"]
     assert client.get("colour") is None
 
 
