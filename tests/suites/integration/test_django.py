@@ -37,6 +37,30 @@ from shop.store import store
 
 assert len({*ThreadPoolExecutor(16).map(lambda _: store(), range(16))}) == 1
 """
+GREENLETS = """
+from shop.store import store
+from gevent import monkey
+
+monkey.patch_all()  # after the import, as with `gunicorn --preload -k gevent`
+
+import gevent
+
+greenlets = [gevent.spawn(store) for _ in range(16)]
+assert len({greenlet.get() for greenlet in greenlets}) == 1
+"""
+QUERYING_JOB = """
+from django.db import connection
+from shop.management.commands import work
+
+def ship(job):
+    connection.ensure_connection()
+    work.store().orders.stop()
+
+work.ship = ship
+work.store().orders.put("tea")
+work.Command().handle()
+assert connection.connection is None, "the worker has kept its connection"
+"""
 
 
 @pytest.fixture(scope="module")
@@ -101,6 +125,19 @@ def test_gunicorn_replaces_a_worker_during_an_outage(start: Start, cluster: Loca
 def test_threads_share_one_store(start: Start, tmp_path: Path) -> None:
     (tmp_path / "many_threads.py").write_text(THREADS)
     assert run(start, "python many_threads.py") == ""
+
+
+def test_greenlets_share_a_store_that_was_imported_before_the_patching(
+    start: Start, tmp_path: Path
+) -> None:
+    (tmp_path / "many_greenlets.py").write_text(GREENLETS)
+    run(start, "python many_greenlets.py")
+
+
+def test_the_worker_closes_its_connection_after_a_job(start: Start, tmp_path: Path) -> None:
+    """Otherwise idle threads would keep all connections of Django's pool."""
+    (tmp_path / "querying_job.py").write_text(QUERYING_JOB)
+    run(start, "python manage.py shell -c 'import querying_job'")
 
 
 def test_its_tests_leave_the_real_cluster_alone(
