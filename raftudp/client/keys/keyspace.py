@@ -131,9 +131,12 @@ class Keyspace:
         """Open the session with a write that changes nothing. Returns the current revision."""
         return (await self.execute(Txn(), timeout)).revision
 
-    async def revision(self, *, stale: bool = False, timeout: float | None = None) -> int:
-        """The current revision."""
-        return (await self._read_range(ReadRange(NO_KEYS, stale=stale), timeout)).current
+    async def revision(
+        self, *, stale: bool = False, server: str | None = None, timeout: float | None = None
+    ) -> int:
+        """The current revision. With `stale`, any replica answers, or only the one at `server`."""
+        read = ReadRange(NO_KEYS, stale=stale, server=server)
+        return (await self._read_range(read, timeout)).current
 
     async def was_replaced(self, since: int, *, timeout: float | None = None) -> bool:
         """Whether the cluster was restored or recovered after this revision."""

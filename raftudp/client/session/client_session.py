@@ -486,6 +486,11 @@ class Session:
         """The ID of this session's cluster. None until it is known."""
         return None if self.roster.cluster is None else self.roster.cluster.cluster_id
 
+    @property
+    def leader_address(self) -> str | None:
+        """The address of the server that this session takes for the leader. None if it has none."""
+        return None if self._search.leader is None else self._search.leader.address
+
     def is_pacing(self, server: str, now_us: int) -> bool:
         """Whether `server` has recently sent parts of an answer with congestion control; see
         `RequestTransport.is_pacing`. Any thread may call this.

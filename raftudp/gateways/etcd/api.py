@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import MutableMapping
+from contextlib import nullcontext
 from functools import partial
 from typing import Any, Final
 
@@ -153,6 +154,10 @@ class EtcdApi(Application):
         self, method: Method, caller: EtcdCaller, call: MessageStream
     ) -> None:
         """Answer a call that may stay open indefinitely: a stream, or a wait such as for a lock."""
+        async with caller.unless_cut_off() if method.is_impatient else nullcontext():
+            await self._serve_lasting(method, caller, call)
+
+    async def _serve_lasting(self, method: Method, caller: EtcdCaller, call: MessageStream) -> None:
         # Such a call does not count against the limit on running calls, so it can't keep out the
         # call for which it waits.
         origin = caller.origin
@@ -230,6 +235,8 @@ class EtcdApi(Application):
         """
         self.gateway.keep_running(self._wait_for_cluster)
         self.gateway.keep_running(self.shared.streams.follow_leader)
+        self.gateway.keep_running(self.shared.streams.end_impatient_calls)
+        self.gateway.keep_running(self.shared.watch_starts.follow_terms)
         self.gateway.keep_running(self.shared.member_urls.follow)
         self.gateway.keep_running(self._metrics.follow)
 

@@ -9,9 +9,11 @@ import gc
 import json
 from collections import Counter
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
+from raftudp import AsyncClient
 from raftudp.client.requests import ReadChanges, ReadRange
 from raftudp.core.store.commands import Delete, Put
 from raftudp.errors import NoAnswer
@@ -210,7 +212,11 @@ def test_events_wait_while_the_token_cannot_be_checked(
 def test_only_streams_that_require_a_leader_end_without_one(
     world: GatewayWorld, served: Served
 ) -> None:
-    """That holds for quiet streams of renewals too."""
+    """That holds for quiet streams of renewals too, even if a replica still claims to lead."""
+    reports = world.run(AsyncClient.status(served.client))
+    served.client.status = AsyncMock(return_value=reports)
+    world.until(lambda: served.gateway.statuses)
+
     strict = Watches(world, served, hasleader="true")
     caller = Http2(world, served)
     strict.create(b"a")

@@ -51,6 +51,10 @@ class Method:
     counts against the limits on streams. Its `answer` returns a coroutine function that does the
     waiting, so that the request can be freed first.
     """
+    is_impatient: bool = False
+    """Whether a stream of this method that requires a leader ends as soon as the gateway is cut off
+    from it, even during the check of its token.
+    """
 
     @cached_property
     def is_lasting(self) -> bool:
@@ -82,6 +86,7 @@ METHODS: Final = (
         "lease/keepalive",
         pb.LeaseKeepAliveRequest,
         stream=lease_service.keep_alive,
+        is_impatient=True,
     ),
     Method(
         "Lease/LeaseTimeToLive",

@@ -160,6 +160,14 @@ class EtcdCaller:
             self.release_slot()
         return large_calls or nullcontext()
 
+    def unless_cut_off(self) -> AbstractAsyncContextManager[None]:
+        """Return a context manager that refuses or ends its block if the caller requires a leader,
+        and the gateway reaches none.
+        """
+        if self.origin.requires_leader:
+            return self.shared.streams.while_leader_is_reached()
+        return nullcontext()
+
     @property
     def has_reservation(self) -> bool:
         """Whether the call has asked for memory, which it must then release when it ends."""

@@ -76,6 +76,11 @@ class LatestRevision:
             if self._failure is not None and (requires_leader or is_unknown):
                 raise self._failure.with_traceback(None)
 
+    async def wait_until_late(self) -> None:
+        """Wait until `is_late` is set."""
+        while not self.is_late:
+            await self._changed.wait()
+
     def _knows_this_cluster(self) -> bool:
         """Whether the revision was read from the client's present cluster."""
         # The first read from a new cluster cancels all watches. A new watch must wait for it.

@@ -7,7 +7,8 @@ The checks are shared by all streams, so an idle stream takes no processor time.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
+from contextlib import asynccontextmanager
 from functools import partial
 from typing import Any, Final
 
@@ -80,6 +81,8 @@ class OpenStreams:
         self._gateway = gateway
         self.latest: Final = LatestRevision(gateway, self._tell_of_new_cluster)
         self._by_token: dict[ValidToken, set[OpenStream]] = {}
+        self._impatient: set[asyncio.Timeout] = set()
+        """The timeouts that end the running blocks of `while_leader_is_reached`."""
         gateway.start_task(self._end_at_stop())
 
     async def serve(self, stream: OpenStream) -> None:
@@ -126,7 +129,8 @@ class OpenStreams:
         their events sooner.
         """
         while True:
-            if not self._by_token:
+            # While calls are refused, only this poll can notice that the leader answers again.
+            if not (self._by_token or self._impatient or self._is_cut_off()):
                 self.latest.forget()
             else:
                 try:
@@ -139,6 +143,43 @@ class OpenStreams:
                     _end(strict, partial(EtcdError, *failures.NO_LEADER))
                     continue
             await asyncio.sleep(LEADER_INTERVAL_S)
+
+    @asynccontextmanager
+    async def while_leader_is_reached(self) -> AsyncIterator[None]:
+        """Refuse or end a block with `request timed out` if this gateway reaches no leader. The
+        caller can then renew its leases at another gateway before they end.
+        """
+        # After `no leader`, Go's client gives up its sessions, although the outage may be short.
+        if self._is_cut_off():
+            raise EtcdError(*failures.TIMED_OUT)
+
+        timeout = asyncio.timeout(None)
+        try:
+            async with timeout:
+                self._impatient.add(timeout)
+                yield
+        except TimeoutError:
+            if not timeout.expired():
+                raise
+            raise EtcdError(*failures.TIMED_OUT) from None
+        finally:
+            self._impatient.discard(timeout)
+
+    async def end_impatient_calls(self) -> None:
+        """End the blocks of `while_leader_is_reached` whenever the gateway is cut off."""
+        while True:
+            await self.latest.wait_until_late()
+            if self._is_cut_off():
+                while self._impatient:
+                    self._impatient.pop().reschedule(asyncio.get_running_loop().time())
+            await self._gateway.readiness_checked.wait()
+
+    def _is_cut_off(self) -> bool:
+        """Whether the gateway reaches no leader. The cluster may also have none."""
+        # One sign is not enough: a busy leader reads late, and a status check can miss the leader
+        # because of an election or a lost datagram.
+        statuses = self._gateway.statuses.values()
+        return self.latest.is_late and not any(status.role == "leader" for status in statuses)
 
     async def _is_leader_busy(self) -> bool:
         """Whether there is a leader, although a read has timed out."""

@@ -16,6 +16,7 @@ from raftudp.gateways.etcd.context.member_urls import MemberUrls
 from raftudp.gateways.etcd.context.open_streams import OpenStreams
 from raftudp.gateways.etcd.context.unsent_events import UnsentEvents
 from raftudp.gateways.etcd.context.watch_sources import AllChanges, CatchUps
+from raftudp.gateways.etcd.context.watch_starts import WatchStarts
 from raftudp.gateways.etcd.etcd_settings import EtcdSettings
 from raftudp.gateways.shared.access_housekeeping import start_housekeeping
 from raftudp.gateways.shared.change_feed import ChangeFeed
@@ -62,6 +63,7 @@ class SharedState:
         """
 
         self.streams = OpenStreams(gateway)
+        self.watch_starts = WatchStarts(gateway, self.streams.latest)
         self.feed = ChangeFeed(
             partial(AllChanges, space, self.streams.latest), Share(gateway.urgent_turns)
         )

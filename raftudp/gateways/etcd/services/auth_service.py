@@ -14,6 +14,12 @@ async def authenticate(caller: EtcdCaller, request: Proto) -> Proto:
     """Auth.Authenticate: check a name and password, and return a token for later calls. That is a
     user's signed login token, or the access token that was given as the password.
     """
+    # Go's client logs in before it opens a stream of renewals, so its login must not wait either.
+    async with caller.unless_cut_off():
+        return await _log_in(caller, request)
+
+
+async def _log_in(caller: EtcdCaller, request: Proto) -> Proto:
     authenticator = caller.gateway.authenticator
     origin = caller.origin
     name = request.name

@@ -309,12 +309,10 @@ class _Watches:
 
             match request.WhichOneof("choice"):
                 case "create_request":
-                    if not is_recent:
-                        await self._latest.refresh(requires_leader=self._open.requires_leader)
-                    await self.caller.take_new_rights()
+                    start = await self._start_of(request.create_request, is_recent=is_recent)
                     is_recent = True
                     self._burst_ends_s = time.monotonic() + BURST_S
-                    response = self._create(request.create_request, self._latest.revision)
+                    response = self._create(request.create_request, start)
                     if len(requests) == 1:  # the caller probably waits for this response
                         await self.outbox.send(response)
                     else:
@@ -328,6 +326,22 @@ class _Watches:
                 case _:
                     pass  # etcd ignores such a request too
         return bool(requests)
+
+    async def _start_of(self, request: Proto, *, is_recent: bool) -> int:
+        """Return the revision that counts as current for a new watch, and renew the caller's rights
+        for it. With `is_recent`, the cluster is not asked for its revision.
+        """
+        requires_leader = self._open.requires_leader
+        start = None
+        if not is_recent and request.start_revision:
+            await self._latest.refresh(requires_leader=requires_leader)
+        elif not is_recent:
+            start = await self.caller.shared.watch_starts.find(requires_leader=requires_leader)
+
+        await self.caller.take_new_rights()
+        if start is None:
+            return self._latest.revision
+        return min(start, self._latest.revision)  # the cluster may have been replaced meanwhile
 
     def _create(self, request: Proto, current: int) -> Proto:
         """Create a watch, and return the response that confirms or refuses it. The response must be
