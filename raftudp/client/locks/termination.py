@@ -129,8 +129,8 @@ def _block_for_fork() -> None:
 
 def _unblock_after_fork() -> None:
     if getattr(_FORKING, "has_blocked", False):
-        _FORKING.has_blocked = False
         signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})
+        _FORKING.has_blocked = False
 
 
 def _restore_in_child() -> None:
@@ -144,6 +144,8 @@ def _restore_in_child() -> None:
 os.register_at_fork(
     before=_block_for_fork, after_in_parent=_unblock_after_fork, after_in_child=_restore_in_child
 )
+# A signal handler that raises, such as that of Ctrl-C, can cut the first call short.
+os.register_at_fork(after_in_parent=_unblock_after_fork)
 
 
 class _StopWaiting(SystemExit):

@@ -67,9 +67,20 @@ def output_of(servers: ScriptedServers, code: str) -> str:
 
 
 @pytest.mark.every_python
-@pytest.mark.parametrize("handler", ["signal.SIG_DFL", *thorough("own_handler")])
 @pytest.mark.parametrize(
-    "lead", ["lead", *thorough("lead_async", "lead_twice", "lead_with_thread")]
+    ("lead", "handler"),
+    [
+        ("lead", "signal.SIG_DFL"),
+        ("lead_twice", "own_handler"),
+        *thorough(
+            ("lead", "own_handler"),
+            ("lead_twice", "signal.SIG_DFL"),
+            ("lead_async", "signal.SIG_DFL"),
+            ("lead_async", "own_handler"),
+            ("lead_with_thread", "signal.SIG_DFL"),
+            ("lead_with_thread", "own_handler"),
+        ),
+    ],
 )
 def test_a_child_has_the_earlier_handler(servers: ScriptedServers, lead: str, handler: str) -> None:
     """A handler in Python misses a signal that arrives just before the child waits for a lock."""
@@ -102,6 +113,29 @@ signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
 print(*lead(lambda: (status_of(is_blocked), is_blocked())))
 """
     assert output_of(servers, code) == "1 True"
+
+
+def test_an_interrupt_after_the_fork_does_not_leave_sigterm_blocked(
+    servers: ScriptedServers,
+) -> None:
+    code = """
+set_mask = signal.pthread_sigmask
+parent = os.getpid()
+
+def interrupt_once(how, signals):
+    if how == signal.SIG_UNBLOCK and os.getpid() == parent:
+        signal.pthread_sigmask = set_mask
+        raise KeyboardInterrupt
+    return set_mask(how, signals)
+
+def work():
+    signal.pthread_sigmask = interrupt_once
+    return status_of(lambda: 0), is_blocked()
+
+sys.unraisablehook = lambda report: print(report.exc_type.__name__)
+print(*lead(work))
+"""
+    assert output_of(servers, code) == "KeyboardInterrupt\n0 False"
 
 
 def test_a_command_with_preexec_fn_gets_sigterm(servers: ScriptedServers) -> None:
