@@ -10,9 +10,11 @@ import pytest
 
 from raftudp.client.queues import job_search, unfit_jobs
 from raftudp.client.queues.async_queue import AsyncJob
+from raftudp.client.queues.job_search import JobSearch
 from raftudp.client.queues.queue_keys import QueueKeys, RunningPage
 from raftudp.client.queues.unfit_jobs import UnfitJobs
-from tests.in_memory_async_client import InMemoryAsyncClient
+from raftudp.client.queues.worker_group import WorkerGroup
+from tests.in_memory_async_client import InMemoryAsyncClient, no_fault
 from tests.in_memory_cluster import one_replica
 
 PAGE_KEYS = 4
@@ -92,3 +94,56 @@ def test_a_job_stays_left_to_others_while_other_pages_are_listed(
     work_until_good_job("text")
 
     assert len(counts) > 2 and counts == sorted(set(counts))
+
+
+async def store_delayed_jobs(client: InMemoryAsyncClient, job_ids: list[str]) -> None:
+    for job_id in job_ids:
+        await client.put(f"q/running/{job_id}", "0")
+        await client.put(f"q/claims/{job_id}", "delay", ttl=600)
+
+
+def test_delayed_jobs_do_not_fill_the_page() -> None:
+    """Otherwise the worker would miss the due retry behind them, and take a waiting job."""
+
+    async def run() -> None:
+        async with InMemoryAsyncClient(one_replica(), 600) as client, client.lease(600) as lease:
+            await store_delayed_jobs(client, [f"{number:03}" for number in range(JOBS)])
+            await client.put("q/running/due", "1")
+            queue = QueueKeys[int](client, "q", int, attempts=3, retry_delay=600, ttl=600)
+            await queue.put(1, None)
+
+            offer = await JobSearch(queue, lease, WorkerGroup()).find_offer()
+
+            assert offer is not None and offer.claim.id == b"due"
+
+    asyncio.run(run())
+
+
+def test_a_worker_does_not_wait_after_a_last_page_of_claimed_jobs() -> None:
+    """No change of a key would announce the due retries on the earlier pages."""
+
+    async def forbid(_operation: object) -> None:
+        pytest.fail("the worker waits for a change")
+
+    async def run() -> None:
+        async with InMemoryAsyncClient(one_replica(), 600) as client, client.lease(600) as lease:
+            due = [f"{number:03}" for number in range(JOBS)]
+            for job_id in due:
+                await client.put(f"q/running/{job_id}", "1")
+            await store_delayed_jobs(client, ["last"])
+            queue = QueueKeys[int](client, "q", int, attempts=3, retry_delay=600, ttl=600)
+            await queue.announce_idle(lease.id)
+
+            group = WorkerGroup()
+            group.last_listed_retry = due[-1].encode()
+            search = JobSearch(queue, lease, group)
+            assert await search.find_offer() is None
+
+            client.before = forbid
+            try:
+                await asyncio.wait_for(search.wait(), 60)
+            finally:
+                client.before = no_fault
+            assert await search.find_offer() is not None
+
+    asyncio.run(run())
