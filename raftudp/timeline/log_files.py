@@ -14,6 +14,7 @@ import re
 import zlib
 from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime
+from itertools import islice
 from typing import Any, BinaryIO, Final, NamedTuple
 
 from raftudp.common.sizes import size_text
@@ -39,6 +40,8 @@ _DEPTH_MAXIMUM: Final = 3
 _CONSOLE_LEVEL: Final = re.compile(
     r"(?:debug {4}|info {5}|warning {2}|error {4}|critical )(?:\x1b\[0m)?\] "
 )
+_ARRAY_START: Final = re.compile(r'\s*\[\s*\{\s*("|$)')
+"""Matches the start of a JSON array of objects, but no prefix such as `[pod/ss-0/raftudp]`."""
 _DECODER: Final = json.JSONDecoder()
 
 
@@ -104,12 +107,27 @@ def log_lines(file: BinaryIO, *, is_limited: bool = True) -> Iterator[str]:
     try:
         is_compressed = buffered.peek(len(GZIP)).startswith(GZIP)
         stream = gzip.GzipFile(fileobj=buffered) if is_compressed else buffered
-        for line in read_lines(_WithoutHoles(_Limited(stream) if is_limited else stream)):
-            text = line.text if isinstance(line, Undecodable) else line
-            if text.strip():
-                yield text
+        lines = read_lines(_WithoutHoles(_Limited(stream) if is_limited else stream))
+        texts = (line.text if isinstance(line, Undecodable) else line for line in lines)
+        yield from _refusing_array(filter(str.strip, texts))
     finally:
         buffered.detach()  # the caller closes the file
+
+
+def _refusing_array(lines: Iterator[str]) -> Iterator[str]:
+    """Yield the lines. Raises TextError if they begin with a JSON array of objects."""
+    first_lines = list(islice(lines, 1))
+    if "".join(first_lines).strip() == "[":  # an indented array has its first object below
+        first_lines += islice(lines, 1)
+
+    if _ARRAY_START.match("".join(first_lines)):
+        raise TextError(
+            "it is a JSON array, such as Grafana's download, but each event needs its own line."
+            " Decompress it if necessary, and convert it:\njq -c '.[]' FILE > lines.log"
+        )
+
+    yield from first_lines
+    yield from lines
 
 
 def read_log(file: BinaryIO) -> LogEvents:

@@ -108,3 +108,34 @@ def test_a_line_with_an_invalid_time_is_left_out() -> None:
     """The other lines are read."""
     found = read_log(io.BytesIO(f"{LINE.replace('-01-', '-13-')}\n{LINE}".encode()))
     assert (len(found.events), found.left_out) == (1, 1)
+
+
+@pytest.mark.parametrize("indent", [None, 2])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("compress", [bytes, gzip.compress])
+def test_a_json_array_is_refused(
+    indent: int | None, encoding: str, compress: Callable[[bytes], bytes]
+) -> None:
+    """Grafana's JSON download has all lines in one array."""
+    download = "\n" + json.dumps([{"line": LINE}] * 2, indent=indent)
+    lines = log_files.log_lines(io.BytesIO(compress(download.encode(encoding))))
+
+    with pytest.raises(TextError, match=r"jq -c '\.\[\]'"):
+        next(lines)
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        [f"[pod/ss-0/raftudp] {LINE}", LINE],
+        [f"[2026-01-02 03:04:05] {LINE}", LINE],
+        [f"[1] {LINE}", LINE],
+        [f"[] {LINE}", LINE],
+        [LINE, '[{"printed by": "a state machine"}]'],
+        ["[", "text"],
+        ["["],
+    ],
+)
+def test_other_lines_may_begin_with_a_bracket(lines: list[str]) -> None:
+    log = io.BytesIO("\n".join(lines).encode())
+    assert list(log_files.log_lines(log)) == lines
