@@ -154,7 +154,10 @@ class EtcdApi(Application):
         self, method: Method, caller: EtcdCaller, call: MessageStream
     ) -> None:
         """Answer a call that may stay open indefinitely: a stream, or a wait such as for a lock."""
-        async with caller.unless_cut_off() if method.is_impatient else nullcontext():
+        # After `no leader`, Go's client gives up its sessions, although the outage may be short.
+        async with (
+            caller.unless_cut_off(failures.TIMED_OUT) if method.is_impatient else nullcontext()
+        ):
             await self._serve_lasting(method, caller, call)
 
     async def _serve_lasting(self, method: Method, caller: EtcdCaller, call: MessageStream) -> None:

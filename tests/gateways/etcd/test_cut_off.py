@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from raftudp import AsyncClient
+from raftudp.errors import OutcomeUnknown
 from raftudp.gateways.etcd.etcd_settings import EtcdSettings
 from raftudp.gateways.etcd.loading import etcd_api
 from raftudp.gateways.etcd.protocol.messages import pb
@@ -16,6 +17,7 @@ from tests.gateways.etcd.watch_stream import Watches
 from tests.gateways.http.world import GatewayWorld
 
 TIMED_OUT = (14, "etcdserver: request timed out")
+LOGIN_TIMED_OUT = (14, "etcdserver: request timed out: this gateway reaches no leader")
 OK = (0, "")
 RENEWAL = framed(pb.LeaseKeepAliveRequest(ID=5))
 NOTICED_S = 3.5
@@ -34,6 +36,7 @@ class Outage:
         self.caller = Http2(world, self.served)
 
         self.shows_leader = True
+        self._times_out = False
         self.answers = asyncio.Event()
         self.answers.set()
         self.served.client.before = self._hold
@@ -42,6 +45,8 @@ class Outage:
     async def _hold(self, operation: Any) -> None:
         if not getattr(operation, "stale", False):
             await self.answers.wait()
+            if self._times_out:
+                raise OutcomeUnknown("it timed out", "")
 
     async def _status(self) -> list[Any]:
         client = self.served.client
@@ -50,6 +55,14 @@ class Outage:
     def cut(self) -> None:
         self.shows_leader = False
         self.answers.clear()
+
+    def time_out(self) -> None:
+        """Let the requests that wait now fail. Later ones wait again."""
+        self._times_out = True
+        self.answers.set()
+        self.answers.clear()
+        self.wait(0.01)
+        self._times_out = False
 
     def heal(self) -> None:
         self.shows_leader = True
@@ -88,21 +101,61 @@ def test_renewals_and_logins_are_refused_until_the_leader_answers_again(outage: 
     outage.cut()
     outage.wait(NOTICED_S)
     assert caller.status(renewals) == TIMED_OUT
-    assert caller.status(outage.renew()) == caller.status(outage.log_in()) == TIMED_OUT
+    assert caller.status(outage.renew()) == TIMED_OUT
+    assert caller.status(outage.log_in()) == LOGIN_TIMED_OUT
 
     outage.heal()
     outage.wait(0.1)
     assert caller.status(outage.renew()) == caller.status(outage.log_in()) == OK
 
 
-@pytest.mark.parametrize("begin", [Outage.renew, Outage.log_in])
-def test_a_call_ends_during_the_check_of_its_token(outage: Outage, begin: Any) -> None:
+def test_a_login_is_refused_with_an_error_that_etcd_lacks(outage: Outage) -> None:
+    """Go's client logs in for a new watch too, and cancels it after one of etcd's own errors."""
+    outage.open_renewals()
+    outage.cut()
+    outage.wait(NOTICED_S)
+
+    assert outage.caller.status(outage.log_in()) == LOGIN_TIMED_OUT
+
+
+def test_renewals_are_still_refused_long_after_the_last_stream_has_ended(outage: Outage) -> None:
+    renewals = outage.open_renewals()
+    outage.cut()
+    outage.wait(NOTICED_S)
+    assert outage.caller.status(renewals) == TIMED_OUT
+
+    outage.time_out()  # the read of the revision
+    outage.time_out()  # the check for a busy leader
+    outage.wait(NOTICED_S)
+    later = outage.renew()
+    outage.wait(0.1)
+
+    outage.heal()
+    assert outage.caller.status(later) == TIMED_OUT
+
+
+def test_a_finished_renewal_does_not_keep_a_cut_from_ending_streams(outage: Outage) -> None:
+    assert outage.caller.status(outage.renew()) == OK
+    renewals = outage.open_renewals()
+
+    outage.cut()
+    outage.wait(NOTICED_S)
+
+    assert outage.caller.status(renewals) == TIMED_OUT
+
+
+@pytest.mark.parametrize(
+    ("begin", "failure"), [(Outage.renew, TIMED_OUT), (Outage.log_in, LOGIN_TIMED_OUT)]
+)
+def test_a_call_ends_during_the_check_of_its_token(
+    outage: Outage, begin: Any, failure: tuple[int, str]
+) -> None:
     """No stream is open, so the call itself must make the gateway look for the leader."""
     outage.cut()
     call = begin(outage)
     outage.wait(NOTICED_S)
 
-    assert outage.caller.status(call) == TIMED_OUT
+    assert outage.caller.status(call) == failure
 
 
 def test_other_calls_wait_for_the_end_of_the_cut(world: GatewayWorld, outage: Outage) -> None:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
 from raftudp.client.requests import ReadRange
 from raftudp.client.results import Reported
 from raftudp.core.store.commands import Put
+from raftudp.gateways.etcd.context.watch_starts import WatchStarts
 from raftudp.gateways.etcd.etcd_settings import EtcdSettings
 from raftudp.gateways.etcd.loading import etcd_api
 from raftudp.gateways.etcd.protocol.messages import pb
@@ -125,3 +127,36 @@ def test_a_watch_gets_no_earlier_write_if_the_same_replica_was_elected_again(
     stream.create(b"a")
 
     assert values_until_the_end(world, stream) == []
+
+
+def test_a_watch_does_not_start_at_the_revision_of_a_lagging_follower(
+    world: GatewayWorld, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster = world.store = ChangingCluster()
+    served = settled_gateway(world)
+    follower = cluster.follower()
+    cluster.cut_off.add(follower.name)
+    cluster.write(Put(b"a", b"before"))
+    read = served.gateway.keyspace.revision
+
+    async def prefer_follower(*, stale: bool = False, **options: Any) -> int:
+        if stale and options.get("server") is None:
+            return follower.state.revision
+        return await read(stale=stale, **options)
+
+    monkeypatch.setattr(served.gateway.keyspace, "revision", prefer_follower)
+    stream = Watches(world, served)
+    stream.create(b"a")
+
+    assert values_until_the_end(world, stream) == []
+
+
+def test_a_watch_does_not_start_at_the_higher_revision_of_a_replaced_cluster(
+    world: GatewayWorld, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    served = settled_gateway(world)
+    stream = Watches(world, served)
+    current = world.store.leader().state.revision
+    monkeypatch.setattr(WatchStarts, "find", AsyncMock(return_value=current + 100))
+
+    assert stream.create(b"a").header.revision <= current

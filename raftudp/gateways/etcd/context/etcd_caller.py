@@ -16,7 +16,7 @@ from raftudp.gateways.etcd.context.open_streams import is_unchecked
 from raftudp.gateways.etcd.context.shared_state import SharedState
 from raftudp.gateways.etcd.context.watch_sources import RETRY_S
 from raftudp.gateways.etcd.protocol import failures
-from raftudp.gateways.etcd.protocol.failures import EtcdError
+from raftudp.gateways.etcd.protocol.failures import Code, EtcdError
 from raftudp.gateways.etcd.protocol.key_ranges import covers
 from raftudp.gateways.etcd.protocol.messages import Proto, pb
 from raftudp.gateways.shared.authentication import CallerNames, ValidToken
@@ -160,12 +160,12 @@ class EtcdCaller:
             self.release_slot()
         return large_calls or nullcontext()
 
-    def unless_cut_off(self) -> AbstractAsyncContextManager[None]:
-        """Return a context manager that refuses or ends its block if the caller requires a leader,
-        and the gateway reaches none.
+    def unless_cut_off(self, failure: tuple[Code, str]) -> AbstractAsyncContextManager[None]:
+        """Return a context manager that refuses or ends its block with `failure` if the caller
+        requires a leader, and the gateway reaches none.
         """
         if self.origin.requires_leader:
-            return self.shared.streams.while_leader_is_reached()
+            return self.shared.streams.while_leader_is_reached(failure)
         return nullcontext()
 
     @property

@@ -15,7 +15,7 @@ from typing import Any, Final
 from raftudp.errors import ClientError
 from raftudp.gateways.etcd.context.latest_revision import LatestRevision
 from raftudp.gateways.etcd.protocol import failures
-from raftudp.gateways.etcd.protocol.failures import EtcdError
+from raftudp.gateways.etcd.protocol.failures import Code, EtcdError
 from raftudp.gateways.shared.authentication import CHECK_INTERVAL_S, ValidToken
 from raftudp.gateways.shared.gateway import Gateway
 from raftudp.gateways.shared.responses import HttpError
@@ -145,13 +145,12 @@ class OpenStreams:
             await asyncio.sleep(LEADER_INTERVAL_S)
 
     @asynccontextmanager
-    async def while_leader_is_reached(self) -> AsyncIterator[None]:
-        """Refuse or end a block with `request timed out` if this gateway reaches no leader. The
-        caller can then renew its leases at another gateway before they end.
+    async def while_leader_is_reached(self, failure: tuple[Code, str]) -> AsyncIterator[None]:
+        """Refuse or end a block with `failure` if this gateway reaches no leader. The caller can
+        then renew its leases at another gateway before they end.
         """
-        # After `no leader`, Go's client gives up its sessions, although the outage may be short.
         if self._is_cut_off():
-            raise EtcdError(*failures.TIMED_OUT)
+            raise EtcdError(*failure)
 
         timeout = asyncio.timeout(None)
         try:
@@ -161,7 +160,7 @@ class OpenStreams:
         except TimeoutError:
             if not timeout.expired():
                 raise
-            raise EtcdError(*failures.TIMED_OUT) from None
+            raise EtcdError(*failure) from None
         finally:
             self._impatient.discard(timeout)
 

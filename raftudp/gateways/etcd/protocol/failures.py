@@ -140,6 +140,13 @@ NOBODY_ELECTED: Final = Code.UNKNOWN, "election: no leader"
 NO_LEADER_FIELD: Final = Code.UNKNOWN, '"leader" field must be provided'
 TIMED_OUT: Final = Code.UNAVAILABLE, "etcdserver: request timed out"
 """The error for an unknown outcome. As in etcd, a write may have been executed."""
+LOGIN_TIMED_OUT: Final = (
+    Code.UNAVAILABLE,
+    "etcdserver: request timed out: this gateway reaches no leader",
+)
+"""The error for a login at a gateway that is cut off. The text must not be one of etcd's: Go's
+client logs in before it opens a stream of watches, and cancels them after an error that it knows.
+"""
 
 _REFUSALS: Final = (
     (Compacted, COMPACTED),

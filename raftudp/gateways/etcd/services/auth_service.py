@@ -15,7 +15,7 @@ async def authenticate(caller: EtcdCaller, request: Proto) -> Proto:
     user's signed login token, or the access token that was given as the password.
     """
     # Go's client logs in before it opens a stream of renewals, so its login must not wait either.
-    async with caller.unless_cut_off():
+    async with caller.unless_cut_off(failures.LOGIN_TIMED_OUT):
         return await _log_in(caller, request)
 
 
