@@ -194,8 +194,8 @@ def test_the_first_members_are_lost(cluster: Cluster) -> None:
     cluster.wait_for_output("ss-4", "get", "configmap", "raftudp-marker", "-o", "yaml")
     cluster.wait_for_output("ss-3", "get", "configmap", "raftudp-marker", "-o", "yaml")
     lose(cluster, THREE, "quorum-lost")
-    assert "total loss" not in refusal(cluster, "Add all members to --servers", "init").lower()
-    # The marker has the later members, so this command asks them too.
+    # The marker has the later members, so both commands ask them too.
+    assert "--servers lacks" in refusal(cluster, "This is no total loss: ss-", "init")
     after_loss = ("init", "--after-total-loss", cluster_id, "--yes", cluster_id)
     refusal(cluster, "This is no total loss: ss-", *after_loss)
     cluster.follow_until("\nss-3 ", block("guides/operate/recover.md", "raftudp-shell --servers"))
