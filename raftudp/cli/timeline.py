@@ -11,9 +11,9 @@ from raftudp.cli.log_places import default_source, files_in, hints_for_up
 from raftudp.common.program import examples, option, possible_path
 from raftudp.common.sentences import listed
 from raftudp.errors import TextError
-from raftudp.timeline.crashes import with_crashes
 from raftudp.timeline.events import Event
 from raftudp.timeline.log_files import LogEvents, read_log
+from raftudp.timeline.log_history import history_of
 from raftudp.timeline.page import Timeline, page
 
 OUTPUT = Path("timeline.html")
@@ -71,7 +71,7 @@ def timeline(*, files: tuple[str, ...], output: Path) -> None:
     for note in notes:
         click.echo(note, err=True)
 
-    found = with_crashes(sorted(found, key=lambda event: event.at_us))
+    found = history_of(found)
     title = f"raftudp: {', '.join(servers)}"
     comment = "".join(f" {note[0].upper()}{note[1:]}." for note in notes)
     write_page(Timeline(title, found, start_us=0, comment=comment), output)

@@ -40,8 +40,13 @@ def chart_data(
             if event.name != OBSERVED
         ],
         "outages": [
-            (None if server is None else lane[server], from_us - zero_us, to_us - zero_us)
-            for server, from_us, to_us in outages
+            (
+                None if server is None else lane[server],
+                from_us - zero_us,
+                to_us - zero_us,
+                is_upper_bound,
+            )
+            for server, from_us, to_us, is_upper_bound in outages
             if server is None or server in lane
         ],
         "story": [

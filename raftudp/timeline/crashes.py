@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
-from raftudp.timeline.events import NOTHING, Event
+from raftudp.formats.wire.replica_states import NO_QUORUM, READY
+from raftudp.timeline.events import NOTHING, Event, finds_leader, misses_leader
 from raftudp.timeline.lanes import ROLES
 
 STARTING: Final = {"incarnation", "recovered", "resume", "data_damaged", "data_mended"}
@@ -21,6 +23,8 @@ ELECTION_US: Final = 300_000
 """The assumed time that a follower has been without a leader when it logs `pre_campaign`. It is
 subtracted from that line's time to estimate when another server crashed.
 """
+_ANSWER_US: Final = 3_000_000
+"""The time after a campaign within which a running leader is heard, or logs `member_silent`."""
 _ENDED: Final = {"stopped", "crashed"}
 _NEVER: Final = 1 << 62
 
@@ -41,10 +45,8 @@ def with_crashes(events: Sequence[Event]) -> list[Event]:
         for end in _ends(own):
             first = bisect_right(times_us, end.last.at_us)
             between = others[first : bisect_left(times_us, end.start_us)]
-            at_us = _crash_us(end, between, leaders)
-            if at_us is not None:
-                text = f"{server} ended without a log line: killed, crashed or cut off."
-                found.append(end.last._replace(at_us=at_us, name="crashed", text=text, other=""))
+            if crash := _crash(end, between, leaders):
+                found.append(crash)
     return sorted(found, key=lambda event: event.at_us)
 
 
@@ -55,6 +57,12 @@ class _End(NamedTuple):
     """The last log line of the process."""
     term: int
     """The latest term that the process knew."""
+    is_voter: bool
+    """Whether the process would have campaigned without a leader, as far as its log shows."""
+    has_missed_leader: bool
+    """Whether the process heard no leader at its last line. It may then be cut off, and silent for
+    the others although it runs.
+    """
     start_us: int
     """When the same server's next process started; `_NEVER` if the server was not restarted."""
     next_term: int
@@ -73,15 +81,23 @@ def _ends(own: Sequence[Event]) -> Iterator[_End]:
     `NOTHING` if there is none.
     """
 
-    def end(begin: int) -> _End:
-        """Describe the end of the process that logged the event just before index `begin` in the
-        server's events.
+    def end(first: int, begin: int) -> _End:
+        """Describe the end of the process that logged the server's events from the index `first` to
+        just before `begin`.
         """
-        last = own[begin - 1]
+        is_voter = True
+        has_missed_leader = False
+        for event in own[first:begin]:
+            if event.name == "state":
+                is_voter = event.state in {READY, NO_QUORUM}
+            if finds_leader(event) or misses_leader(event):
+                has_missed_leader = misses_leader(event)
+
         term = max(terms[begin - 1], 0)
+        last = _End(own[begin - 1], term, is_voter, has_missed_leader, _NEVER, NOTHING)
         if begin == len(own):
-            return _End(last, term, _NEVER, NOTHING)
-        return _End(last, term, own[begin].at_us, follows[begin])
+            return last
+        return last._replace(start_us=own[begin].at_us, next_term=follows[begin])
 
     first = 0
     for number, event in enumerate(own):
@@ -91,10 +107,10 @@ def _ends(own: Sequence[Event]) -> Iterator[_End]:
         while begin > first and own[begin - 1].name in STARTING:
             begin -= 1
         if begin > 0 and own[begin - 1].name not in _ENDED:
-            yield end(begin)
+            yield end(first, begin)
         first = number + 1
     if own and own[-1].name not in _ENDED:
-        yield end(len(own))
+        yield end(first, len(own))
 
 
 def _latest_terms(terms: Iterable[int]) -> list[int]:
@@ -110,13 +126,13 @@ def _latest_terms(terms: Iterable[int]) -> list[int]:
 
 
 class _Leaders:
-    """The times at which each term's leader was elected and was last seen."""
+    """What the logs show about each term's leader: its election, and campaigns without it."""
 
     def __init__(self, events: Sequence[Event]) -> None:
         self.elected_us: dict[int, int] = {}
-        self.last_seen_us: dict[int, int] = {}
-        """Maps each term to the last time at which its leader logged an event, or any server logged
-        `follow` or `commit` in that term.
+        self._seen_us: dict[int, list[int]] = defaultdict(list)
+        """Maps each term to the times at which its leader logged an event, or any server logged
+        `follow` in that term. A leader from before the logs has the term `NOTHING`.
         """
 
         leading: dict[str, int] = {}
@@ -124,16 +140,60 @@ class _Leaders:
             if event.name == "become_leader":
                 leading[event.server] = event.term
                 self.elected_us[event.term] = event.at_us
-            elif event.name in ROLES or event.name in STARTING:
+            elif event.name in {*ROLES, *STARTING} and event.name != "paused":
                 leading.pop(event.server, None)
 
-            if event.name in {"follow", "commit"}:
-                self.last_seen_us[event.term] = event.at_us
-            elif event.server in leading:
-                self.last_seen_us[leading[event.server]] = event.at_us
+            if event.name == "follow":
+                self._seen_us[event.term].append(event.at_us)
+            elif event.server in leading or event.name.startswith("member_"):
+                self._seen_us[leading.get(event.server, NOTHING)].append(event.at_us)
+
+        self.unanswered: dict[Event, bool] = {
+            campaign: has_followed
+            for campaign, has_followed in _first_campaigns(events)
+            if not self._may_be_answered(campaign, events[-1].at_us)
+        }
+        """The first campaigns that no leader answered. Each has whether its server had followed a
+        leader until then, so that it shows when that leader fell silent.
+        """
+
+    def _may_be_answered(self, campaign: Event, end_us: int) -> bool:
+        if end_us < campaign.at_us - ELECTION_US + SILENT_US:
+            return True  # the logs end before a leader would have noticed
+
+        for times_us in (self._seen_us[campaign.term], self._seen_us[NOTHING]):
+            place = bisect_left(times_us, campaign.at_us)
+            if place < len(times_us) and times_us[place] < campaign.at_us + _ANSWER_US:
+                return True
+        return False
 
 
-def _crash_us(end: _End, between: Sequence[Event], leaders: _Leaders) -> int | None:
+def _first_campaigns(events: Sequence[Event]) -> Iterator[tuple[Event, bool]]:
+    """Yield each campaign with which a server begins to miss a leader, and whether it had one until
+    then. A server that its leader knows to be absent is left out, because it gets no answer anyway.
+    """
+    without_leader: set[str] = set()
+    campaigning: set[str] = set()
+    absent: set[str] = set()
+    for event in events:
+        server = event.server
+        if event.name in {"member_silent", "member_stopping"}:
+            absent.add(event.other)
+        elif event.name == "member_answers":
+            absent.discard(event.other)
+        elif event.name == "started":
+            without_leader.add(server)
+            campaigning.discard(server)
+        elif finds_leader(event):
+            for servers in (without_leader, campaigning, absent):
+                servers.discard(server)
+        elif event.name == "pre_campaign" and server not in campaigning:
+            campaigning.add(server)
+            if server not in absent:
+                yield event, server not in without_leader
+
+
+def _crash(end: _End, between: Sequence[Event], leaders: _Leaders) -> Event | None:
     """Estimate when a process crashed, from the logs of the other servers. Returns None if it may
     still run. `between` has their events from its last line to the server's next start.
     """
@@ -141,26 +201,36 @@ def _crash_us(end: _End, between: Sequence[Event], leaders: _Leaders) -> int | N
     alive_us = end.last.at_us
     silent_us: list[int] = []
     for event in between:
+        if end.has_missed_leader:
+            break
+
         if event.name == "member_answers" and event.other == server:
             alive_us = event.at_us
             silent_us = []
         elif event.name == "member_silent" and event.other == server:
             silent_us.append(event.at_us - SILENT_US)
-        elif (
-            event.name == "pre_campaign"
-            and event.term >= end.term
-            and event.at_us > leaders.last_seen_us.get(event.term, 0)
-        ):
-            # There was no leader. A running server would soon have followed a new one, or
-            # campaigned too, and logged that.
-            silent_us.append(event.at_us - ELECTION_US)
+        elif end.is_voter and event.term >= end.term and event in leaders.unanswered:
+            # There was no leader. A running voter would soon have followed a new one, or campaigned
+            # too, and logged that.
+            if leaders.unanswered[event]:
+                silent_us.append(event.at_us - ELECTION_US)
+            elif not silent_us:
+                return _crashed(end, alive_us, is_earliest=True)
 
     if silent_us:
-        return max(alive_us, min(silent_us))
+        return _crashed(end, max(alive_us, min(silent_us)), is_earliest=False)
     if end.start_us == _NEVER:
         return None
 
     unnoticed_us = end.start_us - SILENT_US
     if leaders.elected_us.get(end.next_term, _NEVER) < unnoticed_us:
-        return max(alive_us, unnoticed_us)  # or the leader would have logged that it was silent
-    return alive_us
+        alive_us = max(alive_us, unnoticed_us)  # or the leader would have logged that it was silent
+    return _crashed(end, alive_us, is_earliest=True)
+
+
+def _crashed(end: _End, at_us: int, *, is_earliest: bool) -> Event:
+    when = " at this time or later" if is_earliest else ""
+    text = f"{end.last.server} ended without a log line{when}: killed, crashed, paused or cut off."
+    return end.last._replace(
+        at_us=at_us, name="crashed", text=text, other="", state="", is_earliest=is_earliest
+    )

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
+from raftudp.formats.wire.replica_states import NO_QUORUM, READY
+
 NOTHING: Final = -1
 """The value of `Event.term` or `Event.log_index` for an event that has no term or log index."""
 OBSERVED: Final = "observed"
@@ -31,6 +33,20 @@ class Event(NamedTuple):
     state: str = ""
     """The server's new state in the event `state`, or its role in an `OBSERVED` event."""
     is_warning: bool = False
+    duration_us: int = 0
+    """How long the process was paused before the event `stood_still`."""
+    is_earliest: bool = False
+    """Whether nobody saw the event, so that `at_us` is only its earliest possible time."""
+
+
+def finds_leader(event: Event) -> bool:
+    """Whether the server leads or follows after this event."""
+    return event.name in {"become_leader", "follow"} or event.state in {READY, "leader"}
+
+
+def misses_leader(event: Event) -> bool:
+    """Whether the server hears no leader after this event."""
+    return event.name == "pre_campaign" or event.state in {NO_QUORUM, "pre-candidate", "candidate"}
 
 
 KINDS: Final[Mapping[str, str]] = {

@@ -62,9 +62,14 @@ def spans(events: Iterable[Event], end_us: int) -> list[Span]:
     """
     found: list[Span] = []
     current: dict[str, Span] = {}
+    paused: dict[str, Span | None] = {}
     for event in events:
         before = current.get(event.server)
-        role, term = _after(event, before)
+        if event.name == "paused":
+            paused[event.server] = before
+
+        continued = paused.pop(event.server, before) if event.name == "resumed" else before
+        role, term = _after(event, continued)
         if before is not None and (role, term) == (before.role, before.term):
             continue
         if before is not None and event.at_us > before.from_us:

@@ -222,6 +222,7 @@ def _event(facts: Mapping[str, Any]) -> Event | None:
         _text(facts, "other"),
         _text(facts, "state"),
         facts.get("level") in WARNINGS,
+        1_000 * max(0, _number(facts, "duration_ms")),
     )
 
 
@@ -231,8 +232,8 @@ def _text(facts: Mapping[str, Any], name: str) -> str:
 
 
 def _number(facts: Mapping[str, Any], name: str) -> int:
-    """Read the term or log index in the field `name`. Returns `NOTHING` unless it is a non-negative
-    integer that JavaScript can represent exactly.
+    """Read the term, log index or duration in the field `name`. Returns `NOTHING` unless it is a
+    non-negative integer that JavaScript can represent exactly.
     """
     value = facts.get(name)
     return value if type(value) is int and 0 <= value < 1 << 53 else NOTHING

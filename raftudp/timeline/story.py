@@ -8,9 +8,9 @@ from dataclasses import dataclass, field
 from typing import Final, Literal, NamedTuple, TypeAlias
 
 from raftudp.common.sentences import listed
-from raftudp.formats.wire.replica_states import NO_QUORUM, QUORUM_LOST, TOTAL_LOSS
-from raftudp.timeline.crashes import SILENT_US
-from raftudp.timeline.events import OBSERVED, Event
+from raftudp.formats.wire.replica_states import QUORUM_LOST, TOTAL_LOSS
+from raftudp.timeline.crashes import ELECTION_US, SILENT_US, STARTING
+from raftudp.timeline.events import OBSERVED, Event, finds_leader, misses_leader
 from raftudp.timeline.lanes import LEADER
 
 Severity: TypeAlias = Literal["good", "warning", "error"]
@@ -29,6 +29,8 @@ FAILURES: Final[Mapping[str, str]] = {
 becomes "was" or "were".
 """
 ENDS_PROCESS: Final = ("stopped", "crashed", "killed", "wiped")
+_UNHEARD: Final = ("paused", "unreachable", "cut_off")
+"""The failures in which a process keeps its role, although the others may not hear it."""
 _RETURNS: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {
     "started": ("started again", (*ENDS_PROCESS, "paused", "unreachable", "member_silent")),
     "resumed": ("resumed", ("paused", "unreachable")),
@@ -56,6 +58,8 @@ _LOSSES: Final[Mapping[str, str]] = {
     QUORUM_LOST: "Quorum lost: a majority of the members lost their data",
     TOTAL_LOSS: "Total loss: all servers lost their data",
 }
+QUORUM_UNHEARD_US: Final = 4 * ELECTION_US
+"""The time for which a leader has at least heard no majority when it logs `quorum_unheard`."""
 FIRST_ELECTION_US: Final = 2_000_000
 """The duration below which an expected period without a leader is not reported as an outage. Such a
 period is expected before the first election, during a handover of leadership, and at the shutdown
@@ -81,6 +85,14 @@ class Outage(NamedTuple):
     """The server that did not take part. None if the cluster had no leader."""
     from_us: int
     to_us: int
+    is_upper_bound: bool = False
+    """Whether the outage may have begun later, because nobody saw the crash that began it."""
+
+    @property
+    def duration(self) -> str:
+        """The duration in words, such as `4 s` or `up to 25 s`."""
+        text = duration_text(self.to_us - self.from_us)
+        return f"up to {text}" if self.is_upper_bound else text
 
 
 class Story(NamedTuple):
@@ -140,9 +152,9 @@ class _Servers:
 
     def __init__(self, found: Story) -> None:
         self._found = found
-        self.failed: dict[tuple[str, str], int] = {}
-        """Maps (server name, name of the failure event) to the time, in microseconds, at which that
-        outage began. Only outages that have not ended are included.
+        self.failed: dict[tuple[str, str], Event] = {}
+        """Maps (server name, name of the failure event) to the event with which that outage began.
+        Only outages that have not ended are included.
         """
         self._returned_us: dict[str, int] = {}
 
@@ -151,7 +163,7 @@ class _Servers:
         if event.name in FAILURES:
             if event.name == "member_silent" and self._is_explained(server, event.at_us):
                 return
-            self.failed.setdefault((server, event.name), event.at_us)
+            self.failed.setdefault((server, event.name), event)
             self._add(event, "warning", _failures_text([(server, event.name)]))
         elif event.name in _RETURNS:
             text, ended = _RETURNS[event.name]
@@ -160,12 +172,19 @@ class _Servers:
             ]
             if began:
                 self._returned_us[server] = event.at_us
-                self._found.outages.append(Outage(server, min(began), event.at_us))
-                after = duration_text(event.at_us - min(began))
-                self._add(event, "good", f"{server} {text} after {after}")
+                outage = self._end(server, min(began), event.at_us)
+                self._add(event, "good", f"{server} {text} after {outage.duration}")
         elif event.name == "remove":
             for key in [key for key in self.failed if key[0] == event.other]:
-                self._found.outages.append(Outage(event.other, self.failed.pop(key), event.at_us))
+                self._end(event.other, self.failed.pop(key), event.at_us)
+
+    def has_failed(self, server: str, failures: Iterable[str]) -> bool:
+        return any((server, failure) in self.failed for failure in failures)
+
+    def _end(self, server: str, failure: Event, to_us: int) -> Outage:
+        outage = Outage(server, failure.at_us, to_us, failure.is_earliest)
+        self._found.outages.append(outage)
+        return outage
 
     def _is_explained(self, server: str, at_us: int) -> bool:
         """Whether a leader's report that `server` is silent needs no sentence, because the server
@@ -179,8 +198,43 @@ class _Servers:
 
     def finish(self, end_us: int) -> None:
         """Add the outages that have not ended to the summary, with `end_us` as their end."""
-        for (server, _), from_us in self.failed.items():
-            self._found.outages.append(Outage(server, from_us, end_us))
+        for (server, _), failure in self.failed.items():
+            self._end(server, failure, end_us)
+
+
+class _Contacts:
+    """Tracks which servers lead or follow, and which hear no leader."""
+
+    def __init__(self, servers: _Servers, events: Sequence[Event]) -> None:
+        self._servers = servers
+        first_events = {event.server: event.name for event in reversed(events)}
+        self._with_leader = {
+            server for server, name in first_events.items() if name not in {"started", *STARTING}
+        }
+        """The servers that lead or follow. One that started before its log began is assumed to."""
+        self.missing_us: dict[str, int] = {}
+        """Maps each server that hears no leader to the time at which it first said so."""
+
+    def handle(self, event: Event) -> None:
+        if finds_leader(event):
+            self._with_leader.add(event.server)
+            self.missing_us.pop(event.server, None)
+        elif misses_leader(event):
+            self._with_leader.discard(event.server)
+            self.missing_us.setdefault(event.server, event.at_us)
+        elif event.name in {"step_down", "update_term", "grant_vote"}:
+            self._with_leader.discard(event.server)
+        elif event.name in {"over", "started", *ENDS_PROCESS}:
+            self._with_leader.discard(event.server)
+            self.missing_us.pop(event.server, None)
+
+    def is_missed_since(self, at_us: int) -> bool:
+        """Whether a server has lost its leader since that time, and still has none."""
+        return any(missing_us >= at_us for missing_us in self.missing_us.values())
+
+    def has_leader(self) -> bool:
+        """Whether a running server leads or follows."""
+        return not all(self._servers.has_failed(server, _UNHEARD) for server in self._with_leader)
 
 
 @dataclass(slots=True)
@@ -188,10 +242,13 @@ class _Gap:
     """A time without a leader."""
 
     from_us: int
-    is_certain: bool
+    is_upper_bound: bool = False
+    is_certain: bool = False
     """Whether the cluster is known to have no leader. False if the leader is only paused,
     unreachable or cut off, so that other servers may still follow it.
     """
+    needs_election: bool = False
+    """Whether the leader has ended or stepped down. Otherwise it may return."""
     failures: dict[str, str] = field(default_factory=dict)
     """The name of each server's first failure event during this time without a leader, by
     server.
@@ -204,6 +261,7 @@ class _Leadership:
     def __init__(self, found: Story, servers: _Servers, events: Sequence[Event]) -> None:
         self._found = found
         self._servers = servers
+        self._contacts = _Contacts(servers, events)
         self._names = {event.server for event in events}
         self._elected = {(e.server, e.term) for e in events if e.name == "become_leader"}
 
@@ -217,18 +275,21 @@ class _Leadership:
 
         self._leader = ""
         self._term = 0
+        self._is_paused = False
+        """Whether the leader was paused at the latest event."""
         self._gap: _Gap | None = None
         self._successor = ""
         """The name of the server to which the current leader is transferring leadership; empty if
         there is no transfer.
         """
         self._reason = ""
-        """The text "NAME did not hear a majority" if the leader has logged that; otherwise empty.
-        The summary gives it as the cause of a period without a leader in which no server failed.
+        """The cause that the summary gives for a period without a leader in which no server failed,
+        such as "NAME did not hear a majority". Empty if none is known.
         """
         self._loss = ""
 
     def handle(self, event: Event) -> None:
+        self._judge_pause(event.at_us)
         if event.name == "become_leader":
             self._new_leader(event.server, event)
         elif event.name == "follow" or (event.name == OBSERVED and event.state == LEADER):
@@ -237,14 +298,14 @@ class _Leadership:
                 self._new_leader(leader, event)
         elif event.name == "quorum_lost" or event.state in _LOSSES:
             self._data_lost(event)
-        elif event.name == "pre_campaign" or event.state == NO_QUORUM:
-            if self._gap is not None or not self._leader:
-                self._begin_gap(event, is_certain=True)
         elif event.name == "timeout" and event.other and event.other == self._leader:
             self._successor = event.server  # a leader that has stopped may not have told it
         elif event.server == self._leader:
             self._handle_leader(event)
 
+        self._is_paused = self._servers.has_failed(self._leader, ["paused"])
+        self._contacts.handle(event)
+        self._judge_contacts(event)
         if self._gap is not None:
             for server, failure in self._servers.failed:
                 self._gap.failures.setdefault(server, failure)
@@ -254,31 +315,59 @@ class _Leadership:
             self._successor = event.other if event.name == "transfer" else ""
         elif event.name == "quorum_unheard":
             self._reason = f"{event.server} did not hear a majority"
+            self._gap = self._gap or _Gap(event.at_us - QUORUM_UNHEARD_US)
+            self._begin_gap(event).needs_election = True
         elif event.name in {"step_down", "over", "started", *ENDS_PROCESS}:
-            self._begin_gap(event, is_certain=True)
-        elif event.name in {"paused", "unreachable", "cut_off"}:
-            self._begin_gap(event, is_certain=False)
-        elif event.name in {"resumed", "reachable", "healed"}:
-            if self._gap is not None and not self._gap.is_certain:
+            self._begin_gap(event).needs_election = True
+        elif event.name in _UNHEARD:
+            self._gap = self._gap or _Gap(event.at_us)
+
+    def _judge_contacts(self, event: Event) -> None:
+        """There is no leader while a server hears none, and no running server leads or follows."""
+        gap = self._gap
+        if not self._contacts.has_leader():
+            if self._contacts.missing_us:
+                self._begin_gap(event)
+            return
+
+        if gap is None or gap.needs_election or self._is_paused:
+            return
+        if gap.is_certain:
+            self._end_gap(event.at_us, "")
+        elif not self._servers.has_failed(self._leader, _UNHEARD):
+            # The leader is back. A campaign that its absence has caused may still replace it.
+            if not self._contacts.is_missed_since(gap.from_us):
                 self._gap = None
 
+    def _judge_pause(self, at_us: int) -> None:
+        """A leader that stays paused leads nobody, even if no server is left to say so."""
+        if self._is_paused and self._gap is not None and at_us - self._gap.from_us >= SILENT_US:
+            self._gap.is_certain = True
+
     def _data_lost(self, event: Event) -> None:
-        self._begin_gap(event, is_certain=True)
+        self._begin_gap(event).needs_election = True
         loss = _LOSSES[event.state or QUORUM_LOST]
         if loss != self._loss:
             self._loss = loss
             self._found.sentences.append(Sentence(event.at_us, event.at_us, "error", loss))
 
-    def _begin_gap(self, event: Event, *, is_certain: bool) -> None:
-        self._gap = self._gap or _Gap(event.at_us, is_certain)
-        if is_certain and not self._gap.is_certain:
+    def _begin_gap(self, event: Event) -> _Gap:
+        """Record that there is no leader at this event, and return that period."""
+        gap = self._gap = self._gap or _Gap(event.at_us)
+        if not gap.is_certain:
             # Until shortly before this event, the other servers must still have heard the leader.
-            self._gap.from_us = max(self._gap.from_us, event.at_us - SILENT_US)
-            self._gap.is_certain = True
+            gap.from_us = max(gap.from_us, event.at_us - SILENT_US)
+            gap.is_upper_bound = event.is_earliest
+            gap.is_certain = True
+        return gap
 
     def _new_leader(self, leader: str, event: Event) -> None:
+        if self._gap is None and self._leader and leader in self._contacts.missing_us:
+            # A majority had stopped hearing a leader whose failure no event shows.
+            self._gap = _Gap(self._contacts.missing_us[leader] - ELECTION_US)
+            self._reason = f"the others did not hear {self._leader}"
         if self._gap is not None:
-            self._begin_gap(event, is_certain=True)
+            self._begin_gap(event)
 
         gap_us = 0 if self._gap is None else event.at_us - self._gap.from_us
         is_handover = leader == self._successor and gap_us < FIRST_ELECTION_US
@@ -303,20 +392,31 @@ class _Leadership:
 
     def _end_gap(self, to_us: int, suffix: str) -> None:
         gap = self._gap
+        self._gap = None
         if gap is None or (not self._leader and to_us - gap.from_us < FIRST_ELECTION_US):
             return
-        text = f"No leader for {duration_text(to_us - gap.from_us)}{suffix}"
+
+        outage = Outage(None, gap.from_us, to_us, gap.is_upper_bound)
+        text = f"No leader for {outage.duration}{suffix}"
         if reason := _failures_text(gap.failures.items()) or self._reason:
             text += f": {reason}"
         self._found.sentences.append(Sentence(gap.from_us, to_us, "error", text))
-        self._found.outages.append(Outage(None, gap.from_us, to_us))
+        self._found.outages.append(outage)
 
     def finish(self, end_us: int) -> None:
         """Add the period without a leader that lasts until `end_us`, if any, to the summary. It is
-        omitted if it is uncertain, or if it is short and all servers were stopped.
+        omitted if the others may still follow the leader, or if it is short and all servers were
+        stopped.
         """
-        if self._gap is None or not self._gap.is_certain:
+        self._judge_pause(end_us)
+        gap = self._gap
+        if gap is None:
             return
+
+        is_isolated = self._servers.has_failed(self._leader, ["paused", "cut_off"])
+        if not (gap.is_certain or (is_isolated and self._contacts.is_missed_since(gap.from_us))):
+            return
+
         is_shut_down = all((name, "stopped") in self._servers.failed for name in self._names)
-        if not is_shut_down or end_us - self._gap.from_us >= FIRST_ELECTION_US:
+        if not is_shut_down or end_us - gap.from_us >= FIRST_ELECTION_US:
             self._end_gap(end_us, "" if is_shut_down else " so far")

@@ -41,7 +41,7 @@ def test_a_stopped_majority() -> None:
         ("5 a paused; 6 b become_leader 3; 9 a resumed; 9 a step_down", "1 s: a was paused"),
         (
             "5 a quorum_unheard; 5 a step_down; 8 b become_leader 3",
-            "3 s: a did not hear a majority",
+            "4 s: a did not hear a majority",
         ),
         ("4 b killed; 5 a cut_off; 6 c pre_campaign", "1 s so far: a was cut off, b was killed"),
         ("5 a stopped; 5 b stopped; 65 c become_leader 3", "60 s: a and b were stopped"),

@@ -22,7 +22,8 @@ function summary() {
   if (isScene) return "Real raftudp servers, run by a script.";
   const day = clock.start === null ? "" : `${clock.day(0)} (UTC), `;
   const gaps = data.outages.filter(([lane]) => lane === null).map(([, from, to]) => to - from);
-  const total = gaps.length ? ` No leader for ${clock.duration(gaps.reduce((a, b) => a + b))} in total.` : "";
+  const bound = data.outages.some(([lane, , , isUpperBound]) => lane === null && isUpperBound) ? "up to " : "";
+  const total = gaps.length ? ` No leader for ${bound}${clock.duration(gaps.reduce((a, b) => a + b))} in total.` : "";
   return `${day}${clock.duration(chart.end)}, ${plural(data.servers.length, "server")}, ${plural(chart.events.length, "event")}.${total}`;
 }
 

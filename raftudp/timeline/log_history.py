@@ -1,0 +1,34 @@
+"""Joins the events of several logs into one history, with the pauses and crashes that they show."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from operator import attrgetter
+from typing import Final
+
+from raftudp.timeline.crashes import with_crashes
+from raftudp.timeline.events import Event
+
+PAUSE_US: Final = 1_000_000
+"""The shortest duration of `stood_still` that the timeline shows as a pause."""
+_TIME: Final = attrgetter("at_us")
+
+
+def history_of(logged: Iterable[Event]) -> list[Event]:
+    """Return the events in order of time. Lines that several logs have count once."""
+    events = sorted(dict.fromkeys(logged), key=_TIME)
+    return with_crashes(sorted(_with_pauses(events), key=_TIME))
+
+
+def _with_pauses(events: Iterable[Event]) -> Iterator[Event]:
+    latest_us: dict[str, int] = {}
+    for event in events:
+        server = event.server
+        if event.name == "stood_still" and event.duration_us >= PAUSE_US:
+            # A long iteration of the event loop counts as a pause too, and may have logged lines.
+            began_us = max(event.at_us - event.duration_us, latest_us.get(server, 0))
+            yield Event(began_us, server, "paused", f"{server} stands still.")
+            yield Event(event.at_us, server, "resumed", f"{server} continues.")
+
+        latest_us[server] = event.at_us
+        yield event

@@ -1,0 +1,127 @@
+"""The story of the logs of ordinary failures."""
+
+from __future__ import annotations
+
+import io
+
+import pytest
+
+from raftudp.timeline.events import Event
+from raftudp.timeline.lanes import spans
+from raftudp.timeline.log_files import read_log
+from raftudp.timeline.log_history import history_of
+from raftudp.timeline.story import story
+from tests.timeline.example_logs import events, line
+
+ELECTION = events(
+    "0 a started; 0 b started; 0 c started; 1 a become_leader 2; 1 b follow 2 a; 1 c follow 2 a"
+)
+C_IS_CUT_OFF = events(
+    "10 c pre_campaign 2; 11.7 a member_silent -1 c; 12 c pre_campaign 2; 16 c pre_campaign 2"
+)
+
+
+def stood_still(server: str, second: int, duration_ms: int) -> Event:
+    return Event(second * 1_000_000, server, "stood_still", "", duration_us=1_000 * duration_ms)
+
+
+def problems(*logged: Event) -> list[str]:
+    """The sentences about failures, returns, and times without a leader."""
+    history = history_of(logged)
+    sentences = story(history, history[-1].at_us).sentences
+    return [one.text for one in sentences if "term" not in one.text]
+
+
+def test_a_follower_that_is_cut_off_is_no_outage() -> None:
+    assert problems(*ELECTION, *C_IS_CUT_OFF) == ["c stopped answering the leader"]
+
+
+def test_logs_that_begin_after_the_election() -> None:
+    earlier = events("5 b path_lossy")
+    assert problems(*earlier, *C_IS_CUT_OFF) == ["c stopped answering the leader"]
+
+
+@pytest.mark.parametrize(
+    ("script", "expected"),
+    [
+        ("10 c pre_campaign 2; 11 c pre_campaign 2", []),
+        ("10 c pre_campaign 2; 11.7 a member_silent -1 c", ["c stopped answering the leader"]),
+    ],
+)
+def test_logs_that_end_early_blame_nobody(script: str, expected: list[str]) -> None:
+    assert problems(*ELECTION, *events(script)) == expected
+
+
+def test_a_follower_that_restarts_while_it_is_cut_off_blames_nobody() -> None:
+    restart = events("20 c stopped; 21 c started; 22 c pre_campaign 2; 30 c pre_campaign 2")
+    assert not [one for one in problems(*ELECTION, *C_IS_CUT_OFF, *restart) if "failed" in one]
+
+
+def test_a_campaign_blames_only_voters() -> None:
+    learner = Event(2_000_000, "b", "state", "", state="returning")
+    alone = events("10 c pre_campaign 2; 15 c pre_campaign 2")
+    assert problems(*ELECTION, learner, *alone) == [
+        "a failed",
+        "No leader for 5 s so far: a failed",
+    ]
+
+
+def test_a_leader_that_is_cut_off_and_returns() -> None:
+    replaced = events(
+        "10.3 b pre_campaign 2; 10.4 b become_leader 3; 10.4 c follow 3 b;"
+        "11.2 a quorum_unheard 2; 11.2 a step_down 2; 18 a follow 3 b"
+    )
+    assert problems(*ELECTION, *replaced) == ["No leader for 0.4 s: the others did not hear a"]
+
+
+def test_a_paused_leader_that_nobody_can_replace() -> None:
+    """The outage ends although there is no election."""
+    during = events("5 b stopped; 10.4 c pre_campaign 2; 18.1 c follow 2 a; 60 a commit 2")
+    logged = [*ELECTION, *during, stood_still("a", 18, 8_000)]
+
+    assert problems(*logged) == [
+        "b was stopped",
+        "a was paused",
+        "No leader for 8 s: a was paused, b was stopped",
+        "a resumed after 8 s",
+    ]
+    roles = [span.role for span in spans(history_of(logged), 60_000_000) if span.server == "a"]
+    assert roles == ["joining", "leader", "down", "leader"]
+
+
+def test_a_pause_of_all_servers() -> None:
+    paused = [stood_still(server, 18, 8_000) for server in "abc"]
+    assert "No leader for 8 s: a, b and c were paused" in problems(*ELECTION, *paused)
+
+
+def test_a_short_standstill_is_no_pause() -> None:
+    assert problems(*ELECTION, stood_still("a", 18, 999)) == []
+
+
+def test_the_duration_of_a_standstill_is_read() -> None:
+    text = line(5, server="a", event="stood_still", duration_ms=1_500)
+    (event,) = read_log(io.BytesIO(text.encode())).events
+    assert event.duration_us == 1_500_000
+
+
+def test_only_the_logs_of_the_present_containers() -> None:
+    """The leader and a follower have crashed."""
+    logged = events(
+        "0 c started; 1 c follow 2 a; 10 c pre_campaign 2;"
+        "23 a started; 23 b started; 24 c become_leader 3"
+    )
+    assert problems(*logged) == ["No leader for 14 s"]
+
+
+def test_a_crash_that_nobody_saw() -> None:
+    restart = events(
+        "25 a started; 25 b started; 25 c started; 25.5 b pre_campaign 2; 26 b become_leader 3;"
+        "26 a follow 3 b; 26 c follow 3 b; 40 b commit 3"
+    )
+    told = problems(*ELECTION, *restart)
+    assert "No leader for up to 25 s: a, b and c failed" in told
+    assert "a started again after up to 24 s" in told
+
+
+def test_logs_that_overlap() -> None:
+    assert problems(*ELECTION, *ELECTION, *events("9 a commit 2")) == []
