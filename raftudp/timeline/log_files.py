@@ -14,7 +14,6 @@ import re
 import zlib
 from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime
-from itertools import islice
 from typing import Any, BinaryIO, Final, NamedTuple
 
 from raftudp.common.sizes import size_text
@@ -40,8 +39,12 @@ _DEPTH_MAXIMUM: Final = 3
 _CONSOLE_LEVEL: Final = re.compile(
     r"(?:debug {4}|info {5}|warning {2}|error {4}|critical )(?:\x1b\[0m)?\] "
 )
-_ARRAY_START: Final = re.compile(r'\s*\[\s*\{\s*("|$)')
-"""Matches the start of a JSON array of objects, but no prefix such as `[pod/ss-0/raftudp]`."""
+_ARRAY_START: Final = b'[{"'
+"""The start of a JSON array of objects, without `_PADDING`. A prefix of a line, such as
+`[pod/ss-0/raftudp]`, begins differently.
+"""
+_PADDING: Final = b" \t\r\n\0\xef\xbb\xbf\xfe\xff"
+"""White space, the zero bytes of ASCII characters in UTF-16, and the bytes of byte-order marks."""
 _DECODER: Final = json.JSONDecoder()
 
 
@@ -99,6 +102,29 @@ class _WithoutHoles:
         return data if self._is_utf_16 or 0 not in data else re.sub(rb"\0+", b"\n", data)
 
 
+class _RefusingArray:
+    """A stream that raises TextError if it begins with a JSON array of objects.
+
+    It examines bytes and not lines, because the array can be one very long line without a line end.
+    """
+
+    def __init__(self, stream: Chunks) -> None:
+        self._stream = stream
+        self._start = b""
+
+    def read1(self, size: int = -1, /) -> bytes:
+        data = self._stream.read1(size)
+        if missing := len(_ARRAY_START) - len(self._start):
+            self._start += data.translate(None, _PADDING)[:missing]
+
+        if self._start == _ARRAY_START:
+            raise TextError(
+                "it is a JSON array, such as Grafana's download, but each event needs its own line."
+                " Decompress it if necessary, and convert it:\njq -c '.[]' FILE > lines.log"
+            )
+        return data
+
+
 def log_lines(file: BinaryIO, *, is_limited: bool = True) -> Iterator[str]:
     """Yield each non-empty line of a log, which may be compressed, as soon as it is read. Raises
     TextError, OSError, or one of the gzip exceptions in `DAMAGE`.
@@ -107,27 +133,13 @@ def log_lines(file: BinaryIO, *, is_limited: bool = True) -> Iterator[str]:
     try:
         is_compressed = buffered.peek(len(GZIP)).startswith(GZIP)
         stream = gzip.GzipFile(fileobj=buffered) if is_compressed else buffered
-        lines = read_lines(_WithoutHoles(_Limited(stream) if is_limited else stream))
-        texts = (line.text if isinstance(line, Undecodable) else line for line in lines)
-        yield from _refusing_array(filter(str.strip, texts))
+        chunks = _WithoutHoles(_Limited(stream) if is_limited else stream)
+        for line in read_lines(_RefusingArray(chunks)):
+            text = line.text if isinstance(line, Undecodable) else line
+            if text.strip():
+                yield text
     finally:
         buffered.detach()  # the caller closes the file
-
-
-def _refusing_array(lines: Iterator[str]) -> Iterator[str]:
-    """Yield the lines. Raises TextError if they begin with a JSON array of objects."""
-    first_lines = list(islice(lines, 1))
-    if "".join(first_lines).strip() == "[":  # an indented array has its first object below
-        first_lines += islice(lines, 1)
-
-    if _ARRAY_START.match("".join(first_lines)):
-        raise TextError(
-            "it is a JSON array, such as Grafana's download, but each event needs its own line."
-            " Decompress it if necessary, and convert it:\njq -c '.[]' FILE > lines.log"
-        )
-
-    yield from first_lines
-    yield from lines
 
 
 def read_log(file: BinaryIO) -> LogEvents:

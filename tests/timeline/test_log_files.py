@@ -10,6 +10,7 @@ from collections.abc import Callable
 import pytest
 
 from raftudp.errors import TextError
+from raftudp.limits import LINE_CHARACTERS_MAXIMUM
 from raftudp.timeline import log_files
 from raftudp.timeline.log_files import read_log
 
@@ -139,3 +140,11 @@ def test_a_json_array_is_refused(
 def test_other_lines_may_begin_with_a_bracket(lines: list[str]) -> None:
     log = io.BytesIO("\n".join(lines).encode())
     assert list(log_files.log_lines(log)) == lines
+
+
+def test_a_json_array_is_refused_before_its_line_ends() -> None:
+    """The line can be longer than the limit, and `logs --follow` would wait for its end."""
+    download = json.dumps([{"line": "x" * LINE_CHARACTERS_MAXIMUM}])
+
+    with pytest.raises(TextError, match="JSON array"):
+        read_log(io.BytesIO(download.encode()))
