@@ -1,7 +1,8 @@
 """Writes the log of a replica to standard output: one line for each event.
 
-Each line has a plain `message`. Lines contain names, IDs, terms, indexes and durations. They never
-contain keys of the store, values or secrets. `loggers.py` chooses the format and the output.
+Each line has a plain `message`. Lines contain names, IDs, terms, indexes and durations. They
+contain no keys of the store, values or secrets, unless an exception of a user's state machine
+quotes them. `loggers.py` chooses the format and the output.
 """
 
 from __future__ import annotations
