@@ -19,11 +19,11 @@ from tests.suites.kubernetes.release import WAIT, Release, needs_helm
 from tests.suites.manual import CodeBlock, block
 
 pytestmark = [pytest.mark.release, pytest.mark.timeout(1200)]
-RECOVER = "guides/operate/recover.md"
-WITH_HELM = block(RECOVER, "deploy/chart --namespace copy")
-WITHOUT_HELM = block(RECOVER, "deployCluster.sh --namespace copy")
-NEW_KEY = block(RECOVER, "generic raftudp-key --namespace copy")
-RESTORE = block(RECOVER, "kubectl exec --namespace copy")
+GUIDE = "guides/operate/copy.md"
+WITH_HELM = block(GUIDE, "deploy/chart --namespace copy")
+WITHOUT_HELM = block(GUIDE, "deployCluster.sh --namespace copy")
+NEW_KEY = block(GUIDE, "generic raftudp-key --namespace copy")
+RESTORE = block(GUIDE, "kubectl exec --namespace copy")
 COPIED_KINDS = "serviceaccount,role,rolebinding,configmap,service,networkpolicy,deploy,statefulset"
 """Those of an installation, except Secrets and volumes."""
 

@@ -112,7 +112,7 @@ def make_a_copy(original: Hosts, copy: Hosts) -> None:
     shutil.copy(original.first / "monday", copy.first)
 
     start_replicas(copy)
-    copy.follow(*blocks("guides/operate/recover.md", section="Copy to other machines"))
+    copy.follow(*blocks("guides/operate/copy.md", section="Copy to other machines"))
     copy.wait_until_ready()
     assert "red" in copy.follow("raftudp get colour --key-file application-key")
 
