@@ -55,6 +55,8 @@ class _End(NamedTuple):
 
     last: Event
     """The last log line of the process."""
+    first_us: int
+    """When the process started; `-_NEVER` if that was before its log begins."""
     term: int
     """The latest term that the process knew."""
     is_voter: bool
@@ -94,7 +96,8 @@ def _ends(own: Sequence[Event]) -> Iterator[_End]:
                 has_missed_leader = misses_leader(event)
 
         term = max(terms[begin - 1], 0)
-        last = _End(own[begin - 1], term, is_voter, has_missed_leader, _NEVER, NOTHING)
+        first_us = own[first - 1].at_us if first else -_NEVER
+        last = _End(own[begin - 1], first_us, term, is_voter, has_missed_leader, _NEVER, NOTHING)
         if begin == len(own):
             return last
         return last._replace(start_us=own[begin].at_us, next_term=follows[begin])
@@ -130,6 +133,8 @@ class _Leaders:
 
     def __init__(self, events: Sequence[Event]) -> None:
         self.elected_us: dict[int, int] = {}
+        self.report_terms: dict[Event, int] = {}
+        """The term in which a leader logged each `member_silent`, if its election is known."""
         self._seen_us: dict[int, list[int]] = defaultdict(list)
         """Maps each term to the times at which its leader logged an event, or any server logged
         `follow` in that term. A leader from before the logs has the term `NOTHING`.
@@ -142,6 +147,9 @@ class _Leaders:
                 self.elected_us[event.term] = event.at_us
             elif event.name in {*ROLES, *STARTING} and event.name != "paused":
                 leading.pop(event.server, None)
+
+            if event.name == "member_silent" and event.server in leading:
+                self.report_terms[event] = leading[event.server]
 
             if event.name == "follow":
                 self._seen_us[event.term].append(event.at_us)
@@ -175,10 +183,15 @@ def _first_campaigns(events: Sequence[Event]) -> Iterator[tuple[Event, bool]]:
     without_leader: set[str] = set()
     campaigning: set[str] = set()
     absent: set[str] = set()
+    resumed_us: dict[str, int] = {}
     for event in events:
         server = event.server
-        if event.name in {"member_silent", "member_stopping"}:
+        if event.name == "member_silent":
             absent.add(event.other)
+        elif event.name == "stopped":
+            absent.add(server)
+        elif event.name == "resumed":
+            resumed_us[server] = event.at_us
         elif event.name == "member_answers":
             absent.discard(event.other)
         elif event.name == "started":
@@ -189,8 +202,9 @@ def _first_campaigns(events: Sequence[Event]) -> Iterator[tuple[Event, bool]]:
                 servers.discard(server)
         elif event.name == "pre_campaign" and server not in campaigning:
             campaigning.add(server)
+            was_paused = event.at_us - resumed_us.get(server, -_NEVER) < _ANSWER_US
             if server not in absent:
-                yield event, server not in without_leader
+                yield event, server not in without_leader and not was_paused
 
 
 def _crash(end: _End, between: Sequence[Event], leaders: _Leaders) -> Event | None:
@@ -208,7 +222,10 @@ def _crash(end: _End, between: Sequence[Event], leaders: _Leaders) -> Event | No
             alive_us = event.at_us
             silent_us = []
         elif event.name == "member_silent" and event.other == server:
-            silent_us.append(event.at_us - SILENT_US)
+            # The report may be from a replaced leader, or about the server's previous process.
+            is_current = leaders.report_terms.get(event, end.term) >= end.term
+            if is_current and event.at_us - SILENT_US >= end.first_us:
+                silent_us.append(event.at_us - SILENT_US)
         elif end.is_voter and event.term >= end.term and event in leaders.unanswered:
             # There was no leader. A running voter would soon have followed a new one, or campaigned
             # too, and logged that.

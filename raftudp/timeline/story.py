@@ -109,6 +109,9 @@ def story(events: Sequence[Event], end_us: int) -> Story:
     leadership = _Leadership(found, servers, events)
 
     for event in events:
+        if event.name == "member_silent" and leadership.has_other_leader(event.server):
+            continue  # a leader that was cut off and replaced hears nobody
+
         servers.handle(event)
         leadership.handle(event)
         if event.name in _FACTS:
@@ -309,6 +312,9 @@ class _Leadership:
         if self._gap is not None:
             for server, failure in self._servers.failed:
                 self._gap.failures.setdefault(server, failure)
+
+    def has_other_leader(self, server: str) -> bool:
+        return self._leader not in {"", server}
 
     def _handle_leader(self, event: Event) -> None:
         if event.name in {"transfer", "transfer_ended"}:

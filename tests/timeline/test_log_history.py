@@ -52,9 +52,15 @@ def test_logs_that_end_early_blame_nobody(script: str, expected: list[str]) -> N
     assert problems(*ELECTION, *events(script)) == expected
 
 
-def test_a_follower_that_restarts_while_it_is_cut_off_blames_nobody() -> None:
+def test_a_follower_that_is_cut_off_after_a_planned_stop_blames_nobody() -> None:
     restart = events("20 c stopped; 21 c started; 22 c pre_campaign 2; 30 c pre_campaign 2")
-    assert not [one for one in problems(*ELECTION, *C_IS_CUT_OFF, *restart) if "failed" in one]
+    assert problems(*ELECTION, *restart) == ["c was stopped", "c started again after 1 s"]
+
+
+def test_a_follower_that_restarts_while_it_is_cut_off_blames_nobody() -> None:
+    restart = events("21 c started; 22 c pre_campaign 2; 30 c pre_campaign 2")
+    told = problems(*ELECTION, *C_IS_CUT_OFF, *restart)
+    assert [text for text in told if "failed" in text] == ["c failed"]
 
 
 def test_a_campaign_blames_only_voters() -> None:
@@ -72,6 +78,22 @@ def test_a_leader_that_is_cut_off_and_returns() -> None:
         "11.2 a quorum_unheard 2; 11.2 a step_down 2; 18 a follow 3 b"
     )
     assert problems(*ELECTION, *replaced) == ["No leader for 0.4 s: the others did not hear a"]
+
+
+def test_a_replaced_leader_blames_nobody() -> None:
+    replaced = events("10 b become_leader 3; 10 c follow 3 b; 12.1 a member_silent -1 c")
+    assert problems(*ELECTION, *replaced) == []
+
+
+def test_a_report_about_the_previous_process_blames_nobody() -> None:
+    restart = events("10 c stopped; 11 c started; 12 a member_silent -1 c")
+    assert problems(*ELECTION, *restart) == ["c was stopped", "c started again after 1 s"]
+
+
+def test_a_server_that_was_paused_has_not_seen_the_crash() -> None:
+    later = events("5 b stopped; 18.3 c pre_campaign 2; 21 c pre_campaign 2")
+    told = problems(*ELECTION, *later, stood_still("c", 18, 8_000))
+    assert any(text.startswith("No leader for up to 20 s so far") for text in told)
 
 
 def test_a_paused_leader_that_nobody_can_replace() -> None:
