@@ -3,28 +3,18 @@
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from raftudp.formats.wire.replica_states import NO_QUORUM, READY
 from raftudp.timeline.events import NOTHING, Event, finds_leader, misses_leader
 from raftudp.timeline.lanes import ROLES
+from raftudp.timeline.timing import timing_of
 
 STARTING: Final = {"incarnation", "recovered", "resume", "data_damaged", "data_mended"}
 """The names of the log events that replicas of earlier raftudp versions write before `started`.
 They belong to the new process, not to the one that ended before it.
 """
-SILENT_US: Final = 2_000_000
-"""The time for which a member has not answered when its leader logs `member_silent`. It is
-subtracted from that line's time to estimate when the member crashed.
-"""
-ELECTION_US: Final = 300_000
-"""The assumed time that a follower has been without a leader when it logs `pre_campaign`. It is
-subtracted from that line's time to estimate when another server crashed.
-"""
-_ANSWER_US: Final = 3_000_000
-"""The time after a campaign within which a running leader is heard, or logs `member_silent`."""
 _ENDED: Final = {"stopped", "crashed"}
 _NEVER: Final = 1 << 62
 
@@ -132,11 +122,12 @@ class _Leaders:
     """What the logs show about each term's leader: its election, and campaigns without it."""
 
     def __init__(self, events: Sequence[Event]) -> None:
+        self.timing = timing_of(events)
         self.elected_us: dict[int, int] = {}
         self.report_terms: dict[Event, int] = {}
         """The term in which a leader logged each `member_silent`, if its election is known."""
-        self._seen_us: dict[int, list[int]] = defaultdict(list)
-        """Maps each term to the times at which its leader logged an event, or any server logged
+        self._last_seen_us: dict[int, int] = {}
+        """Maps each term to the last time at which its leader logged an event, or any server logged
         `follow` in that term. A leader from before the logs has the term `NOTHING`.
         """
 
@@ -152,13 +143,13 @@ class _Leaders:
                 self.report_terms[event] = leading[event.server]
 
             if event.name == "follow":
-                self._seen_us[event.term].append(event.at_us)
+                self._last_seen_us[event.term] = event.at_us
             elif event.server in leading or event.name.startswith("member_"):
-                self._seen_us[leading.get(event.server, NOTHING)].append(event.at_us)
+                self._last_seen_us[leading.get(event.server, NOTHING)] = event.at_us
 
         self.unanswered: dict[Event, bool] = {
             campaign: has_followed
-            for campaign, has_followed in _first_campaigns(events)
+            for campaign, has_followed in _first_campaigns(events, self.timing.silent_us)
             if not self._may_be_answered(campaign, events[-1].at_us)
         }
         """The first campaigns that no leader answered. Each has whether its server had followed a
@@ -166,17 +157,14 @@ class _Leaders:
         """
 
     def _may_be_answered(self, campaign: Event, end_us: int) -> bool:
-        if end_us < campaign.at_us - ELECTION_US + SILENT_US:
+        if end_us < campaign.at_us - self.timing.election_us + self.timing.silent_us:
             return True  # the logs end before a leader would have noticed
 
-        for times_us in (self._seen_us[campaign.term], self._seen_us[NOTHING]):
-            place = bisect_left(times_us, campaign.at_us)
-            if place < len(times_us) and times_us[place] < campaign.at_us + _ANSWER_US:
-                return True
-        return False
+        terms = (campaign.term, NOTHING)
+        return any(self._last_seen_us.get(term, -_NEVER) >= campaign.at_us for term in terms)
 
 
-def _first_campaigns(events: Sequence[Event]) -> Iterator[tuple[Event, bool]]:
+def _first_campaigns(events: Sequence[Event], silent_us: int) -> Iterator[tuple[Event, bool]]:
     """Yield each campaign with which a server begins to miss a leader, and whether it had one until
     then. A server that its leader knows to be absent is left out, because it gets no answer anyway.
     """
@@ -202,7 +190,7 @@ def _first_campaigns(events: Sequence[Event]) -> Iterator[tuple[Event, bool]]:
                 servers.discard(server)
         elif event.name == "pre_campaign" and server not in campaigning:
             campaigning.add(server)
-            was_paused = event.at_us - resumed_us.get(server, -_NEVER) < _ANSWER_US
+            was_paused = event.at_us - resumed_us.get(server, -_NEVER) < silent_us
             if server not in absent:
                 yield event, server not in without_leader and not was_paused
 
@@ -211,26 +199,28 @@ def _crash(end: _End, between: Sequence[Event], leaders: _Leaders) -> Event | No
     """Estimate when a process crashed, from the logs of the other servers. Returns None if it may
     still run. `between` has their events from its last line to the server's next start.
     """
+    if end.has_missed_leader:
+        between = ()
+
     server = end.last.server
+    timing = leaders.timing
     alive_us = end.last.at_us
     silent_us: list[int] = []
     for event in between:
-        if end.has_missed_leader:
-            break
-
         if event.name == "member_answers" and event.other == server:
             alive_us = event.at_us
             silent_us = []
         elif event.name == "member_silent" and event.other == server:
             # The report may be from a replaced leader, or about the server's previous process.
             is_current = leaders.report_terms.get(event, end.term) >= end.term
-            if is_current and event.at_us - SILENT_US >= end.first_us:
-                silent_us.append(event.at_us - SILENT_US)
+            since_us = event.at_us - timing.silent_us
+            if is_current and since_us >= end.first_us:
+                silent_us.append(since_us)
         elif end.is_voter and event.term >= end.term and event in leaders.unanswered:
             # There was no leader. A running voter would soon have followed a new one, or campaigned
             # too, and logged that.
             if leaders.unanswered[event]:
-                silent_us.append(event.at_us - ELECTION_US)
+                silent_us.append(event.at_us - timing.election_us)
             elif not silent_us:
                 return _crashed(end, alive_us, is_earliest=True)
 
@@ -239,7 +229,7 @@ def _crash(end: _End, between: Sequence[Event], leaders: _Leaders) -> Event | No
     if end.start_us == _NEVER:
         return None
 
-    unnoticed_us = end.start_us - SILENT_US
+    unnoticed_us = end.start_us - timing.silent_us
     if leaders.elected_us.get(end.next_term, _NEVER) < unnoticed_us:
         alive_us = max(alive_us, unnoticed_us)  # or the leader would have logged that it was silent
     return _crashed(end, alive_us, is_earliest=True)

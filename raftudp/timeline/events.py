@@ -35,6 +35,8 @@ class Event(NamedTuple):
     is_warning: bool = False
     duration_us: int = 0
     """How long the process was paused before the event `stood_still`."""
+    election_timeouts_ms: tuple[int, int] | None = None
+    """The shortest and the longest election timeout, in the event `started`."""
     is_earliest: bool = False
     """Whether nobody saw the event, so that `at_us` is only its earliest possible time."""
 

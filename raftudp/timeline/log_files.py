@@ -45,6 +45,7 @@ _ARRAY_START: Final = b'[{"'
 """
 _PADDING: Final = b" \t\r\n\0\xef\xbb\xbf\xfe\xff"
 """White space, the zero bytes of ASCII characters in UTF-16, and the bytes of byte-order marks."""
+_TIMEOUTS: Final = re.compile(r"([0-9]{1,9})-([0-9]{1,9})")
 _DECODER: Final = json.JSONDecoder()
 
 
@@ -235,7 +236,13 @@ def _event(facts: Mapping[str, Any]) -> Event | None:
         _text(facts, "state"),
         facts.get("level") in WARNINGS,
         1_000 * max(0, _number(facts, "duration_ms")),
+        _election_timeouts_ms(facts),
     )
+
+
+def _election_timeouts_ms(facts: Mapping[str, Any]) -> tuple[int, int] | None:
+    found = _TIMEOUTS.fullmatch(_text(facts, "election_timeout_ms"))
+    return None if found is None else (int(found[1]), int(found[2]))
 
 
 def _text(facts: Mapping[str, Any], name: str) -> str:

@@ -9,9 +9,10 @@ from typing import Final, Literal, NamedTuple, TypeAlias
 
 from raftudp.common.sentences import listed
 from raftudp.formats.wire.replica_states import QUORUM_LOST, TOTAL_LOSS
-from raftudp.timeline.crashes import ELECTION_US, SILENT_US, STARTING
+from raftudp.timeline.crashes import STARTING
 from raftudp.timeline.events import OBSERVED, Event, finds_leader, misses_leader
 from raftudp.timeline.lanes import LEADER
+from raftudp.timeline.timing import SILENT_US, timing_of
 
 Severity: TypeAlias = Literal["good", "warning", "error"]
 
@@ -58,8 +59,6 @@ _LOSSES: Final[Mapping[str, str]] = {
     QUORUM_LOST: "Quorum lost: a majority of the members lost their data",
     TOTAL_LOSS: "Total loss: all servers lost their data",
 }
-QUORUM_UNHEARD_US: Final = 4 * ELECTION_US
-"""The time for which a leader has at least heard no majority when it logs `quorum_unheard`."""
 FIRST_ELECTION_US: Final = 2_000_000
 """The duration below which an expected period without a leader is not reported as an outage. Such a
 period is expected before the first election, during a handover of leadership, and at the shutdown
@@ -164,10 +163,11 @@ class _Servers:
     def handle(self, event: Event) -> None:
         server = event.other if event.name.startswith("member_") else event.server
         if event.name in FAILURES:
-            if event.name == "member_silent" and self._is_explained(server, event.at_us):
+            if event.name == "member_silent" and self._is_explained(event):
                 return
             self.failed.setdefault((server, event.name), event)
-            self._add(event, "warning", _failures_text([(server, event.name)]))
+            when = " at this time or later" if event.is_earliest else ""
+            self._add(event, "warning", _failures_text([(server, event.name)]) + when)
         elif event.name in _RETURNS:
             text, ended = _RETURNS[event.name]
             began = [
@@ -189,12 +189,14 @@ class _Servers:
         self._found.outages.append(outage)
         return outage
 
-    def _is_explained(self, server: str, at_us: int) -> bool:
-        """Whether a leader's report that `server` is silent needs no sentence, because the server
-        is known to have failed or has only just returned.
+    def _is_explained(self, report: Event) -> bool:
+        """Whether a leader's report that a member is silent needs no sentence, because the member
+        is known to have failed, or one of the two has only just returned.
         """
-        has_just_returned = at_us - self._returned_us.get(server, -SILENT_US) < SILENT_US
-        return has_just_returned or any(server == name for name, _ in self.failed)
+        for server in (report.other, report.server):
+            if report.at_us - self._returned_us.get(server, -SILENT_US) < SILENT_US:
+                return True
+        return any(report.other == name for name, _ in self.failed)
 
     def _add(self, event: Event, severity: Severity, text: str) -> None:
         self._found.sentences.append(Sentence(event.at_us, event.at_us, severity, text))
@@ -225,7 +227,7 @@ class _Contacts:
         elif misses_leader(event):
             self._with_leader.discard(event.server)
             self.missing_us.setdefault(event.server, event.at_us)
-        elif event.name in {"step_down", "update_term", "grant_vote"}:
+        elif event.name == "step_down":
             self._with_leader.discard(event.server)
         elif event.name in {"over", "started", *ENDS_PROCESS}:
             self._with_leader.discard(event.server)
@@ -264,6 +266,7 @@ class _Leadership:
     def __init__(self, found: Story, servers: _Servers, events: Sequence[Event]) -> None:
         self._found = found
         self._servers = servers
+        self._timing = timing_of(events)
         self._contacts = _Contacts(servers, events)
         self._names = {event.server for event in events}
         self._elected = {(e.server, e.term) for e in events if e.name == "become_leader"}
@@ -321,7 +324,7 @@ class _Leadership:
             self._successor = event.other if event.name == "transfer" else ""
         elif event.name == "quorum_unheard":
             self._reason = f"{event.server} did not hear a majority"
-            self._gap = self._gap or _Gap(event.at_us - QUORUM_UNHEARD_US)
+            self._gap = self._gap or _Gap(event.at_us - self._timing.quorum_us)
             self._begin_gap(event).needs_election = True
         elif event.name in {"step_down", "over", "started", *ENDS_PROCESS}:
             self._begin_gap(event).needs_election = True
@@ -332,6 +335,8 @@ class _Leadership:
         """There is no leader while a server hears none, and no running server leads or follows."""
         gap = self._gap
         if not self._contacts.has_leader():
+            if gap is None and self._leader and event.name == "pre_campaign":
+                self._gap = _Gap(event.at_us - self._timing.election_us)
             if self._contacts.missing_us:
                 self._begin_gap(event)
             return
@@ -339,7 +344,7 @@ class _Leadership:
         if gap is None or gap.needs_election or self._is_paused:
             return
         if gap.is_certain:
-            self._end_gap(event.at_us, "")
+            self._end_gap(event.at_us, "", has_election=False)
         elif not self._servers.has_failed(self._leader, _UNHEARD):
             # The leader is back. A campaign that its absence has caused may still replace it.
             if not self._contacts.is_missed_since(gap.from_us):
@@ -362,7 +367,7 @@ class _Leadership:
         gap = self._gap = self._gap or _Gap(event.at_us)
         if not gap.is_certain:
             # Until shortly before this event, the other servers must still have heard the leader.
-            gap.from_us = max(gap.from_us, event.at_us - SILENT_US)
+            gap.from_us = max(gap.from_us, event.at_us - self._timing.silent_us)
             gap.is_upper_bound = event.is_earliest
             gap.is_certain = True
         return gap
@@ -370,7 +375,7 @@ class _Leadership:
     def _new_leader(self, leader: str, event: Event) -> None:
         if self._gap is None and self._leader and leader in self._contacts.missing_us:
             # A majority had stopped hearing a leader whose failure no event shows.
-            self._gap = _Gap(self._contacts.missing_us[leader] - ELECTION_US)
+            self._gap = _Gap(self._contacts.missing_us[leader] - self._timing.election_us)
             self._reason = f"the others did not hear {self._leader}"
         if self._gap is not None:
             self._begin_gap(event)
@@ -388,7 +393,7 @@ class _Leadership:
             text = f"{leader} leads term {event.term}"
 
         if not is_handover:
-            self._end_gap(event.at_us, "")
+            self._end_gap(event.at_us, "", has_election=True)
         self._found.sentences.append(Sentence(event.at_us, event.at_us, "good", text))
 
         self._leader = leader
@@ -396,13 +401,20 @@ class _Leadership:
         self._gap = None
         self._successor = self._reason = self._loss = ""
 
-    def _end_gap(self, to_us: int, suffix: str) -> None:
+    def _end_gap(self, to_us: int, suffix: str, *, has_election: bool) -> None:
         gap = self._gap
         self._gap = None
         if gap is None or (not self._leader and to_us - gap.from_us < FIRST_ELECTION_US):
             return
 
         outage = Outage(None, gap.from_us, to_us, gap.is_upper_bound)
+        lacks_log = self._leader and self._leader not in self._names
+        if lacks_log and not (has_election or gap.needs_election):
+            # The servers whose logs we have may only have been cut off.
+            text = f"{self._leader} was not heard for {outage.duration}{suffix}. Its log is missing"
+            self._found.sentences.append(Sentence(gap.from_us, to_us, "warning", text))
+            return
+
         text = f"No leader for {outage.duration}{suffix}"
         if reason := _failures_text(gap.failures.items()) or self._reason:
             text += f": {reason}"
@@ -425,4 +437,4 @@ class _Leadership:
 
         is_shut_down = all((name, "stopped") in self._servers.failed for name in self._names)
         if not is_shut_down or end_us - gap.from_us >= FIRST_ELECTION_US:
-            self._end_gap(end_us, "" if is_shut_down else " so far")
+            self._end_gap(end_us, "" if is_shut_down else " so far", has_election=False)

@@ -60,7 +60,7 @@ def test_a_follower_that_is_cut_off_after_a_planned_stop_blames_nobody() -> None
 def test_a_follower_that_restarts_while_it_is_cut_off_blames_nobody() -> None:
     restart = events("21 c started; 22 c pre_campaign 2; 30 c pre_campaign 2")
     told = problems(*ELECTION, *C_IS_CUT_OFF, *restart)
-    assert [text for text in told if "failed" in text] == ["c failed"]
+    assert [text for text in told if "failed" in text] == ["c failed at this time or later"]
 
 
 def test_a_campaign_blames_only_voters() -> None:
@@ -111,6 +111,13 @@ def test_a_paused_leader_that_nobody_can_replace() -> None:
     assert roles == ["joining", "leader", "down", "leader"]
 
 
+def test_a_paused_leader_has_one_outage() -> None:
+    """A line of a server that still seems to follow does not end it."""
+    logged = [*ELECTION, *events("15 c path_lossy; 18 a member_silent -1 b")]
+    told = problems(stood_still("a", 18, 8_000), *logged, *events("18.1 a member_answers -1 b"))
+    assert told == ["a was paused", "No leader for 8 s: a was paused", "a resumed after 8 s"]
+
+
 def test_a_pause_of_all_servers() -> None:
     paused = [stood_still(server, 18, 8_000) for server in "abc"]
     assert "No leader for 8 s: a, b and c were paused" in problems(*ELECTION, *paused)
@@ -135,6 +142,20 @@ def test_only_the_logs_of_the_present_containers() -> None:
     assert problems(*logged) == ["No leader for 14 s"]
 
 
+def test_the_log_of_one_follower_proves_no_outage() -> None:
+    logged = events("0 c started; 1 c follow 2 a; 10 c pre_campaign 2; 28 c follow 2 a")
+    assert problems(*logged) == ["a was not heard for 18 s. Its log is missing"]
+
+
+@pytest.mark.parametrize("then", ["20 c pre_campaign 2", "21 c follow 2 a; 60 c commit 2"])
+def test_a_leader_with_long_timeouts_reports_later(then: str) -> None:
+    text = line(0, server="a", event="started", election_timeout_ms="3000-6000")
+    (started,) = read_log(io.BytesIO(text.encode())).events
+
+    logged = events(f"14 c pre_campaign 2; {then}")
+    assert problems(started._replace(at_us=0), *ELECTION[1:], *logged) == []
+
+
 def test_a_crash_that_nobody_saw() -> None:
     restart = events(
         "25 a started; 25 b started; 25 c started; 25.5 b pre_campaign 2; 26 b become_leader 3;"
@@ -142,6 +163,7 @@ def test_a_crash_that_nobody_saw() -> None:
     )
     told = problems(*ELECTION, *restart)
     assert "No leader for up to 25 s: a, b and c failed" in told
+    assert "a failed at this time or later" in told
     assert "a started again after up to 24 s" in told
 
 

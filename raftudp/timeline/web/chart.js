@@ -210,23 +210,25 @@ class Chart {
 
   /** Even the shortest outage is wide enough to be seen. The longest ones get their labels first. */
   #drawOutages() {
-    const labels = [], width = 70;
-    for (const [lane, from, to] of [...this.data.outages].sort((a, b) => (b[2] - b[1]) - (a[2] - a[1]))) {
+    const labels = [];
+    for (const [lane, from, to, isUpperBound] of [...this.data.outages].sort((a, b) => (b[2] - b[1]) - (a[2] - a[1]))) {
       const extent = this.#extent(from, to, 4);
       if (!extent) continue;
+      const pale = isUpperBound ? " uncertain" : "";
       if (lane !== null) {
         if (this.clock.isSteps) continue;
-        this.#add("rect", { class: "outage warning", ...extent, y: this.#top(lane), height: this.laneHeight });
+        this.#add("rect", { class: `outage warning${pale}`, ...extent, y: this.#top(lane), height: this.laneHeight });
         continue;
       }
-      if (!this.clock.isSteps) this.#add("rect", { class: "outage error", ...extent, y: AXIS, height: this.height });
+      if (!this.clock.isSteps) this.#add("rect", { class: `outage error${pale}`, ...extent, y: AXIS, height: this.height });
       const flag = this.#add("g", { class: "flag" }, svg("rect", { ...extent, y: AXIS - 2, height: 3 }));
       if (!this.clock.isSteps) flag.activate = () => this.focus(from, to);
+      const [label, width] = isUpperBound ? ["No leader at some time", 146] : ["No leader", 70];
       const x = Math.min(Math.max(extent.x + (extent.width - width) / 2, 0), this.width - width);
-      if (labels.some((other) => Math.abs(other - x) < width + 2)) continue;
-      labels.push(x);
+      if (labels.some(([left, right]) => x < right + 2 && left < x + width + 2)) continue;
+      labels.push([x, x + width]);
       flag.append(svg("rect", { x, width, y: AXIS - 17, height: 18, rx: 4 }),
-        svg("text", { x: x + width / 2, y: AXIS - 4, "text-anchor": "middle" }, "No leader"));
+        svg("text", { x: x + width / 2, y: AXIS - 4, "text-anchor": "middle" }, label));
     }
   }
 

@@ -66,8 +66,9 @@ function drawOverview() {
       ...box(from, to, 0.6), y: 4 + lane * height, height: Math.max(height - 1, 1),
     }));
   }
-  for (const [lane, from, to] of data.outages) {
-    if (lane === null) overview.append(svg("rect", { fill: "var(--error)", ...box(from, to, 2), y: 4, height: 25 }));
+  for (const [lane, from, to, isUpperBound] of data.outages) {
+    const opacity = isUpperBound ? 0.3 : 1;
+    if (lane === null) overview.append(svg("rect", { fill: "var(--error)", opacity, ...box(from, to, 2), y: 4, height: 25 }));
   }
   overview.append(svg("rect", { class: "window", ...box(chart.from, chart.to, 3), y: 1.5, height: 31, rx: 3 }));
 }
