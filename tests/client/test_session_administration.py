@@ -79,7 +79,11 @@ def test_a_request_goes_to_the_leader(operation: Administer) -> None:
     [
         (admin_calls.transfer(None), RefusalReason.NO_TARGET, "can become the leader"),
         (REMOVE, RefusalReason.UNSAFE, "caught up"),
-        (Administer("host-0:6000", RecoverEpoch(RECOVERED)), RefusalReason.UNSAFE, "erase its data"),
+        (
+            Administer("host-0:6000", RecoverEpoch(RECOVERED)),
+            RefusalReason.UNSAFE,
+            "erase its data",
+        ),
     ],
 )
 def test_a_refused_request_is_not_done(
