@@ -9,7 +9,6 @@ from typing import Final, NamedTuple
 from raftudp.formats.wire.replica_states import NO_QUORUM, READY
 from raftudp.timeline.events import NOTHING, Event, finds_leader, misses_leader
 from raftudp.timeline.lanes import ROLES
-from raftudp.timeline.timing import timing_of
 
 STARTING: Final = {"incarnation", "recovered", "resume", "data_damaged", "data_mended"}
 """The names of the log events that replicas of earlier raftudp versions write before `started`.
@@ -122,7 +121,6 @@ class _Leaders:
     """What the logs show about each term's leader: its election, and campaigns without it."""
 
     def __init__(self, events: Sequence[Event]) -> None:
-        self.timing = timing_of(events)
         self.elected_us: dict[int, int] = {}
         self.report_terms: dict[Event, int] = {}
         """The term in which a leader logged each `member_silent`, if its election is known."""
@@ -149,7 +147,7 @@ class _Leaders:
 
         self.unanswered: dict[Event, bool] = {
             campaign: has_followed
-            for campaign, has_followed in _first_campaigns(events, self.timing.silent_us)
+            for campaign, has_followed in _first_campaigns(events)
             if not self._may_be_answered(campaign, events[-1].at_us)
         }
         """The first campaigns that no leader answered. Each has whether its server had followed a
@@ -157,14 +155,14 @@ class _Leaders:
         """
 
     def _may_be_answered(self, campaign: Event, end_us: int) -> bool:
-        if end_us < campaign.at_us - self.timing.election_us + self.timing.silent_us:
+        if end_us < campaign.at_us - campaign.timing.election_us + campaign.timing.silent_us:
             return True  # the logs end before a leader would have noticed
 
         terms = (campaign.term, NOTHING)
         return any(self._last_seen_us.get(term, -_NEVER) >= campaign.at_us for term in terms)
 
 
-def _first_campaigns(events: Sequence[Event], silent_us: int) -> Iterator[tuple[Event, bool]]:
+def _first_campaigns(events: Sequence[Event]) -> Iterator[tuple[Event, bool]]:
     """Yield each campaign with which a server begins to miss a leader, and whether it had one until
     then. A server that its leader knows to be absent is left out, because it gets no answer anyway.
     """
@@ -190,7 +188,8 @@ def _first_campaigns(events: Sequence[Event], silent_us: int) -> Iterator[tuple[
                 servers.discard(server)
         elif event.name == "pre_campaign" and server not in campaigning:
             campaigning.add(server)
-            was_paused = event.at_us - resumed_us.get(server, -_NEVER) < silent_us
+            # A server that was paused can't tell when its leader fell silent.
+            was_paused = event.at_us - resumed_us.get(server, -_NEVER) < event.timing.silent_us
             if server not in absent:
                 yield event, server not in without_leader and not was_paused
 
@@ -203,7 +202,6 @@ def _crash(end: _End, between: Sequence[Event], leaders: _Leaders) -> Event | No
         between = ()
 
     server = end.last.server
-    timing = leaders.timing
     alive_us = end.last.at_us
     silent_us: list[int] = []
     for event in between:
@@ -213,14 +211,14 @@ def _crash(end: _End, between: Sequence[Event], leaders: _Leaders) -> Event | No
         elif event.name == "member_silent" and event.other == server:
             # The report may be from a replaced leader, or about the server's previous process.
             is_current = leaders.report_terms.get(event, end.term) >= end.term
-            since_us = event.at_us - timing.silent_us
+            since_us = event.at_us - event.timing.silent_us
             if is_current and since_us >= end.first_us:
                 silent_us.append(since_us)
         elif end.is_voter and event.term >= end.term and event in leaders.unanswered:
             # There was no leader. A running voter would soon have followed a new one, or campaigned
             # too, and logged that.
             if leaders.unanswered[event]:
-                silent_us.append(event.at_us - timing.election_us)
+                silent_us.append(event.at_us - event.timing.election_us)
             elif not silent_us:
                 return _crashed(end, alive_us, is_earliest=True)
 
@@ -229,7 +227,7 @@ def _crash(end: _End, between: Sequence[Event], leaders: _Leaders) -> Event | No
     if end.start_us == _NEVER:
         return None
 
-    unnoticed_us = end.start_us - timing.silent_us
+    unnoticed_us = end.start_us - end.last.timing.silent_us
     if leaders.elected_us.get(end.next_term, _NEVER) < unnoticed_us:
         alive_us = max(alive_us, unnoticed_us)  # or the leader would have logged that it was silent
     return _crashed(end, alive_us, is_earliest=True)

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from raftudp.formats.wire.replica_states import NO_QUORUM, READY
+from raftudp.timeline.timing import Timing
 
 NOTHING: Final = -1
 """The value of `Event.term` or `Event.log_index` for an event that has no term or log index."""
@@ -35,8 +36,8 @@ class Event(NamedTuple):
     is_warning: bool = False
     duration_us: int = 0
     """How long the process was paused before the event `stood_still`."""
-    election_timeouts_ms: tuple[int, int] | None = None
-    """The shortest and the longest election timeout, in the event `started`."""
+    timing: Timing = Timing()
+    """How long the server waits before it logs a fault."""
     is_earliest: bool = False
     """Whether nobody saw the event, so that `at_us` is only its earliest possible time."""
 

@@ -22,6 +22,7 @@ from raftudp.errors import TextError
 from raftudp.limits import LOG_BYTES_MAXIMUM
 from raftudp.server.runtime.log.text_lines import TEXT_LINE, WARNINGS
 from raftudp.timeline.events import NOTHING, Event
+from raftudp.timeline.timing import Timing
 
 UNUSED: Final = {"audit", "client_request", "path_measured", "segmentation_offload_refused"}
 """The names of the log events that a timeline ignores, because they say nothing about the cluster's
@@ -236,13 +237,18 @@ def _event(facts: Mapping[str, Any]) -> Event | None:
         _text(facts, "state"),
         facts.get("level") in WARNINGS,
         1_000 * max(0, _number(facts, "duration_ms")),
-        _election_timeouts_ms(facts),
+        _timing(facts),
     )
 
 
-def _election_timeouts_ms(facts: Mapping[str, Any]) -> tuple[int, int] | None:
+def _timing(facts: Mapping[str, Any]) -> Timing:
+    """The times for the election timeouts in a line. Only `started` has them."""
     found = _TIMEOUTS.fullmatch(_text(facts, "election_timeout_ms"))
-    return None if found is None else (int(found[1]), int(found[2]))
+    if found is None:
+        return Timing()
+
+    shortest_ms, longest_ms = map(int, found.groups())
+    return Timing(election_us=1_000 * shortest_ms, quorum_us=2_000 * longest_ms)
 
 
 def _text(facts: Mapping[str, Any], name: str) -> str:

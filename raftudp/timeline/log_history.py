@@ -8,6 +8,7 @@ from typing import Final
 
 from raftudp.timeline.crashes import with_crashes
 from raftudp.timeline.events import Event
+from raftudp.timeline.timing import Timing
 
 PAUSE_US: Final = 1_000_000
 """The shortest duration of `stood_still` that the timeline shows as a pause."""
@@ -17,7 +18,17 @@ _TIME: Final = attrgetter("at_us")
 def history_of(logged: Iterable[Event]) -> list[Event]:
     """Return the events in order of time. Lines that several logs have count once."""
     events = sorted(dict.fromkeys(logged), key=_TIME)
-    return with_crashes(sorted(_with_pauses(events), key=_TIME))
+    events = sorted(_with_pauses(_with_timing(events)), key=_TIME)
+    return with_crashes(events)
+
+
+def _with_timing(events: Iterable[Event]) -> Iterator[Event]:
+    """Give each event the timing of its server's latest `started`."""
+    timings: dict[str, Timing] = {}
+    for event in events:
+        if event.name == "started":
+            timings[event.server] = event.timing
+        yield event._replace(timing=timings.get(event.server, event.timing))
 
 
 def _with_pauses(events: Iterable[Event]) -> Iterator[Event]:

@@ -12,7 +12,7 @@ from raftudp.formats.wire.replica_states import QUORUM_LOST, TOTAL_LOSS
 from raftudp.timeline.crashes import STARTING
 from raftudp.timeline.events import OBSERVED, Event, finds_leader, misses_leader
 from raftudp.timeline.lanes import LEADER
-from raftudp.timeline.timing import SILENT_US, timing_of
+from raftudp.timeline.timing import SILENT_US
 
 Severity: TypeAlias = Literal["good", "warning", "error"]
 
@@ -163,7 +163,7 @@ class _Servers:
     def handle(self, event: Event) -> None:
         server = event.other if event.name.startswith("member_") else event.server
         if event.name in FAILURES:
-            if event.name == "member_silent" and self._is_explained(event):
+            if event.name == "member_silent" and self._is_explained(server, event.at_us):
                 return
             self.failed.setdefault((server, event.name), event)
             when = " at this time or later" if event.is_earliest else ""
@@ -189,14 +189,12 @@ class _Servers:
         self._found.outages.append(outage)
         return outage
 
-    def _is_explained(self, report: Event) -> bool:
-        """Whether a leader's report that a member is silent needs no sentence, because the member
-        is known to have failed, or one of the two has only just returned.
+    def _is_explained(self, server: str, at_us: int) -> bool:
+        """Whether a leader's report that `server` is silent needs no sentence, because the server
+        is known to have failed or has only just returned.
         """
-        for server in (report.other, report.server):
-            if report.at_us - self._returned_us.get(server, -SILENT_US) < SILENT_US:
-                return True
-        return any(report.other == name for name, _ in self.failed)
+        has_just_returned = at_us - self._returned_us.get(server, -SILENT_US) < SILENT_US
+        return has_just_returned or any(server == name for name, _ in self.failed)
 
     def _add(self, event: Event, severity: Severity, text: str) -> None:
         self._found.sentences.append(Sentence(event.at_us, event.at_us, severity, text))
@@ -266,7 +264,6 @@ class _Leadership:
     def __init__(self, found: Story, servers: _Servers, events: Sequence[Event]) -> None:
         self._found = found
         self._servers = servers
-        self._timing = timing_of(events)
         self._contacts = _Contacts(servers, events)
         self._names = {event.server for event in events}
         self._elected = {(e.server, e.term) for e in events if e.name == "become_leader"}
@@ -324,7 +321,7 @@ class _Leadership:
             self._successor = event.other if event.name == "transfer" else ""
         elif event.name == "quorum_unheard":
             self._reason = f"{event.server} did not hear a majority"
-            self._gap = self._gap or _Gap(event.at_us - self._timing.quorum_us)
+            self._gap = self._gap or _Gap(event.at_us - event.timing.quorum_us)
             self._begin_gap(event).needs_election = True
         elif event.name in {"step_down", "over", "started", *ENDS_PROCESS}:
             self._begin_gap(event).needs_election = True
@@ -336,7 +333,7 @@ class _Leadership:
         gap = self._gap
         if not self._contacts.has_leader():
             if gap is None and self._leader and event.name == "pre_campaign":
-                self._gap = _Gap(event.at_us - self._timing.election_us)
+                self._gap = _Gap(event.at_us - event.timing.election_us)
             if self._contacts.missing_us:
                 self._begin_gap(event)
             return
@@ -367,7 +364,7 @@ class _Leadership:
         gap = self._gap = self._gap or _Gap(event.at_us)
         if not gap.is_certain:
             # Until shortly before this event, the other servers must still have heard the leader.
-            gap.from_us = max(gap.from_us, event.at_us - self._timing.silent_us)
+            gap.from_us = max(gap.from_us, event.at_us - event.timing.silent_us)
             gap.is_upper_bound = event.is_earliest
             gap.is_certain = True
         return gap
@@ -375,7 +372,7 @@ class _Leadership:
     def _new_leader(self, leader: str, event: Event) -> None:
         if self._gap is None and self._leader and leader in self._contacts.missing_us:
             # A majority had stopped hearing a leader whose failure no event shows.
-            self._gap = _Gap(self._contacts.missing_us[leader] - self._timing.election_us)
+            self._gap = _Gap(self._contacts.missing_us[leader] - event.timing.election_us)
             self._reason = f"the others did not hear {self._leader}"
         if self._gap is not None:
             self._begin_gap(event)
@@ -393,7 +390,7 @@ class _Leadership:
             text = f"{leader} leads term {event.term}"
 
         if not is_handover:
-            self._end_gap(event.at_us, "", has_election=True)
+            self._end_gap(event.at_us, "", has_election=event.name == "become_leader")
         self._found.sentences.append(Sentence(event.at_us, event.at_us, "good", text))
 
         self._leader = leader

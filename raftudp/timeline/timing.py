@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import Final, NamedTuple
-
-from raftudp.timeline.events import Event
 
 SILENT_US: Final = 2_000_000
 """The shortest time for which a member has not answered when its leader logs `member_silent`."""
 
 
 class Timing(NamedTuple):
-    """The times to subtract from that of a log line, to estimate when a fault began."""
+    """The times to subtract from that of a log line, to estimate when a fault began. The defaults
+    are those of the default election timeouts.
+    """
 
     election_us: int = 300_000
     """The time for which a follower has at least heard no leader when it logs `pre_campaign`."""
@@ -23,12 +22,3 @@ class Timing(NamedTuple):
     def silent_us(self) -> int:
         """The time for which a member has not answered when its leader logs `member_silent`."""
         return max(SILENT_US, self.quorum_us)
-
-
-def timing_of(events: Sequence[Event]) -> Timing:
-    """The times for the election timeouts of the latest `started`, or else for the default ones."""
-    for event in reversed(events):
-        if event.election_timeouts_ms is not None:
-            shortest_ms, longest_ms = event.election_timeouts_ms
-            return Timing(1_000 * shortest_ms, 2_000 * longest_ms)
-    return Timing()

@@ -25,6 +25,12 @@ def stood_still(server: str, second: int, duration_ms: int) -> Event:
     return Event(second * 1_000_000, server, "stood_still", "", duration_us=1_000 * duration_ms)
 
 
+def slow_start(server: str, second: int) -> Event:
+    text = line(0, server=server, event="started", election_timeout_ms="3000-6000")
+    (started,) = read_log(io.BytesIO(text.encode())).events
+    return started._replace(at_us=second * 1_000_000)
+
+
 def problems(*logged: Event) -> list[str]:
     """The sentences about failures, returns, and times without a leader."""
     history = history_of(logged)
@@ -113,8 +119,7 @@ def test_a_paused_leader_that_nobody_can_replace() -> None:
 
 def test_a_paused_leader_has_one_outage() -> None:
     """A line of a server that still seems to follow does not end it."""
-    logged = [*ELECTION, *events("15 c path_lossy; 18 a member_silent -1 b")]
-    told = problems(stood_still("a", 18, 8_000), *logged, *events("18.1 a member_answers -1 b"))
+    told = problems(*ELECTION, *events("15 c path_lossy"), stood_still("a", 18, 8_000))
     assert told == ["a was paused", "No leader for 8 s: a was paused", "a resumed after 8 s"]
 
 
@@ -142,18 +147,23 @@ def test_only_the_logs_of_the_present_containers() -> None:
     assert problems(*logged) == ["No leader for 14 s"]
 
 
-def test_the_log_of_one_follower_proves_no_outage() -> None:
-    logged = events("0 c started; 1 c follow 2 a; 10 c pre_campaign 2; 28 c follow 2 a")
+@pytest.mark.parametrize("leader", ["2 a", "3 b"])
+def test_the_log_of_one_follower_proves_no_outage(leader: str) -> None:
+    logged = events(f"0 c started; 1 c follow 2 a; 10 c pre_campaign 2; 28 c follow {leader}")
     assert problems(*logged) == ["a was not heard for 18 s. Its log is missing"]
 
 
 @pytest.mark.parametrize("then", ["20 c pre_campaign 2", "21 c follow 2 a; 60 c commit 2"])
 def test_a_leader_with_long_timeouts_reports_later(then: str) -> None:
-    text = line(0, server="a", event="started", election_timeout_ms="3000-6000")
-    (started,) = read_log(io.BytesIO(text.encode())).events
-
     logged = events(f"14 c pre_campaign 2; {then}")
-    assert problems(started._replace(at_us=0), *ELECTION[1:], *logged) == []
+    assert problems(*ELECTION[:2], slow_start("c", 0), *ELECTION[3:], *logged) == []
+
+
+def test_longer_timeouts_do_not_change_earlier_outages() -> None:
+    logged = events(
+        "10.3 b pre_campaign 2; 10.4 b become_leader 3; 10.4 c follow 3 b; 99 c stopped"
+    )
+    assert "No leader for 0.4 s: a failed" in problems(*ELECTION, *logged, slow_start("c", 100))
 
 
 def test_a_crash_that_nobody_saw() -> None:
