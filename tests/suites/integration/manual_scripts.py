@@ -8,7 +8,7 @@ from tests.suites.manual import GUIDES, CodeBlock, block, blocks
 
 OTHER_PAGES = re.compile(
     "tutorials/|hosts/|kubernetes|etcd/(move|patroni)|secure/cluster-key"
-    "|operate/(create-cluster|members|recover)"
+    "|operate/(copy|create-cluster|members|recover)"
 )
 OTHER_SECTIONS = {"On Kubernetes", "With systemd", "Off-site backups"}
 OTHER_PROGRAMS = re.compile(
