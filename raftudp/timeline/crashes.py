@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 from raftudp.formats.wire.replica_states import NO_QUORUM, READY
 from raftudp.timeline.events import NOTHING, Event, finds_leader, misses_leader
 from raftudp.timeline.lanes import ROLES
+from raftudp.timeline.timing import Timing
 
 STARTING: Final = {"incarnation", "recovered", "resume", "data_damaged", "data_mended"}
 """The names of the log events that replicas of earlier raftudp versions write before `started`.
@@ -122,6 +123,8 @@ class _Leaders:
 
     def __init__(self, events: Sequence[Event]) -> None:
         self.elected_us: dict[int, int] = {}
+        self._timings: dict[int, Timing] = {}
+        """The timing of each term's leader, if its election is known."""
         self.report_terms: dict[Event, int] = {}
         """The term in which a leader logged each `member_silent`, if its election is known."""
         self._last_seen_us: dict[int, int] = {}
@@ -134,6 +137,7 @@ class _Leaders:
             if event.name == "become_leader":
                 leading[event.server] = event.term
                 self.elected_us[event.term] = event.at_us
+                self._timings[event.term] = event.timing
             elif event.name in {*ROLES, *STARTING} and event.name != "paused":
                 leading.pop(event.server, None)
 
@@ -145,31 +149,35 @@ class _Leaders:
             elif event.server in leading or event.name.startswith("member_"):
                 self._last_seen_us[leading.get(event.server, NOTHING)] = event.at_us
 
-        self.unanswered: dict[Event, bool] = {
-            campaign: has_followed
-            for campaign, has_followed in _first_campaigns(events)
+        self.unanswered: dict[Event, int | None] = {
+            campaign: since_us
+            for campaign, since_us in _first_campaigns(events)
             if not self._may_be_answered(campaign, events[-1].at_us)
         }
-        """The first campaigns that no leader answered. Each has whether its server had followed a
-        leader until then, so that it shows when that leader fell silent.
+        """The first campaigns that no leader answered. Each has the time at which the others fell
+        silent for its server, or None if that server can't tell.
         """
 
     def _may_be_answered(self, campaign: Event, end_us: int) -> bool:
-        if end_us < campaign.at_us - campaign.timing.election_us + campaign.timing.silent_us:
+        heard_us = campaign.at_us - campaign.timing.election_us
+        leader = self._timings.get(campaign.term, campaign.timing)
+        if end_us < heard_us + leader.silent_us:
             return True  # the logs end before a leader would have noticed
 
         terms = (campaign.term, NOTHING)
         return any(self._last_seen_us.get(term, -_NEVER) >= campaign.at_us for term in terms)
 
 
-def _first_campaigns(events: Sequence[Event]) -> Iterator[tuple[Event, bool]]:
-    """Yield each campaign with which a server begins to miss a leader, and whether it had one until
-    then. A server that its leader knows to be absent is left out, because it gets no answer anyway.
+def _first_campaigns(events: Sequence[Event]) -> Iterator[tuple[Event, int | None]]:
+    """Yield each campaign with which a server begins to miss a leader, and when the others fell
+    silent, if it can tell. A server that its leader knows to be absent is left out, because it gets
+    no answer anyway.
     """
     without_leader: set[str] = set()
     campaigning: set[str] = set()
     absent: set[str] = set()
     resumed_us: dict[str, int] = {}
+    majority_heard_us: dict[str, int] = {}
     for event in events:
         server = event.server
         if event.name == "member_silent":
@@ -178,20 +186,25 @@ def _first_campaigns(events: Sequence[Event]) -> Iterator[tuple[Event, bool]]:
             absent.add(server)
         elif event.name == "resumed":
             resumed_us[server] = event.at_us
+        elif event.name == "quorum_unheard":
+            majority_heard_us[server] = event.at_us - event.timing.quorum_us
         elif event.name == "member_answers":
             absent.discard(event.other)
         elif event.name == "started":
             without_leader.add(server)
             campaigning.discard(server)
         elif finds_leader(event):
+            majority_heard_us.pop(server, None)
             for servers in (without_leader, campaigning, absent):
                 servers.discard(server)
         elif event.name == "pre_campaign" and server not in campaigning:
             campaigning.add(server)
             # A server that was paused can't tell when its leader fell silent.
             was_paused = event.at_us - resumed_us.get(server, -_NEVER) < event.timing.silent_us
+            can_tell = server not in without_leader and not was_paused
+            heard_us = majority_heard_us.get(server, event.at_us - event.timing.election_us)
             if server not in absent:
-                yield event, server not in without_leader and not was_paused
+                yield event, heard_us if can_tell else None
 
 
 def _crash(end: _End, between: Sequence[Event], leaders: _Leaders) -> Event | None:
@@ -217,8 +230,9 @@ def _crash(end: _End, between: Sequence[Event], leaders: _Leaders) -> Event | No
         elif end.is_voter and event.term >= end.term and event in leaders.unanswered:
             # There was no leader. A running voter would soon have followed a new one, or campaigned
             # too, and logged that.
-            if leaders.unanswered[event]:
-                silent_us.append(event.at_us - event.timing.election_us)
+            heard_us = leaders.unanswered[event]
+            if heard_us is not None:
+                silent_us.append(heard_us)
             elif not silent_us:
                 return _crashed(end, alive_us, is_earliest=True)
 

@@ -31,6 +31,9 @@ def slow_start(server: str, second: int) -> Event:
     return started._replace(at_us=second * 1_000_000)
 
 
+SLOW_ELECTION = [*(slow_start(server, 0) for server in "abc"), *ELECTION[3:]]
+
+
 def problems(*logged: Event) -> list[str]:
     """The sentences about failures, returns, and times without a leader."""
     history = history_of(logged)
@@ -153,17 +156,55 @@ def test_the_log_of_one_follower_proves_no_outage(leader: str) -> None:
     assert problems(*logged) == ["a was not heard for 18 s. Its log is missing"]
 
 
+def test_an_election_proves_an_outage_without_the_former_leaders_log() -> None:
+    logged = events("0 c started; 1 c follow 2 a; 10 c pre_campaign 2; 21 c become_leader 3")
+    assert problems(*logged) == ["No leader for 11 s"]
+
+
+@pytest.mark.parametrize("slow", ["a", "abc"])
 @pytest.mark.parametrize("then", ["20 c pre_campaign 2", "21 c follow 2 a; 60 c commit 2"])
-def test_a_leader_with_long_timeouts_reports_later(then: str) -> None:
+def test_a_leader_with_long_timeouts_reports_later(slow: str, then: str) -> None:
+    starts = [slow_start(one.server, 0) if one.server in slow else one for one in ELECTION[:3]]
     logged = events(f"14 c pre_campaign 2; {then}")
-    assert problems(*ELECTION[:2], slow_start("c", 0), *ELECTION[3:], *logged) == []
+    assert problems(*starts, *ELECTION[3:], *logged) == []
 
 
-def test_longer_timeouts_do_not_change_earlier_outages() -> None:
+@pytest.mark.parametrize(
+    "beginning",
+    [
+        SLOW_ELECTION,
+        [*events("-9 a started; -9 b started; -5 a stopped"), slow_start("a", 0), *ELECTION[2:]],
+    ],
+    ids=["long from the start", "a restart with longer timeouts"],
+)
+def test_long_timeouts_date_a_crash_earlier(beginning: list[Event]) -> None:
+    logged = [*beginning, *events("22 a member_silent -1 c"), slow_start("c", 26)]
+    assert "c started again after 16 s" in problems(*logged)
+
+
+def test_a_leader_that_loses_its_majority_dates_the_crashes() -> None:
+    """It campaigns only after it has stepped down, long after it last heard the others."""
+    alone = events("22 a quorum_unheard 2; 22 a step_down 2; 27 a pre_campaign 2")
+    again = events("42 a pre_campaign 2; 42 a become_leader 3; 42 b follow 3 a")
+
+    told = problems(*SLOW_ELECTION, *alone, slow_start("b", 39), *again)
+
+    assert "b started again after 29 s" in told
+    assert "No leader for 32 s: b and c failed" in told
+
+
+def test_a_leader_that_follows_again_dates_a_crash_by_its_campaign() -> None:
+    replaced = events("5 b become_leader 3; 6 a quorum_unheard 2; 6 a step_down 2; 8 a follow 3 b")
+    crash = events("30.3 a pre_campaign 3; 36 b started; 37 a become_leader 4")
+    assert "b started again after 6 s" in problems(*ELECTION, *replaced, *crash)
+
+
+@pytest.mark.parametrize("election", [ELECTION, ELECTION[3:]], ids=["whole", "begins late"])
+def test_longer_timeouts_do_not_change_earlier_outages(election: list[Event]) -> None:
     logged = events(
         "10.3 b pre_campaign 2; 10.4 b become_leader 3; 10.4 c follow 3 b; 99 c stopped"
     )
-    assert "No leader for 0.4 s: a failed" in problems(*ELECTION, *logged, slow_start("c", 100))
+    assert "No leader for 0.4 s: a failed" in problems(*election, *logged, slow_start("c", 100))
 
 
 def test_a_crash_that_nobody_saw() -> None:
