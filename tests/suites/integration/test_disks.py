@@ -319,6 +319,8 @@ def test_snapshots_are_saved_and_installed_and_survive(tmp_path: Path) -> None:
         assert run.leader(client) == leader, "no replica may have been blocked for long"
         wait_until(lambda: not (directories[leader] / "log-000000000001").exists())
         wait_until(lambda: len(list(directories[leader].glob("snapshot-*"))) == 2)
+        # The leader keeps its log for a follower that it has heard within an election timeout.
+        wait_for_line(run, leader, "member_silent")
         run.start(away)
         wait_for_line(run, away, "snapshot_installed")
         wait_until_ready(client)
