@@ -112,9 +112,13 @@ def test_a_package_may_belong_to_the_services(
 def test_the_check_of_the_machine_includes_the_packages(environment: Path) -> None:
     """`setup` makes that check before it changes anything."""
     (environment / "site packages/raftudp").chmod(0o750)
+    is_dir = Path.is_dir
+
+    def is_dir_under_systemd(path: Path) -> bool:
+        return path == Path("/run/systemd/system") or is_dir(path)
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(Path, "is_dir", lambda _: True)  # the machine runs systemd
+        patch.setattr(Path, "is_dir", is_dir_under_systemd)
         patch.setattr(os, "geteuid", lambda: 0)
         patch.setattr(sys, "executable", "/usr/bin/env")
         with pytest.raises(ConfigurationError, match="chmod"):
