@@ -6,7 +6,7 @@ from typing import Final
 
 from raftudp import native
 
-__version__ = "0.11.13"
+__version__ = "0.12.0"
 """The version of raftudp, which the build reads here. `importlib.metadata` would slow down the
 start of each program.
 """
