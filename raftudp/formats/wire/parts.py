@@ -32,6 +32,11 @@ from raftudp.limits import (
 TransferKey: TypeAlias = tuple[bytes, int]
 """The identity of a message that arrives in parts: the sender's process ID and `Part.transfer`."""
 
+FIRST_TRANSFER: Final = 1 << 62
+"""The lowest `Part.transfer` that a sender uses. Clients and replicas of 0.11 acknowledge a lower
+number with a message whose type code is retired.
+"""
+
 ARRIVED_OVERHEAD_BYTES: Final = 13
 """The size of an encoded `ArrivedParts` without its bits."""
 
