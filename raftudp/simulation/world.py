@@ -567,14 +567,12 @@ class World:
         """Create the environment for one simulated client, with the addresses of the named
         `servers`.
         """
-        is_outdated = "updates" in self.drawn_faults.faults and self._random.random() < 0.4
         return CallerEnvironment(
             servers=tuple(map(address_of, servers)),
             schedule=self.schedule,
             random=Random(self._random.getrandbits(64)),
             send=self.network.send,
             keys=self._keys,
-            runs_previous_release=is_outdated,
             path_sizes=self.network.path_sizes,
         )
 

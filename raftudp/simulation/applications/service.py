@@ -7,7 +7,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
-from dataclasses import replace
 from enum import Enum, auto
 from functools import partial
 from random import Random
@@ -152,7 +151,7 @@ class Service:
 
     def _start(self, role: str, program: _Program) -> ClientProcess:
         name = f"{role}-{len(self._processes)}"
-        environment = replace(self._new_environment(), runs_previous_release=False)
+        environment = self._new_environment()
         process = ClientProcess(name, environment, self._callers, self._answer_faults, program)
         self._processes.append(process)
         return process

@@ -49,7 +49,7 @@ from raftudp.formats.wire.envelope import (
     Kind,
 )
 from raftudp.limits import TTL_MS_MINIMUM
-from raftudp.server.replica.received import EARLIER_ORIGINS, Origin, ReceivedRequest
+from raftudp.server.replica.received import Origin, ReceivedRequest
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.epoch_record import is_before
 from raftudp.simulation.checks.instance_state import Moment
@@ -64,7 +64,6 @@ from raftudp.simulation.network.transport import (
     name_at,
 )
 from raftudp.simulation.servers.path_sizes import PathSizes
-from raftudp.simulation.servers.previous_release import PREVIOUS_CLIENT_NAME, as_read
 from raftudp.simulation.servers.tested_machine import TestedMachine
 from raftudp.simulation.settings import BODY_BYTES
 
@@ -142,7 +141,6 @@ class CallerEnvironment:
     keys: KeyRing | None
     """The keys that encrypt messages. With None, messages are sent as objects."""
     path_sizes: PathSizes | None = None
-    runs_previous_release: bool = False
 
 
 class _RecordingSession(FastPathSession):
@@ -190,14 +188,12 @@ class SimulatedCaller(ABC):
         self._servers = environment.servers
         self._timer_us = -1
         self._sent = 0
-        self._runs_previous_release = environment.runs_previous_release
         self._start_process()
 
     def _start_process(self) -> None:
         """Give this caller a new process ID, encryption state and session, as after a restart."""
         self._process = self._random.randbytes(16)
-        self._sender_name = PREVIOUS_CLIENT_NAME if self._runs_previous_release else CLIENT_NAME
-        self._origin = EARLIER_ORIGINS.get(self._sender_name, Origin)((self.name, 0), self._process)
+        self._origin = Origin((self.name, 0), self._process)
         self._encryptor = (
             None if self._keys is None else DatagramEncryptor(self._keys, self._process)
         )
@@ -231,10 +227,7 @@ class SimulatedCaller(ABC):
         answers = [opened for packet in packets if (opened := self._open_packet(packet))]
         for source, receiver, answer in join_runs(answers):
             if receiver == self._process:
-                read = as_read(answer) if self._runs_previous_release else answer
-                if read is None:
-                    raise Violation("previous release", f"{self.name} can't decode {answer}")
-                self._session.receive_answer(source, read, self._schedule.now_us)
+                self._session.receive_answer(source, answer, self._schedule.now_us)
                 self._end(source.cluster)
         self._settle()
 
@@ -292,7 +285,7 @@ class SimulatedCaller(ABC):
                 self._sent, ReceivedRequest(self._origin, request, cluster)
             )
         else:
-            me = ServerId(self._sender_name, self._process)
+            me = ServerId(CLIENT_NAME, self._process)
             anyone = ServerId("", ANY_INSTANCE)
             data = self._encryptor.encrypt(Kind.REQUEST, me, anyone, cluster, body)
             packet = EncryptedPacket(self.name, data, request)

@@ -27,8 +27,8 @@ from raftudp.formats.encoding.records import encode_command
 from raftudp.limits import TTL_MS_MINIMUM
 from raftudp.simulation.clients.clients import LARGE_VALUE_BYTES, enlarged
 from raftudp.simulation.environment.event_queue import EventQueue
+from raftudp.simulation.models.old_logs import PART_BYTES
 from raftudp.simulation.servers.pods import Pods
-from raftudp.simulation.servers.previous_release import PART_BYTES
 
 KEYS: Final = (b"c1", b"e1", b"e2", b"o")
 """The keys from which one is chosen for the writes before the upgrade. Simulated watchers and

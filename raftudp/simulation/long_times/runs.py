@@ -17,10 +17,10 @@ from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.environment.simulated_clock import MILLION
 from raftudp.simulation.long_times.bounds import ExpiryBounds
 from raftudp.simulation.long_times.timer_user import KEPT_PREFIX, TimerUser
+from raftudp.simulation.models.old_logs import level_needed
 from raftudp.simulation.restores.commands import BackupCommand
 from raftudp.simulation.schedules.renewal_schedules import ScriptedCaller
 from raftudp.simulation.schedules.world_schedules import ScriptedWorld
-from raftudp.simulation.servers.previous_release import level_needed
 from raftudp.simulation.servers.process import Process
 from raftudp.simulation.settings import DrawnFaults
 from raftudp.simulation.users.operators import creation

@@ -60,13 +60,13 @@ from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients.clients import Done
 from raftudp.simulation.clients.watchers import Watched
 from raftudp.simulation.models.keyspace_model import KeyspaceModel
-from raftudp.simulation.models.restore_model import RestoreModel, Switched
-from raftudp.simulation.servers.previous_release import (
+from raftudp.simulation.models.old_logs import (
     LEVEL_OF_REVISIONS,
     LEVEL_OF_VERSIONS,
     LEVEL_OF_WINDOWS,
     level_needed,
 )
+from raftudp.simulation.models.restore_model import RestoreModel, Switched
 
 ABSENT = (0, None)
 

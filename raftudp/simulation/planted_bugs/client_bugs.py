@@ -20,6 +20,7 @@ from raftudp.core.store.commands import (
     Result,
     Transaction,
 )
+from raftudp.core.store.compat import entries as old_entries
 from raftudp.core.store.keys.executor import KeyspaceExecutor
 from raftudp.core.store.sessions import Sessions, StoredSession
 from raftudp.core.store.short_commands import ShortCommand
@@ -30,7 +31,6 @@ from raftudp.server.replica.requests.write_requests import PROPOSAL
 from raftudp.server.replica.service import ClientService
 from raftudp.simulation.planted_bugs.planting import SHORT, Patch, also, bug, do_nothing, replaces
 from raftudp.simulation.schedules import world_schedules
-from raftudp.simulation.servers.previous_release import entries as old_entries
 from raftudp.simulation.servers.process import WatchedStateMachine
 
 _refuse_pending = refusals.refuse_pending

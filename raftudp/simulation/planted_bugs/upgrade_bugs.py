@@ -8,6 +8,7 @@ from raftudp.core.consensus import levels
 from raftudp.core.consensus.inputs import LevelRequested, OpenRequested
 from raftudp.core.consensus.state import State
 from raftudp.core.store.commands import Command, OpenSession, Operation, Put
+from raftudp.core.store.compat import entries
 from raftudp.core.store.keys.commands import AdvanceRevision
 from raftudp.core.store.keys.revisions import Revisions
 from raftudp.core.store.state_machine import ReplicatedState
@@ -26,7 +27,6 @@ from raftudp.simulation.planted_bugs.planting import (
     replaces,
 )
 from raftudp.simulation.schedules.scripted_cluster import ScriptedCluster, opened
-from raftudp.simulation.servers.previous_release import entries
 
 LATE: Final = SHORT._replace(faults=("late-upgrade",))
 CROWDED: Final = LATE._replace(faults=("crowds", "late-upgrade"))

@@ -6,7 +6,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Mapping
-from dataclasses import replace
 from functools import partial
 from random import Random
 from typing import Any, Final, TypeVar
@@ -101,10 +100,8 @@ class Restores:
         return user
 
     def run(self, kind: Callable[[str, CallerEnvironment, Checks], _CommandT]) -> _CommandT:
-        """Start an administrator's command of the class `kind`. The command never runs the previous
-        release.
-        """
-        environment = replace(self._new_environment(), runs_previous_release=False)
+        """Start an administrator's command of the class `kind`."""
+        environment = self._new_environment()
         command = kind(f"command-{len(self.commands)}", environment, self._checks)
         self._callers[command.name] = command
         self.commands.append(command)

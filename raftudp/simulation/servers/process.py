@@ -48,12 +48,7 @@ from raftudp.simulation.checks.violations import Crash, Violation
 from raftudp.simulation.environment.simulated_clock import SimulatedClock
 from raftudp.simulation.servers.long_switch import LongSwitchState
 from raftudp.simulation.servers.path_sizes import PathSizes
-from raftudp.simulation.servers.previous_release import (
-    PREVIOUS_FLOOR,
-    PREVIOUS_VERSION,
-    as_read,
-    request_as_read,
-)
+from raftudp.simulation.servers.previous_release import PREVIOUS_FLOOR, PREVIOUS_VERSION
 from raftudp.simulation.servers.simulated_storage import (
     QUICK_US_MAXIMUM,
     Disk,
@@ -545,7 +540,7 @@ class Process:
     def _end(self, *, announces: bool) -> None:
         """End the process, at once or after it has sent its clients to other replicas."""
         # The fault model counts the end after a cancelled stop as a crash.
-        if not announces or self.was_stop_cancelled or self.runs_previous_release:
+        if not announces or self.was_stop_cancelled:
             self.crash()
             return
         self.is_ending = True
@@ -586,11 +581,7 @@ class Process:
         self._inbox = self._inbox[DATAGRAMS_PER_WAKEUP:]
         addressed_messages, requests = self.transport.open(packets)
         if self.runs_previous_release:
-            requests = [
-                one._replace(request=request_as_read(one.request))
-                for one in requests
-                if not self._is_read_at_old_level(one)
-            ]
+            requests = [one for one in requests if not self._is_read_at_old_level(one)]
 
         try:
             self.replica.handle(addressed_messages, requests, self.now_us())
@@ -741,8 +732,6 @@ class _CheckedTransport:
                 if type(answer) in _WITH_DATA:
                     text = f"{self._process.name} sends {answer} at level {level}"
                     raise Violation("floor", text)
-        if self._process.runs_previous_release:
-            answers = [AnswerTo(origin, as_read(answer) or answer) for origin, answer in answers]
         self._process.transport.send_answers(answers)
 
     def take_identity(self, identity: ServerId) -> None:

@@ -18,12 +18,14 @@ from raftudp.client.requests import Administer, Question
 from raftudp.client.results import Administered, Reported, Value
 from raftudp.core.consensus.vocabulary import Cluster, Membership
 from raftudp.errors import ClientError
+from raftudp.feature_level import FLOOR
 from raftudp.formats.wire.admin_messages import (
     CreateCluster,
     DiagnosisAnswer,
     DiagnosisRequest,
     OpenCluster,
     OpenForRestore,
+    RaiseLevel,
     RecoverEpoch,
 )
 from raftudp.formats.wire.client_messages import Status
@@ -253,7 +255,7 @@ class Operator(SimulatedCaller):
         """Raise the log's feature level to `FLOOR`, the highest level that the previous release
         supports.
         """
-        return self._administer(admin_calls.RAISE_TO_FLOOR, timeout)
+        return self._administer(Administer(None, RaiseLevel(FLOOR)), timeout)
 
     def create_cluster(
         self, server: str, cluster: Cluster, membership: Membership, *, timeout: float
