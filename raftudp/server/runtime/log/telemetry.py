@@ -18,9 +18,9 @@ from raftudp.core.consensus.trace import DISK_BEHIND, REMOVED, Action, TraceEven
 from raftudp.core.consensus.vocabulary import NO_MEMBERSHIP, Membership, ServerId
 from raftudp.diagnosis.election_timeouts import advised_timeouts
 from raftudp.formats.wire.replica_states import NO_QUORUM, Durability, ReplicaState
-from raftudp.limits import CLIENT_ID_BYTES_SHOWN, DATAGRAM_BYTES_MINIMUM
+from raftudp.limits import CLIENT_ID_BYTES_SHOWN, DATAGRAM_BYTES_MINIMUM, IDENTIFIER_BYTES
 from raftudp.server.replica.guards.data_limit import DataLimit
-from raftudp.server.replica.received import FormatFault, RequestReport
+from raftudp.server.replica.received import FormatFault, Origin, RequestReport
 from raftudp.server.runtime.log.data_warnings import DataWarnings, Fullness
 from raftudp.server.runtime.log.log_messages import (
     message_of,
@@ -485,6 +485,20 @@ class Telemetry:
             keys=[key],
             outcome=report.outcome,
             request_id=request_id(report),
+        )
+
+    def handle_old_client(self, origin: Origin) -> None:
+        """Log that the requests of a client are dropped because its version is too old."""
+        host = origin.address[0].removeprefix("::ffff:")
+        self.log_event(
+            logging.ERROR,
+            "client_too_old",
+            message=f"Requests from {host} are dropped, because their sender runs a version of"
+            " raftudp before 0.11.0.",
+            address=host,
+            port=origin.address[1],
+            client=origin.process[:IDENTIFIER_BYTES].hex(),
+            what_to_do="install raftudp 0.11.0 or later for that program",
         )
 
     def handle_duplicate_process(self, identity: ServerId) -> None:

@@ -116,6 +116,7 @@ class StatusPublisher:
         self._report_event = report_event
         self._refused_logged: Counter[str] = Counter()
         self._refusals_logged_us = now_us - REFUSALS_INTERVAL_US
+        self._old_clients_logged_us = now_us - REFUSALS_INTERVAL_US
 
         self._longest_delay = RecentMaximum(now_us)
         self._longest_iteration = RecentMaximum(now_us)
@@ -186,6 +187,7 @@ class StatusPublisher:
         )
 
         self._log_refusals(refused, now_us)
+        self._log_old_clients(now_us)
         for identity in self._transport.duplicate_processes.take_found():
             self._telemetry.handle_duplicate_process(identity)
 
@@ -435,6 +437,15 @@ class StatusPublisher:
             self._refused_logged = refused
             self._refusals_logged_us = now_us
             self._telemetry.handle_refusals(news, now_us)
+
+    def _log_old_clients(self, now_us: int) -> None:
+        """Log the clients that are too old, at most once per `REFUSALS_INTERVAL_US`."""
+        if now_us - self._old_clients_logged_us < REFUSALS_INTERVAL_US:
+            return
+
+        for origin in self._transport.take_old_clients():
+            self._old_clients_logged_us = now_us
+            self._telemetry.handle_old_client(origin)
 
 
 def _by_name(counts: Counter[type]) -> dict[str, int]:

@@ -48,17 +48,9 @@ from raftudp.limits import (
     LARGE_DATAGRAM_BYTES,
 )
 from raftudp.server.replica.failed_answers import fault_of, substitute_for
-from raftudp.server.replica.received import (
-    EARLIER_ORIGINS,
-    AnswerTo,
-    FormatFault,
-    Origin,
-    ReceivedRequest,
-    UnversionedOrigin,
-)
+from raftudp.server.replica.received import AnswerTo, FormatFault, Origin, ReceivedRequest
 from raftudp.server.runtime.transport.application_datagrams import ApplicationDatagrams
 from raftudp.server.runtime.transport.duplicate_process import DuplicateProcessWatch
-from raftudp.server.runtime.transport.old_figures import packed_figures
 from raftudp.server.runtime.transport.peer_versions import PeerVersions
 from raftudp.system.network.addresses import NAMES_MET_MAXIMUM, AddressBook
 from raftudp.system.network.paths import WORTHWHILE_BYTES, PathChange, Paths
@@ -72,6 +64,12 @@ NOTE_INTERVAL_US: Final = 10_000
 """The interval at which contact with a peer is recorded: only the peer's first message in each
 interval updates the record. Discovery messages, and messages from a new process or address, always
 update it.
+"""
+OLD_CLIENTS_MAXIMUM: Final = 16
+"""The most hosts with clients that are too old that are remembered for the log at one time."""
+_OLD_CLIENT_NAMES: Final = frozenset({"", "p1", "p2", "p3", "p4"})
+"""The sender's names in the requests of releases before 0.11.0. Such a request is dropped, because
+its sender could misread the answer.
 """
 _RECEIVER_NAME: Final = attrgetter("receiver.name")
 _ABOUT_TRANSPORT: Final = frozenset({AddressRequest, DiagnosisRequest, Part, PartsArrived})
@@ -149,6 +147,8 @@ class DatagramTransport:
         """The number of messages from other servers that do not know yet that this replica
         restarted empty. They are also counted in `refused["misaddressed"]`.
         """
+        self._old_clients: dict[str, Origin] = {}
+        """The latest sender of a request that was too old, by host."""
         self._fault: FormatFault | None = None
         self.without_address = 0
         """The number of messages not sent because the address of the receiver is unknown."""
@@ -252,17 +252,28 @@ class DatagramTransport:
             _, sender, receiver, cluster, process, _, _, _, message = opened
             if (receiver != ANY_SERVER or cluster != self.cluster) and not self._is_for_me(opened):
                 self.refused["misaddressed"] += datagram_count(message)[1]
+            elif sender.name in _OLD_CLIENT_NAMES:
+                if len(self._old_clients) < OLD_CLIENTS_MAXIMUM:
+                    self._old_clients[address[0]] = Origin(address, process)
             elif message is None:
                 self.refused["malformed"] += 1
             else:
                 valid.append(message)
-                origin = EARLIER_ORIGINS.get(sender.name, Origin)(address, process)
+                origin = Origin(address, process)
                 is_for_transport = type(message) in _ABOUT_TRANSPORT
                 if not (is_for_transport and self._handle_here(origin, message, now_us)):
                     for_replica.append(ReceivedRequest(origin, message, cluster))
 
         count_by_class(valid, self.received)
         return for_replica
+
+    def take_old_clients(self) -> list[Origin]:
+        """Return the clients whose requests were dropped since the last call because they are too
+        old, one for each host.
+        """
+        clients = list(self._old_clients.values())
+        self._old_clients.clear()
+        return clients
 
     def _handle_here(self, origin: Origin, request: Request, now_us: int) -> bool:
         """Answer a request that is for the transport. Returns False if the request is for the
@@ -277,8 +288,7 @@ class DatagramTransport:
             known = self._addresses.numeric_address_of(request.server)
             answer = AddressAnswer(request.request, known)
         elif isinstance(request, DiagnosisRequest) and not origin.is_application:
-            told = self._diagnose(request.request, now_us)
-            answer = packed_figures(told) if isinstance(origin, UnversionedOrigin) else told
+            answer = self._diagnose(request.request, now_us)
         else:
             return False
 

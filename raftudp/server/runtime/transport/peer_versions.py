@@ -22,7 +22,7 @@ from raftudp.diagnosis.finding import Finding
 from raftudp.errors import DecodeError
 from raftudp.formats.wire.client_messages import PROBE, Part, Request, Status, StatusAnswer
 from raftudp.formats.wire.codec import decode_answer
-from raftudp.formats.wire.compat.parts import PartReceiver
+from raftudp.formats.wire.parts import PartReceiver
 from raftudp.formats.wire.replica_states import PEERS_TOO_OLD
 from raftudp.system.network.udp import SocketAddress
 
