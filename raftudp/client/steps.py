@@ -15,7 +15,6 @@ from raftudp.client.calls import ValueT, run
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.requests import Administer, ClientOperation, Question
 from raftudp.client.results import Administered, Fetched, Reported, ServerReport
-from raftudp.common.clock import monotonic_us
 from raftudp.core.consensus.vocabulary import Cluster, Membership
 from raftudp.errors import ClientError
 from raftudp.formats.wire.admin_messages import (
@@ -101,12 +100,8 @@ class AdminSteps:
 
     def ask_for_block(
         self, token: bytes, number: int, server: str, *, timeout: float
-    ) -> Callable[[], Fetched] | None:
-        """Like `fetch_backup`, but returns at once, with the function that waits for the block.
-        Returns None, and sends nothing, unless the server is known to keep the earlier blocks.
-        """
-        if not self._client._thread.link.session.is_pacing(server, monotonic_us()):
-            return None
+    ) -> Callable[[], Fetched]:
+        """Like `fetch_backup`, but returns at once, with the function that waits for the block."""
         question = self._block_question(token, number, server)
         wait = partial(
             self._client._thread.wait, question, timeout, self._client._begin(question, timeout)

@@ -96,7 +96,7 @@ def test_a_request_that_is_sent_again_in_smaller_parts_may_arrive_twice() -> Non
     """It keeps its cluster, and is not taken for one that never left."""
     sizes = {"a": 1_400}
     transport = RequestTransport(
-        Timers(), Random(1), sizes.__getitem__, lambda _: CLUSTER, encode_request
+        Timers(), sizes.__getitem__, lambda _: CLUSTER, encode_request
     )
     delivery = transport.send("a", write_of(4), SECOND)
     assert sent_by(transport) == [0, 1, 2]

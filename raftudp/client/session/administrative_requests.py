@@ -38,14 +38,10 @@ from raftudp.formats.wire.admin_messages import (
     AdminAnswer,
     ChallengeAnswer,
     ChallengeRequest,
-    ForceLevel,
     ForceSkip,
-    OpenForRestore,
-    RaiseLevel,
     RecoverEpoch,
     RemoveMember,
     SkipCommand,
-    StartMachine,
     Stop,
     Transfer,
 )
@@ -126,10 +122,6 @@ class PendingAction(PendingRequest):
     def waits_for_leader(self) -> bool:
         # After the final refusal, only the processes of earlier attempts are asked.
         return self.is_for_leader and self._refusal is None
-
-    @property
-    def works_with_old_replicas(self) -> bool:
-        return not isinstance(self.action, RaiseLevel | ForceLevel | OpenForRestore | StartMachine)
 
     def send(self, now_us: int) -> None:
         """Send the attempts that are due, and ask for a challenge if one is needed."""

@@ -41,7 +41,6 @@ from raftudp.client.session.lock_endings import ENDING_US, LockEndings, wants_lo
 from raftudp.client.session.lock_waits import PendingLockWait
 from raftudp.client.session.member_discovery import MemberDiscovery
 from raftudp.client.session.monotonic_reads import REVISION_FIELDS
-from raftudp.client.session.old_replicas import OldReplicas
 from raftudp.client.session.pending import PendingRequest, PendingRequests, Submission
 from raftudp.client.session.questions import GetBatches, PendingGet, PendingQuestion
 from raftudp.client.session.range_reads import start_read
@@ -52,10 +51,9 @@ from raftudp.client.session.response_timer import ResponseTimers
 from raftudp.client.session.roster import AnswerSource, KnownServer, Roster
 from raftudp.client.session.timers import Deadlines, Timers
 from raftudp.client.session.writes import RECOVERED, RENEWALS, PendingWrite, Writes
-from raftudp.common.compat.releases import RECENT_PROTOCOL, is_too_old
 from raftudp.core.congestion.path import NEVER
 from raftudp.core.congestion.runs import Run
-from raftudp.core.store.commands import Outcome, Put, Transaction
+from raftudp.core.store.commands import Put, Transaction
 from raftudp.core.store.keys.commands import Increment, PlainPut, Txn
 from raftudp.diagnosis.places import NOWHERE, Places
 from raftudp.errors import ClientError, NoAnswer, NotDone
@@ -78,7 +76,6 @@ from raftudp.formats.wire.client_messages import (
     StatusAnswer,
     WriteAnswer,
     WriteRefused,
-    WriteResult,
 )
 from raftudp.formats.wire.codec import decode_answer, encode_request
 from raftudp.limits import CLIENT_ID_BYTES_SHOWN, IDENTIFIER_BYTES
@@ -86,6 +83,8 @@ from raftudp.limits import CLIENT_ID_BYTES_SHOWN, IDENTIFIER_BYTES
 Completion: TypeAlias = tuple[int, Value | ClientError]
 """The handle that `submit` returned for an operation that has ended, and its outcome."""
 _FREQUENT_WRITES: Final = (Put, PlainPut, Increment, Txn, Transaction)
+PROTOCOL_MINIMUM: Final = 5
+"""The lowest `HelloAnswer.protocol` of a replica that this client works with: that of 0.11.0."""
 
 
 class Session:
@@ -123,9 +122,7 @@ class Session:
         self._on_recovery = on_recovery
         self._encode = encode
 
-        self._transport = RequestTransport(
-            self._timers, random, body_bytes, self.roster.cluster_at, encode
-        )
+        self._transport = RequestTransport(self._timers, body_bytes, self.roster.cluster_at, encode)
         self._search = LeaderSearch(
             roster=self.roster,
             timers=self._timers,
@@ -149,7 +146,6 @@ class Session:
 
         self.terms = self._requests.terms
         self.address_requests = AddressRequests(self._requests)
-        self._old_replicas = OldReplicas(self._requests)
         self._member_discovery = MemberDiscovery(self._requests, self._timers)
 
         self._random = random
@@ -263,6 +259,11 @@ class Session:
 
     def receive_answer(self, source: AnswerSource, answer: Answer, now_us: int) -> None:
         """Process an authentic answer that is already decoded."""
+        if isinstance(answer, HelloAnswer) and answer.protocol < PROTOCOL_MINIMUM:
+            # Without this answer, the replica is never taken for the leader, and gets no write.
+            self.roster.note_too_old(source.identity.name, now_us)
+            return
+
         server = self._server_of(source, answer)
         if isinstance(answer, HelloAnswer) and answer.is_open:
             self.roster.note_open(source, server, now_us)
@@ -298,11 +299,8 @@ class Session:
                 body = self._transport.receive_part(address, source.process, answer, now_us)
                 if body is not None:
                     self._receive_whole(source, decode_answer(body), now_us)
-            case SessionOpened() if server is None or server.checked_process == source.process:
+            case SessionOpened():
                 self._writes_of(answer.client_id).receive_session(source, answer)
-            case SessionOpened() | WriteAnswer(results=(WriteResult(0, Outcome.DONE), *_)):
-                # The replica may be too old. Nothing is written before its version is known.
-                self._old_replicas.takes(server, source, answer, now_us)
             case WriteAnswer():
                 self._writes_of(answer.client_id).receive_results(source, answer)
             case Called() | CalledBatch():
@@ -333,10 +331,8 @@ class Session:
         self._learn(server, source, answer, now_us)
         request = self._requests.answered_by(source, number)
         if request is None and number in self._requests.by_number:
-            return  # the wrong replica has answered, so its version does not matter
-        if server is None or server.checked_process != source.process:
-            if self._old_replicas.takes(server, source, answer, now_us):
-                return
+            return  # the wrong replica has answered
+
         if request is not None and not request.is_ended:
             if timer := request.response_timer:
                 self._response_timers.early.receive(timer.server, timer.delivery, answer, now_us)
@@ -348,14 +344,6 @@ class Session:
         self, server: KnownServer | None, source: AnswerSource, answer: Answer, now_us: int
     ) -> None:
         """Record what an answer shows about the servers, also if no request waits for it."""
-        if server is not None and isinstance(answer, HelloAnswer | StatusAnswer):
-            if isinstance(answer, HelloAnswer):
-                is_recent = answer.protocol >= RECENT_PROTOCOL
-            else:
-                is_recent = not is_too_old(answer.version)
-            if is_recent:
-                server.checked_process = source.process
-
         if isinstance(answer, HelloAnswer):
             self._receive_hello(server, source, answer, now_us)
             self._response_timers.early.calls.assume(self._search.latest_round_trip_us)
@@ -490,12 +478,6 @@ class Session:
     def leader_address(self) -> str | None:
         """The address of the server that this session takes for the leader. None if it has none."""
         return None if self._search.leader is None else self._search.leader.address
-
-    def is_pacing(self, server: str, now_us: int) -> bool:
-        """Whether `server` has recently sent parts of an answer with congestion control; see
-        `RequestTransport.is_pacing`. Any thread may call this.
-        """
-        return self._transport.is_pacing(server, now_us)
 
     def handle_timer(self, now_us: int) -> None:
         """Run due timers, and end operations whose deadline has passed."""

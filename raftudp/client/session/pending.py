@@ -9,14 +9,13 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
 from typing import Final
-from weakref import WeakKeyDictionary
 
 from raftudp.client.results import Value
 from raftudp.client.same_replica import ReplicaAddress
 from raftudp.client.session.leadership import LeaderSearch
 from raftudp.client.session.monotonic_reads import HighWaterMark
 from raftudp.client.session.refusals import not_sent, overloaded
-from raftudp.client.session.request_table import REQUESTS, Receiver, RequestKind, Scope
+from raftudp.client.session.request_table import Receiver, RequestKind
 from raftudp.client.session.request_transport import RequestTransport
 from raftudp.client.session.response_timer import ResponseTimer, ResponseTimers
 from raftudp.client.session.roster import AnswerSource, KnownServer, Roster
@@ -25,14 +24,11 @@ from raftudp.client.session.window import RequestWindow
 from raftudp.errors import ClientError, NoAnswer
 from raftudp.formats.wire.client_messages import (
     Answer,
-    Backup,
     RefusalReason,
     Request,
     RequestRefused,
-    Status,
 )
 
-ASK_VERSION_AGAIN_US: Final = 100_000
 GROWTH_MAXIMUM: Final = 4
 """The default maximum size of a send window for reads, as a multiple of its initial size."""
 
@@ -72,8 +68,6 @@ class PendingRequests:
         """
 
         self._windows: dict[object, RequestWindow[PendingRequest]] = {}
-        self._ask_version_us: WeakKeyDictionary[KnownServer, int] = WeakKeyDictionary()
-        """When each server may be asked for its version again."""
 
     def window_for(
         self, kind: object, size: int, growth: int = GROWTH_MAXIMUM
@@ -123,14 +117,6 @@ class PendingRequests:
         number = next(self.numbers)
         self.transport.send(server, message(number), now_us)
         return number
-
-    def ask_version(self, server: KnownServer, now_us: int) -> None:
-        """Request a server's status to learn its version, unless that was done recently. No other
-        answer contains the version.
-        """
-        if now_us >= self._ask_version_us.get(server, 0):
-            self._ask_version_us[server] = now_us + ASK_VERSION_AGAIN_US
-            self.send_once(server.address, Status, now_us)
 
     def flush(self, now_us: int) -> None:
         """Send the waiting requests, as far as their send windows allow. Start a leader search if a
@@ -243,11 +229,6 @@ class PendingRequest(PendingOperation):
             requests.queue[self] = None
         else:
             window.add(self, self.submitted_us)
-
-    @property
-    def works_with_old_replicas(self) -> bool:
-        """Whether replicas from before the previous release may answer this request."""
-        return self.kind.scope is not Scope.STORE or self.kind is REQUESTS[Backup]
 
     @abstractmethod
     def send(self, now_us: int) -> None:
@@ -395,7 +376,7 @@ class PendingRequest(PendingOperation):
             self.window.shrink()
         if why is None:
             roster = self.requests.roster
-            self.finish(roster.with_undecodable(self.why_unanswered(), self.submitted_us))
+            self.finish(roster.with_unusable_answer(self.why_unanswered(), self.submitted_us))
         else:
             self.finish(NoAnswer("", why.reason).because(why))
 

@@ -149,8 +149,7 @@ class PendingQuestion(PendingRequest):
             server = self.choose_server(self.requests.search.open_leader)
         if server is None:
             return
-        if self.tries and server.checked_process is None and self.kind.scope is Scope.STORE:
-            self.requests.ask_version(server, now_us)  # it may not know the request
+
         message = self._message_for(server, now_us)
         delivery = self.requests.transport.send(server.address, message, now_us)
         expect_answers([self], server, delivery, now_us)

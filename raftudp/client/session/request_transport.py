@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from functools import cached_property
 from itertools import count
-from random import Random
 from typing import Final, NamedTuple
 
-from raftudp.client.session.pulled_parts import PulledParts
 from raftudp.client.session.request_table import Scope, scope_of
 from raftudp.client.session.timers import Timer, Timers
 from raftudp.core.congestion.path import NEVER
@@ -16,10 +13,9 @@ from raftudp.core.congestion.runs import Run
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.formats.wire.client_messages import Part, PartsArrived, Request
 from raftudp.formats.wire.codec import encode_request
-from raftudp.formats.wire.compat.parts import FIRST_TRANSFER, PartReceiver, Unacknowledged
 from raftudp.formats.wire.part_sender import OutgoingParts, PartSender
-from raftudp.formats.wire.parts import first_part
-from raftudp.limits import KIB, TRANSFER_BYTES_PER_PEER_MAXIMUM, TRANSFER_SILENCE_US
+from raftudp.formats.wire.parts import FIRST_TRANSFER, PartReceiver, Unacknowledged, first_part
+from raftudp.limits import KIB, TRANSFER_BYTES_PER_PEER_MAXIMUM
 
 REPEATED_BYTES_MAXIMUM: Final = 8 * KIB
 
@@ -135,7 +131,6 @@ class RequestTransport:
     def __init__(
         self,
         timers: Timers,
-        random: Random,
         body_bytes: Callable[[str], int],
         cluster_at: Callable[[str], Cluster | None],
         encode: Callable[[Request], bytes],
@@ -145,7 +140,6 @@ class RequestTransport:
         """
         self._encode = encode
         self._timers = timers
-        self._random = random
         self.body_bytes = body_bytes
         self._cluster_at = cluster_at
 
@@ -164,11 +158,8 @@ class RequestTransport:
         self._receiver = PartReceiver()
         self._unacknowledged: Unacknowledged[tuple[str, bytes]] = Unacknowledged()
         """The transfers whose received parts are not acknowledged yet, by server and process."""
-        self._latest_parts: dict[str, tuple[int, bool]] = {}
-        """The latest part of a large answer from each server, by address: when it arrived, and
-        whether the server paces its parts with congestion control (replicas up to version 0.4 do
-        not).
-        """
+        self._latest_part_us: dict[str, int] = {}
+        """When the latest part of a large answer arrived from each server, by address."""
 
     def take_outgoing(self, now_us: int) -> list[Outgoing]:
         """The messages to send now: small requests, acknowledgements, and then parts."""
@@ -275,29 +266,14 @@ class RequestTransport:
         """
         body = self._receiver.receive(process, parts, now_us)
         part = first_part(parts)
-        is_paced = part.transfer >= FIRST_TRANSFER
-        self._latest_parts[server] = (now_us, is_paced)
-        if is_paced:
-            self._unacknowledged.add((server, process), part.transfer, len(part.data), now_us)
-            if body is not None:  # the program may end now
-                self._unacknowledged.due_us = now_us
-        else:
-            self._pulled.pull(server, (process, part.transfer), now_us)
+        self._latest_part_us[server] = now_us
+
+        self._unacknowledged.add((server, process), part.transfer, len(part.data), now_us)
+        if body is not None:  # the program may end now
+            self._unacknowledged.due_us = now_us
         return body
 
     def is_receiving_from(self, server: str, since_us: int) -> bool:
         """Whether a part of an answer of this server has arrived since `since_us`."""
-        latest = self._latest_parts.get(server)
-        return latest is not None and latest[0] >= since_us
-
-    def is_pacing(self, server: str, now_us: int) -> bool:
-        """Whether `server` has recently sent parts of an answer with congestion control, which
-        replicas up to version 0.4 lack. Such a server answers a repeated request only once, and
-        lets a client request several blocks of a backup at a time.
-        """
-        heard_us, is_paced = self._latest_parts.get(server, (0, False))
-        return is_paced and now_us - heard_us < TRANSFER_SILENCE_US
-
-    @cached_property
-    def _pulled(self) -> PulledParts:
-        return PulledParts(self._receiver, self._unacknowledged, self._timers, self._random)
+        latest_us = self._latest_part_us.get(server)
+        return latest_us is not None and latest_us >= since_us

@@ -134,16 +134,15 @@ class ResponseTimer:
         belong to this request's answer.
 
         Usually a timeout is harmless: the request is repeated, and the replica ignores the copy.
-        But a watch would move to another replica, and a replica up to version 0.4 would send all
-        parts again.
+        But a watch would move to another replica.
         """
-        transport = self._shared.transport
-        address = self.server.address
-        if not transport.is_receiving_from(address, now_us - self._wait_us):
-            return False
-        if transport.is_pacing(address, now_us):
-            return self._is_held and now_us < self.delivery.progress_us + TRANSFER_SILENCE_US
-        return True
+        return (
+            self._is_held
+            and now_us < self.delivery.progress_us + TRANSFER_SILENCE_US
+            and self._shared.transport.is_receiving_from(
+                self.server.address, now_us - self._wait_us
+            )
+        )
 
     def _end(self) -> None:
         """Remove the callback, which refers to this object. Otherwise only the garbage collector

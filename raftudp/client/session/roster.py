@@ -101,10 +101,6 @@ class KnownServer:
         meaningful only while `condition` is `SERVING`.
         """
 
-        self.checked_process: bytes | None = None
-        """The ID of the server's process, once that process has shown that it speaks this version's
-        protocol. Otherwise None.
-        """
         self.ended_process: bytes | None = None
         """The ID of the server's process if that process has announced its shutdown. None
         otherwise, and once another process answers at this address.
@@ -156,7 +152,10 @@ class Roster:
         """Start with the configured servers. `places` are used in the commands that errors
         recommend.
         """
-        self._undecodable: tuple[int, str] | None = None
+        self._unusable: tuple[int, str] | None = None
+        """When the latest authentic answer arrived that this client can't use, and the error text
+        that says why. None if there was no such answer.
+        """
         self._places = places
         self.servers = {address: KnownServer(address, configured=True) for address in addresses}
         self.cluster: Cluster | None = None
@@ -241,8 +240,6 @@ class Roster:
             server.told_cluster = source.cluster
             server.name = source.identity.name
             server.identity = source.identity
-            if server.checked_process != source.process:
-                server.checked_process = None
             if server.ended_process != source.process:
                 server.ended_process = None
             if refusal is not None:
@@ -564,15 +561,23 @@ class Roster:
     def note_undecodable(self, server: str, why: str, now_us: int) -> None:
         """Remember an authentic answer that is not valid. Its request is repeated."""
         text = f"{server} sent an answer that this client can't decode: {why}"
-        self._undecodable = now_us, f"{text}. Upgrade the client, or report this bug in raftudp"
+        self._unusable = now_us, f"{text}. Upgrade the client, or report this bug in raftudp"
 
-    def with_undecodable(self, error: NoAnswer, since_us: int) -> NoAnswer:
-        """Return an error that describes an undecodable answer, if such an answer has arrived since
-        `since_us`. Otherwise return `error`.
+    def note_too_old(self, name: str, now_us: int) -> None:
+        """Remember an answer from the replica `name`, whose protocol this client does not speak."""
+        text = (
+            f"{name} runs a version before 0.11.0, which is too old for this client. Install"
+            " 0.11.13 on all replicas first (see raftudp/docs/guides/operate/upgrade.md)"
+        )
+        self._unusable = now_us, text
+
+    def with_unusable_answer(self, error: NoAnswer, since_us: int) -> NoAnswer:
+        """Return an error that describes an undecodable answer or a replica that is too old, if
+        such an answer has arrived since `since_us`. Otherwise return `error`.
         """
-        if self._undecodable is None or self._undecodable[0] < since_us:
+        if self._unusable is None or self._unusable[0] < since_us:
             return error
-        return NoAnswer(self._undecodable[1], error.reason)
+        return NoAnswer(self._unusable[1], error.reason)
 
     def explain(self, since_us: int) -> NoAnswer:
         """Why a request that was sent at `since_us` was not answered."""
@@ -587,7 +592,7 @@ class Roster:
         answered = [s for s in asked if s.answered_us is not None and s.answered_us >= since_us]
         answered = [s for s in answered if not s.has_fallen_silent(self.timer_us)]
         error = self._error(asked, answered, leaderless_us=_leaderless_us(answered, since_us))
-        return self.with_undecodable(error, since_us)
+        return self.with_unusable_answer(error, since_us)
 
     def explain_server(self, server: KnownServer) -> NoAnswer:
         """Why a request to this server failed, although the server answered something."""
