@@ -75,9 +75,7 @@ class Reader(Caller):
 
     def ask_for_block(
         self, token: bytes, number: int, server: str, *, timeout: float
-    ) -> Callable[[], Fetched] | None:
-        if not self._session.is_pacing(server, self._schedule.now_us):
-            return None
+    ) -> Callable[[], Fetched]:
         return self.begin(Question(Backup(0, token, number), server), timeout)
 
     def report_backup(self, token: bytes, server: str | None, *, timeout: float) -> None:
