@@ -115,9 +115,7 @@ def _despite_recovery(self: LogClock, began_us: int) -> int:
 @bug("tick-below-its-level", ["feature level"], script=_run("upgrade", under=["updates"]))
 @replaces(Ticks, "_is_needed")
 def _at_any_level(self: Ticks) -> bool:
-    """A leader appends `Tick` commands while some members run the previous release, which cannot
-    read them.
-    """
+    """A leader appends `Tick` commands to a log whose feature level is too low for them."""
     return any(expiry.may_have_long for expiry in self._expiries)
 
 

@@ -133,7 +133,7 @@ class Crowd(SimulatedCaller):
 
         if self._session.cluster_id not in (None, cluster.cluster_id):
             self._start_process()  # a session stays with its cluster
-        # Like clients of version 0.5.0, a crowd sends all its long commands at once.
+        # Replicas must not rely on a client to hold its long commands back.
         self._session._writes.long = self._session._writes.others
 
         server = server or self._random.choice((None, self._random.choice(self._servers)))

@@ -63,8 +63,8 @@ class Observations:
     get the whole `Model` of the epoch's log, and not only its keyspace.
     """
     may_advance: bool = False
-    """Whether a client may still send `AdvanceRevision`, which makes the revisions jump ahead, as
-    restores of earlier releases did. The first `KeyspaceUser` to send it clears the flag.
+    """Whether a client may still send `AdvanceRevision`, which makes the revisions jump ahead.
+    The first `KeyspaceUser` to send it clears the flag.
     """
     told: list[Told] = field(default_factory=list)
     """The revision and the times of each answered call. `check_rising` compares them with those of
@@ -316,7 +316,7 @@ class KeyspaceUser(CoroutineCaller):
         await self._expect_life(self._space.grant(ttl_s, self._lease), ttl_s)
 
     async def _renew(self, ttl_s: int, *, in_log: bool = False) -> None:
-        """Renew a lease at the leader, or in the log as clients of version 0.5.0 do."""
+        """Renew a lease at the leader, or in the log, as a client does if the leader can't."""
         renew = self._renew_in_log if in_log else self._renew_at_leader
         lease = self._lease
         try:
