@@ -10,10 +10,8 @@ client repeats requests that are not answered.
 """
 
 from enum import IntEnum
-from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, Union
 
-from raftudp.common.compat.moved_modules import moved_class
 from raftudp.core.consensus.vocabulary import Cluster, Membership
 from raftudp.core.store.commands import CallStatus, Outcome
 from raftudp.core.store.keys.changes import Loss, Place
@@ -805,6 +803,3 @@ OrdinaryAnswer: TypeAlias = (
 )
 Request: TypeAlias = Union[OrdinaryRequest, "RequestOfAdmin"]
 Answer: TypeAlias = Union[OrdinaryAnswer, "AnswerToAdmin"]
-
-if not TYPE_CHECKING:  # type checkers would accept any name
-    __getattr__ = partial(moved_class, __name__)

@@ -1,6 +1,4 @@
-"""Sends the answers of an event-loop iteration, each in a format and size that its client
-accepts.
-"""
+"""Sends the answers of an event-loop iteration, each in one datagram or in parts."""
 
 from __future__ import annotations
 
@@ -19,24 +17,9 @@ from raftudp.formats.wire.client_messages import (
     ReadAnswer,
 )
 from raftudp.formats.wire.codec import decode_answer, encode_answer
-from raftudp.formats.wire.compat.parts import FIRST_TRANSFER, PartReceiver, Unacknowledged
-from raftudp.limits import (
-    MESSAGE_BYTES_MAXIMUM,
-)
-from raftudp.server.replica.compat.translator import (
-    Translator,
-    translate_answers,
-    with_plain_number,
-)
+from raftudp.limits import MESSAGE_BYTES_MAXIMUM
 from raftudp.server.replica.guards.availability import Availability
-from raftudp.server.replica.received import (
-    BATCHING_ORIGINS,
-    AnswerTo,
-    Observer,
-    Origin,
-    RequestReport,
-    Transport,
-)
+from raftudp.server.replica.received import AnswerTo, Observer, Origin, RequestReport, Transport
 from raftudp.server.replica.requests.early_answers import is_repeatable
 from raftudp.server.replica.requests.history_release import HistoryRelease
 from raftudp.server.replica.requests.large_messages import LargeMessages
@@ -107,15 +90,7 @@ class AnswerSender:
         """The reports of failed and slow requests that the next `send` logs. Each comes with an
         answer to the client.
         """
-        self.large_messages = LargeMessages(
-            self.responses,
-            body_bytes,
-            budget,
-            receiver=PartReceiver(),
-            unacknowledged=Unacknowledged(),
-            first_transfer=FIRST_TRANSFER,
-        )
-        self.translator = Translator(state_machine, self.responses)
+        self.large_messages = LargeMessages(self.responses, body_bytes, budget)
 
     def send(self, allowance: int, now_us: int) -> int:
         """Send all small answers, then the parts of large ones that are due. Returns the units
@@ -134,7 +109,7 @@ class AnswerSender:
                 self._send_singly(answers)
 
         for report in self.reports:
-            self._observer.handle_request(with_plain_number(report), now_us)
+            self._observer.handle_request(report, now_us)
         self.reports.clear()
         if self.responses.faults:
             work += self._send_failures(now_us)
@@ -159,8 +134,6 @@ class AnswerSender:
         """Returns the answers that fit into a datagram, and begins to send the others in parts."""
         has_large = self.responses.has_large
         taken = self.responses.take_answers(self._availability.leader)
-        if self.translator.is_used:
-            taken = translate_answers(taken)
         if not has_large:
             return taken
         return [
@@ -185,7 +158,7 @@ class AnswerSender:
             return False
 
         try:
-            body = _checked_body(origin, answer)
+            body = _checked_body(answer)
         except EncodeError as error:
             self.responses.add_failure(origin, answer, error)
             return True
@@ -210,12 +183,12 @@ class AnswerSender:
         return True
 
 
-def _checked_body(origin: Origin, answer: Answer) -> bytes:
+def _checked_body(answer: Answer) -> bytes:
     """Encode an answer. Raises EncodeError also if its client would reject it."""
     body = encode_answer(answer)
     if len(body) > MESSAGE_BYTES_MAXIMUM:
         raise EncodeError(f"it has {len(body)} bytes, and the limit is {MESSAGE_BYTES_MAXIMUM}")
-    if type(origin) in BATCHING_ORIGINS and type(answer) not in _WITH_DATA:
+    if type(answer) not in _WITH_DATA:
         try:
             decode_answer(body)
         except DecodeError as error:

@@ -36,10 +36,9 @@ from raftudp.formats.wire.client_messages import (
 )
 from raftudp.server.replica.admin.admin_requests import Administration
 from raftudp.server.replica.answer_sender import AnswerSender
-from raftudp.server.replica.compat.translator import TRANSLATED
 from raftudp.server.replica.guards.application_rights import ApplicationRights
 from raftudp.server.replica.guards.availability import Availability, OnStore
-from raftudp.server.replica.received import Origin, ReceivedRequest, UnversionedOrigin
+from raftudp.server.replica.received import Origin, ReceivedRequest
 from raftudp.server.replica.requests.intake import Intake, intake_work
 from raftudp.server.replica.requests.lock_queues import LockQueues
 from raftudp.server.replica.requests.read_requests import Reads
@@ -51,7 +50,7 @@ from raftudp.server.replica.self_report import SelfReport
 
 
 class Dispatcher:
-    """Translates old requests, checks rights and availability, and chooses the handler."""
+    """Checks the rights and the availability for each request, and chooses its handler."""
 
     def __init__(
         self,
@@ -72,7 +71,6 @@ class Dispatcher:
         self._availability = availability
         self._responses = sender.responses
         self._large_messages = sender.large_messages
-        self._translator = sender.translator
         self._rights = ApplicationRights(sender.responses, sender.reports)
         self._writes = writes
         self._reads = reads
@@ -121,9 +119,6 @@ class Dispatcher:
     ) -> int:
         """Handle one request that `Intake` has admitted. Returns the units of work used."""
         try:
-            if isinstance(origin, UnversionedOrigin) or type(request) in TRANSLATED:
-                origin, request = self._translator.translate(origin, request, now_us)
-
             if type(request) is Write:
                 return self._write(origin, request, cluster, now_us, may_be_long)
 
@@ -213,12 +208,12 @@ class Dispatcher:
         """Let a client wait for changes, or for its turn to get a lock."""
         if isinstance(request, wire.Watch):
             self._watches.receive(origin, request, now_us)
-        elif self._availability.leads and self._translator.locks.has_queue(request.key, now_us):
+        elif self._availability.leads:
             self._lock_queues.receive(origin, request, now_us)
-        elif not self._availability.leads and self._availability.leader.name:
+        elif self._availability.leader.name:
             # The client's attempt finds the leader, and it keeps its place. After a refusal,
-            # clients up to 0.11.0 would ask here again and again. Without a leader they watch,
-            # because their attempt would end with an unknown outcome.
+            # a client of 0.11.0 would ask here again and again. Without a leader it watches,
+            # because its attempt would end with an unknown outcome.
             self._responses.add(origin, wire.LockTurn(request.request))
         else:
             number, key, after, wait_ms = request

@@ -4,13 +4,7 @@ to stop, and repeats them to each new instance.
 
 from __future__ import annotations
 
-from raftudp.core.consensus.inputs import (
-    Input,
-    LeaveRequested,
-    PathMeasured,
-    StopRequested,
-    TooOldPeersChanged,
-)
+from raftudp.core.consensus.inputs import Input, LeaveRequested, PathMeasured, StopRequested
 
 
 class ProcessFacts:
@@ -20,15 +14,12 @@ class ProcessFacts:
         self._core_inputs = core_inputs
         self._ending: LeaveRequested | StopRequested | None = None
         self._paths: dict[str, PathMeasured] = {}
-        self.too_old_peers: frozenset[str] = frozenset()
 
     def repeat(self) -> None:
         """Queue all remembered facts again, for a new instance."""
         if self._ending is not None:
             self._core_inputs.append(self._ending)
         self._core_inputs += self._paths.values()
-        if self.too_old_peers:
-            self._core_inputs.append(TooOldPeersChanged(self.too_old_peers))
 
     def note_ending(self, ending: LeaveRequested | StopRequested) -> None:
         """Note that the process wants to stop, or to leave the cluster."""
@@ -41,9 +32,3 @@ class ProcessFacts:
         if self._paths.get(name) != measured:
             self._paths[name] = measured
             self._core_inputs.append(measured)
-
-    def note_too_old(self, names: frozenset[str]) -> None:
-        """Note the running servers whose messages are dropped because of their version."""
-        if names != self.too_old_peers:
-            self.too_old_peers = names
-            self._core_inputs.append(TooOldPeersChanged(names))

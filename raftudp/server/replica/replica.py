@@ -261,10 +261,7 @@ class Replica:
         self._facts.note_path(name, body_bytes)
 
     def note_too_old(self, names: frozenset[str]) -> None:
-        """Set the running servers whose messages are dropped because of their version, from the
-        next `handle` on.
-        """
-        self._facts.note_too_old(names)
+        """Ignore the names: the core recognises old members by their level."""
 
     def limit_data(self, bytes_maximum: int) -> None:
         """Change the data limit, also for later instances."""
@@ -569,7 +566,7 @@ class Replica:
 
     def state(self, now_us: int) -> ReplicaState:
         """The replica's state, which is one of: unformed, returning, ready, no-quorum, quorum-lost,
-        total-loss, peers-too-old, outdated.
+        total-loss, outdated.
 
         See raftudp/docs/reference/shell.md#states-of-a-server.
 

@@ -33,7 +33,7 @@ from raftudp.formats.wire.client_messages import (
 from raftudp.formats.wire.part_sender import SHORT_BYTES
 from raftudp.limits import BODY_BYTES_MINIMUM, COMMANDS_PER_REQUEST_MAXIMUM, IDENTIFIER_BYTES
 from raftudp.server.replica.failed_answers import fault_of, substitute_for
-from raftudp.server.replica.received import BATCHING_ORIGINS, AnswerTo, FormatFault, Origin
+from raftudp.server.replica.received import AnswerTo, FormatFault, Origin
 from raftudp.server.replica.scheduling.alarms import NOW, Alarm
 
 ANSWER_OVERHEAD_BYTES: Final = 64
@@ -93,8 +93,7 @@ class ResponseBatcher:
 
     def add_called(self, origin: Origin, called: Called) -> None:
         """Add the receipt of a command, or the answer of a user's state machine."""
-        knows_batches = type(origin) in BATCHING_ORIGINS
-        if knows_batches and len(called.data) <= _SURELY_SMALL_BYTES:
+        if len(called.data) <= _SURELY_SMALL_BYTES:
             self.is_empty = False
             self._calls.setdefault((origin, called.client_id), []).append(called)
         else:
@@ -193,8 +192,7 @@ class ResponseBatcher:
         for (origin, client_id, attempt, reason), numbers in self._write_refused.items():
             room = self._body_bytes(origin) - REFUSAL_OVERHEAD_BYTES
             sizes = [NUMBER_BYTES] * len(numbers)
-            # One place stays free, because `compat.answers` may add a number for an old client.
-            for group in _cut(numbers, sizes, room, COMMANDS_PER_REQUEST_MAXIMUM - 1):
+            for group in _cut(numbers, sizes, room):
                 refusal = WriteRefused(client_id, attempt, reason, leader, group)
                 taken.append(AnswerTo(origin, refusal))
 
@@ -271,18 +269,13 @@ def _group_values(
         yield from _cut(large, large_sizes, SHORT_BYTES - ANSWER_OVERHEAD_BYTES)
 
 
-def _cut(
-    items: Sequence[T],
-    sizes: Sequence[int],
-    room: int,
-    items_maximum: int = COMMANDS_PER_REQUEST_MAXIMUM,
-) -> Iterator[tuple[T, ...]]:
+def _cut(items: Sequence[T], sizes: Sequence[int], room: int) -> Iterator[tuple[T, ...]]:
     """Splits items into groups whose sizes add up to `room` at most. Each group has at least one
-    item, and at most `items_maximum`.
+    item, and at most `COMMANDS_PER_REQUEST_MAXIMUM`.
     """
     if not items:
         return
-    if len(items) <= items_maximum and sum(sizes) <= room:
+    if len(items) <= COMMANDS_PER_REQUEST_MAXIMUM and sum(sizes) <= room:
         yield tuple(items)
         return
 
@@ -290,7 +283,7 @@ def _cut(
     used = 0
     for position, size in enumerate(sizes):
         count = position - start
-        is_full = count == items_maximum or used + size > room
+        is_full = count == COMMANDS_PER_REQUEST_MAXIMUM or used + size > room
         if count > 0 and is_full:
             yield tuple(items[start:position])
             start = position

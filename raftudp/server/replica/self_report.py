@@ -89,17 +89,13 @@ class SelfReport:
 
     def state_of(self, status: ServerStatus) -> ReplicaState:
         """The replica's state that follows from the server's status. See `Replica.state`."""
-        state = self._state_by_raft(status)
-        may_get_floor = state == replica_states.CATCHING_UP and status.leader is not None
-        if status.too_old_members and not may_get_floor:
-            return replica_states.PEERS_TOO_OLD
-        if status.is_left_behind and not status.is_quorum_lost:
-            return replica_states.OUTDATED
-        return state
-
-    def _state_by_raft(self, status: ServerStatus) -> ReplicaState:
         if status.is_quorum_lost:
             return "quorum-lost"
+        if status.is_left_behind:
+            return replica_states.OUTDATED
+        return self._state_by_raft(status)
+
+    def _state_by_raft(self, status: ServerStatus) -> ReplicaState:
         if status.cluster is None:
             if status.is_everyone_empty and self._expects_cluster():
                 return "total-loss"

@@ -33,13 +33,7 @@ from raftudp.server.replica.expiry.ttl_expiry import TtlExpiry
 from raftudp.server.replica.expiry.unapplied import LatestEntries, UnappliedCommands
 from raftudp.server.replica.guards.availability import Availability
 from raftudp.server.replica.guards.data_limit import DataLimit
-from raftudp.server.replica.received import (
-    Observer,
-    Origin,
-    ReceivedRequest,
-    Transport,
-    UnversionedOrigin,
-)
+from raftudp.server.replica.received import Observer, Origin, ReceivedRequest, Transport
 from raftudp.server.replica.requests.history_release import HistoryRelease
 from raftudp.server.replica.requests.keyspace_requests import KeyspaceRequests
 from raftudp.server.replica.requests.lock_queues import LockQueues
@@ -160,14 +154,12 @@ class ClientService:
             sender.reports,
             data_limit,
             lock_queues=self.lock_queues,
-            has_queue=sender.translator.locks.has_queue,
             keyspace=self._keyspace,
             ttl_expiry=self.ttl_expiry,
             log_work=self.log_work,
             turns=self.reading,
             budget=budget,
             time_of_day_us=time_of_day_us,
-            note_unversioned=sender.translator.note_command,
         )
         self.lease_expiry = self._keyspace.expiry
         self.ticks = Ticks(state_machine, (self.ttl_expiry, self.lease_expiry))
@@ -229,8 +221,7 @@ class ClientService:
         is about to end. Returns the requests that are still handled: all but the watches.
         """
         for origin in dict.fromkeys(self.watches.drop_all() + [one.origin for one in requests]):
-            if not isinstance(origin, UnversionedOrigin):
-                self.sender.responses.add_refused(origin, RefusalReason.NOT_READY, ALL_WATCHES)
+            self.sender.responses.add_refused(origin, RefusalReason.NOT_READY, ALL_WATCHES)
         return [one for one in requests if type(one.request) is not Watch]
 
     def _take_requests(self, allowance: int, now_us: int) -> int:

@@ -27,7 +27,7 @@ from raftudp.formats.wire.client_messages import (
     WatchPage,
 )
 from raftudp.limits import WATCHES_MAXIMUM
-from raftudp.server.replica.received import Origin, UnversionedOrigin
+from raftudp.server.replica.received import Origin
 from raftudp.server.replica.response_batcher import ResponseBatcher, encoding_work
 from raftudp.server.replica.scheduling.alarms import NOW, Alarm
 
@@ -110,7 +110,6 @@ class EarlyAnswers:
         self._responses.add(origin, answer)
         if (
             not request.wait_ms  # then the client knows by itself when the answer is late
-            or isinstance(origin, UnversionedOrigin)  # its answers are translated
             or len(self._times) >= 2 * WATCHES_MAXIMUM
             or not is_repeatable(answer)
             or (budget := self._budget_of(origin.process, now_us)) is None

@@ -15,17 +15,17 @@ from raftudp.core.congestion.runs import Run, piece_of
 from raftudp.core.congestion.shared_uplink import SharedUplink
 from raftudp.core.store.work import BYTES_PER_KEY, work_of
 from raftudp.errors import EncodeError
-from raftudp.formats.wire.client_messages import Part, PartsArrived, RequestRefused
+from raftudp.formats.wire.client_messages import Part, PartsArrived
 from raftudp.formats.wire.codec import encode_answer
 from raftudp.formats.wire.part_sender import PartSender
-from raftudp.formats.wire.parts import PartReceiver, Unacknowledged, first_part
+from raftudp.formats.wire.parts import FIRST_TRANSFER, PartReceiver, Unacknowledged, first_part
 from raftudp.limits import (
     MESSAGE_BYTES_MAXIMUM,
     TRANSFER_BYTES_MAXIMUM,
     TRANSFER_BYTES_PER_PEER_MAXIMUM,
     TRANSFERS_MAXIMUM,
 )
-from raftudp.server.replica.received import AdaptedOrigin, AnswerTo, Origin
+from raftudp.server.replica.received import AnswerTo, Origin
 from raftudp.server.replica.requests.range_requests import Series
 from raftudp.server.replica.response_batcher import ResponseBatcher, encoding_work
 from raftudp.server.replica.scheduling.alarms import Alarm
@@ -51,15 +51,6 @@ def parts_work(parts: Part | Run) -> int:
     """The units of work to send or receive a part or a run."""
     part, _, numbers = piece_of(parts)
     return work_of(RUN_WORK + DATAGRAM_WORK * len(numbers), len(part.data))
-
-
-def _adapted(origin: AdaptedOrigin, pages: Series) -> Series:
-    for step in pages:
-        if isinstance(step, int):
-            yield step
-        elif page := origin.adapt(step):
-            yield 2 * encoding_work(step)
-            yield page
 
 
 class _Client:
@@ -111,14 +102,7 @@ class LargeMessages:
     """All messages that one replica sends and receives in parts."""
 
     def __init__(
-        self,
-        responses: ResponseBatcher,
-        body_bytes: Callable[[Origin], int],
-        budget: WorkBudget,
-        *,
-        receiver: PartReceiver | None = None,
-        unacknowledged: Unacknowledged[Origin] | None = None,
-        first_transfer: int = 0,
+        self, responses: ResponseBatcher, body_bytes: Callable[[Origin], int], budget: WorkBudget
     ) -> None:
         """`body_bytes` returns the maximum size of an encoded message in one datagram to a
         client.
@@ -126,9 +110,8 @@ class LargeMessages:
         self._responses = responses
         self._budget = budget
         self._body_bytes = body_bytes
-        self._receiver = receiver or PartReceiver()
-        self._unacknowledged: Unacknowledged[Origin] = unacknowledged or Unacknowledged()
-        self._first_transfer = first_transfer
+        self._receiver = PartReceiver()
+        self._unacknowledged: Unacknowledged[Origin] = Unacknowledged()
 
         self._clients: OrderedDict[bytes, _Client] = OrderedDict()
         """The state of each client, by process, the least recently used first."""
@@ -211,9 +194,7 @@ class LargeMessages:
         """Send the pages of a list. Each is taken from `pages` when the link has room for it."""
         client = None if self.is_answered(origin, request, now_us) else self._client_for(origin)
         if client is not None and len(client.lists) < LISTS_PER_CLIENT_MAXIMUM:
-            client.lists[request] = (
-                _adapted(origin, pages) if type(origin) is AdaptedOrigin else pages
-            )
+            client.lists[request] = pages
             self._wake(client, now_us)
 
     def drop_pages(self) -> None:
@@ -312,7 +293,7 @@ class LargeMessages:
         """Allocate the number of a new transfer. The number is based on the current time, so that
         it stays unique when this process starts another instance.
         """
-        self._transfer = max(self._transfer + 1, self._first_transfer + now_us)
+        self._transfer = max(self._transfer + 1, FIRST_TRANSFER + now_us)
         return self._transfer
 
     def _add(self, client: _Client, requests: Sequence[int], body: bytes, now_us: int) -> None:
@@ -339,7 +320,7 @@ class LargeMessages:
                 except EncodeError as error:
                     self._responses.add_failure(client.origin, step, error)
                     return work
-                if not isinstance(step, RequestRefused) and not step.is_last:
+                if not step.is_last:
                     client.lists[request] = pages
                 return work + encoding_work(step)
             work += step

@@ -13,18 +13,14 @@ from raftudp.core.store.keys.records import page_bytes
 from raftudp.core.store.keys.visibility import USER_KEYS, View, view_of
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.core.store.work import Stepwise
-from raftudp.formats.wire.client_messages import (
-    RangePage,
-    RangePages,
-    RequestRefused,
-)
+from raftudp.formats.wire.client_messages import RangePage, RangePages
 from raftudp.server.replica.received import Origin
 from raftudp.server.replica.requests.history_release import HistoryRelease
 
 _NO_PAGE: Final = Page(0, (), ())
-Series: TypeAlias = Iterator[int | RangePage | RequestRefused]
+Series: TypeAlias = Iterator[int | RangePage]
 """An iterator over the pages of a range read. Before each page, it yields the units of work used to
-read that page, as integers. A refusal ends the series.
+read that page, as integers.
 """
 
 

@@ -8,7 +8,7 @@ from typing import NamedTuple, TypeAlias
 from raftudp.core.store.keys.change_log import ChangesMissing
 from raftudp.core.store.keys.changes import Loss, Place, change_of
 from raftudp.core.store.keys.commands import Failure, StoredEvent
-from raftudp.core.store.keys.event_reads import read_events, read_revisions
+from raftudp.core.store.keys.event_reads import read_events
 from raftudp.core.store.keys.intervals import Interval
 from raftudp.core.store.keys.revisions import Revisions
 from raftudp.core.store.keys.visibility import USER_KEYS, view_of
@@ -22,7 +22,7 @@ from raftudp.formats.wire.client_messages import (
     WatchPage,
 )
 from raftudp.limits import WATCH_ANSWER_BYTES
-from raftudp.server.replica.received import AdaptedOrigin, Origin
+from raftudp.server.replica.received import Origin
 
 ChangesAnswer: TypeAlias = WatchPage | EventsAnswer
 
@@ -39,7 +39,6 @@ class Search(NamedTuple):
     with_previous: bool
     form: type[ChangesAnswer]
     revisions: Revisions
-    wants_whole_revisions: bool
     kept: KeptChanges | None = None
     """The changes that were kept from the store that a restore has replaced, if these are to be
     searched. None to search the current store's history.
@@ -76,12 +75,9 @@ def search_of(request: Watch, origin: Origin, revisions: Revisions, searched: in
     place = Place(searched) if searched > after else Place(after, entries, key)
     if request.for_etcd:
         intervals = USER_KEYS.of_range(request.key, request.end)
-        return Search(
-            tuple(intervals), place, request.with_previous, EventsAnswer, revisions, False
-        )
+        return Search(tuple(intervals), place, request.with_previous, EventsAnswer, revisions)
     intervals = view_of(is_application=origin.is_application).of_range(request.key, request.end)
-    is_whole = type(origin) is AdaptedOrigin and origin.wants_whole_revisions
-    return Search(tuple(intervals), place, False, WatchPage, revisions, is_whole)
+    return Search(tuple(intervals), place, False, WatchPage, revisions)
 
 
 def search_before_switch(
@@ -129,7 +125,7 @@ def find(machine: ReplicatedState, search: Search, asked: Place) -> Stepwise[Wat
     """Read the next changes of a search from the history. `asked` is the position that the client
     requested. Only an answer without changes depends on it.
     """
-    intervals, place, with_previous, form, revisions, is_whole, kept = search
+    intervals, place, with_previous, form, revisions, kept = search
     store = kept.store if kept else machine.store
     offset = machine.store.revisions.offset
     changed_at = store.changed_at
@@ -143,16 +139,9 @@ def find(machine: ReplicatedState, search: Search, asked: Place) -> Stepwise[Wat
         return WatchResult(_lacking(form, Loss.DROPPED, revision_of(known)))
 
     try:
-        if is_whole:
-            events, reached = yield from read_revisions(store, intervals, place, WATCH_ANSWER_BYTES)
-        else:
-            events, reached = yield from read_events(
-                store,
-                intervals,
-                place,
-                with_previous=with_previous,
-                bytes_maximum=WATCH_ANSWER_BYTES,
-            )
+        events, reached = yield from read_events(
+            store, intervals, place, with_previous=with_previous, bytes_maximum=WATCH_ANSWER_BYTES
+        )
     except ChangesMissing as missing:
         if kept:
             return WatchResult(_lacking(form, Loss.RESTORED, kept.index + offset))
@@ -178,7 +167,7 @@ def find(machine: ReplicatedState, search: Search, asked: Place) -> Stepwise[Wat
 
     changes = list(map(change_of, events))
     data = encode_page(changes)
-    yield work_of(len(changes), len(data)) * (3 if is_whole else 1)  # it is translated too
+    yield work_of(len(changes), len(data))
     return WatchResult(WatchPage(0, Loss.NONE, current, end, data), quiet_until, has_more)
 
 

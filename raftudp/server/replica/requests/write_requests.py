@@ -87,12 +87,7 @@ from raftudp.server.replica.expiry.ttl_expiry import TtlExpiry
 from raftudp.server.replica.guards.application_rights import may_run
 from raftudp.server.replica.guards.data_limit import UNCHECKED_TRANSACTIONS_MAXIMUM, DataLimit
 from raftudp.server.replica.guards.token_audit import TokenAudit
-from raftudp.server.replica.received import (
-    Origin,
-    ReceivedRequest,
-    RequestReport,
-    UnversionedOrigin,
-)
+from raftudp.server.replica.received import Origin, ReceivedRequest, RequestReport
 from raftudp.server.replica.requests.keyspace_requests import KeyspaceRequests
 from raftudp.server.replica.requests.lock_queues import LockQueues
 from raftudp.server.replica.response_batcher import ResponseBatcher, encoding_work
@@ -173,19 +168,13 @@ class WriteRequests:
         data_limit: DataLimit,
         *,
         lock_queues: LockQueues,
-        has_queue: Callable[[bytes, int], bool],
         keyspace: KeyspaceRequests,
         ttl_expiry: TtlExpiry,
         log_work: LogWork,
         turns: WorkQueues,
         budget: WorkBudget,
         time_of_day_us: Callable[[], int],
-        note_unversioned: Callable[[Origin, CommandKey, Operation, int], None],
     ) -> None:
-        """`note_unversioned` is called for each decoded command that is proposed for an old client
-        (an `UnversionedOrigin`).
-        """
-        self._note_unversioned = note_unversioned
         self._process = process
         self._state_machine = state_machine
         self._responses = responses
@@ -214,7 +203,6 @@ class WriteRequests:
         self._audit = TokenAudit(state_machine, reports)
         self.data_limit = data_limit
         self._lock_queues = lock_queues
-        self._has_queue = has_queue
         self._keyspace = keyspace
         self._ttl_expiry = ttl_expiry
         self._time_of_day_us = time_of_day_us
@@ -234,8 +222,8 @@ class WriteRequests:
         """The fast path of `receive`: accept Writes whose commands are all new and small, without a
         decision for each command. Returns the remaining requests, and the units of work used.
 
-        This path is not used near a limit such as the data limit, during a restore, or for old
-        clients and clients with an application key.
+        This path is not used near a limit such as the data limit, during a restore, or for clients
+        with an application key.
         """
         is_restoring = self._state_machine.restore is not None
         if is_restoring or self.data_limit.is_near or self._keyspace.refusal_of_all():
@@ -252,8 +240,7 @@ class WriteRequests:
 
             if type(write) is Write and work < allowance and not must_wait:
                 is_for_this_process = named_cluster == cluster and write.process == self._process
-                is_old_client = isinstance(origin, UnversionedOrigin)
-                if is_for_this_process and not is_old_client and not origin.is_application:
+                if is_for_this_process and not origin.is_application:
                     needed = self._accept_if_small(origin, write, allowance - work, now_us)
                     if needed:
                         work += needed
@@ -418,8 +405,6 @@ class WriteRequests:
         # Searching is cheaper than decoding each command.
         if data.find(TOKEN_RECORD_PREFIX) >= 0 or type(operation) is DeletePrefix:
             self._audit.begin(origin, key, operation or decode_command(data).operation)
-        if operation is not None and isinstance(origin, UnversionedOrigin):
-            self._note_unversioned(origin, key, operation, now_us)
         if type(operation) is PutWithTtl:
             self._lock_queues.early.confirm(origin, operation.key, now_us)
         self._gathered.append(data if operation is None else self._prepare(data, operation, now_us))
@@ -673,11 +658,7 @@ class WriteRequests:
                 called = Called(client_id, sequence, revision, CallStatus.DONE, b"")
                 steps = self._answer_later(origin, called, data)
                 self._turns.add((origin.process, Called), (origin, key), steps, now_us)
-        elif (
-            is_done
-            and type(origin) is Origin
-            and (receipt := self._lock_receipt(operation, revision, now_us)) is not None
-        ):
+        elif is_done and (receipt := self._lock_receipt(operation, revision, now_us)) is not None:
             self._responses.add_called(
                 origin, Called(client_id, sequence, revision, CallStatus.DONE, receipt)
             )
@@ -699,7 +680,7 @@ class WriteRequests:
                 if item is not None and item.revision == revision:
                     return item.value
             case Transaction(deletes=[key]) if key.startswith(LOCK_PREFIX):
-                if self._has_queue(key, now_us) and not self._lock_queues.is_wanted(key, now_us):
+                if not self._lock_queues.is_wanted(key, now_us):
                     return b""
         return None
 
