@@ -29,8 +29,7 @@ from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
 from raftudp.formats.wire.batches import join_runs
 from raftudp.formats.wire.codec import decode_answer, decode_request, encode_request
-from raftudp.formats.wire.compat import messages as old_wire
-from raftudp.formats.wire.compat.parts import PACED, PartReceiver, PartsReceived
+from raftudp.formats.wire.parts import FIRST_TRANSFER, PartReceiver
 from raftudp.limits import (
     DATAGRAM_BYTES_LOOPBACK,
     DATAGRAMS_PER_WAKEUP,
@@ -42,7 +41,6 @@ from raftudp.limits import (
     REVISION_BYTES,
     STEP_WORK_MAXIMUM,
 )
-from raftudp.server.replica.compat.translator import _current
 from raftudp.server.replica.guards.data_limit import UNLIMITED
 from raftudp.server.replica.received import Origin, ReceivedRequest
 from raftudp.server.replica.scheduling.budget import WorkBudget
@@ -141,7 +139,7 @@ class MeteredCluster:
         """The types of all requests, actions and operations that a replica has got."""
         self.results: dict[tuple[Origin, int], Any] = {}
         """By caller, and the number of the request or the negative sequence number."""
-        self.pages: list[old_wire.ListPage | w.RangePage] = []
+        self.pages: list[w.RangePage] = []
         self.is_time_stopped = False
         self._body_bytes = body_bytes
         self._numbers = itertools.count(1)
@@ -313,11 +311,10 @@ class MeteredCluster:
         size = self._body_bytes - PART_BYTES_OVERHEAD
         for origin, request in requests:
             self.seen.update((type(request), type(getattr(request, "action", None))))
-            self.seen.add(type(_current(request)))
             body = encode_request(request)
             datagrams = [decode_request(body)]  # it must be within the limits
             if len(body) > self._body_bytes:
-                transfer = PACED + next(self._numbers)
+                transfer = FIRST_TRANSFER + next(self._numbers)
                 count = -(-len(body) // size)
                 datagrams = [
                     w.Part(transfer, at, count, len(body), body[at * size : (at + 1) * size])
@@ -363,9 +360,9 @@ class MeteredCluster:
             results.update({(origin, -one.sequence): one for one in answer.answers})
         elif isinstance(answer, w.Called):
             results[origin, -answer.sequence] = answer
-        elif isinstance(answer, old_wire.ListPage | w.RangePage) and not answer.is_last:
+        elif isinstance(answer, w.RangePage) and not answer.is_last:
             self.pages.append(answer)
-        elif not isinstance(answer, w.PartsArrived | PartsReceived):
+        elif not isinstance(answer, w.PartsArrived):
             results[origin, answer.request] = answer
 
     # ---- replicas

@@ -15,13 +15,10 @@ from raftudp.core.store.keys.intervals import range_after
 from raftudp.formats.encoding.keyspace import decode_result, encode_operation
 from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
-from raftudp.formats.wire.codec import encode_request
-from raftudp.formats.wire.compat import messages as old_wire
-from raftudp.formats.wire.compat.parts import PartsReceived
 from raftudp.limits import KEY_BYTES_MAXIMUM, SYSTEM_PREFIX
 from raftudp.operations.administration.restore_lock import LOCK
-from tests.formats.wire.old_parts import OldOutgoing
 from tests.in_memory_cluster import CLUSTER, InMemoryClient, InMemoryCluster, Node
+from tests.server.replica.client_requests import list_of, parts_of
 
 SECRET = SYSTEM_PREFIX + b"tokens/a"
 LAST_SECRET = SYSTEM_PREFIX.ljust(KEY_BYTES_MAXIMUM, b"\xff")
@@ -71,7 +68,7 @@ def test_forbidden_commands_do_not_reach_the_log(
 ) -> None:
     """The other command of the same request is executed."""
     write = application.write(leader, {1: operation, 2: c.Put(b"mine", b"x")})
-    parts = OldOutgoing(1, encode_request(write), 50).parts()
+    parts = parts_of(write, 50)
     *_, refused, written = application.send(leader, *(parts if in_parts else [write]))
     assert (refused.reason, refused.sequences) == (FORBIDDEN, (1,))
     assert written.results == ((2, c.Outcome.DONE, application.opened_at + 1),)
@@ -82,9 +79,9 @@ def test_forbidden_commands_do_not_reach_the_log(
     [
         w.Read(False, (w.GetRequest(1, SECRET),)),
         w.Read(True, (w.GetRequest(1, SECRET + b"absent"),)),
-        old_wire.List(1, True, SYSTEM_PREFIX, None, 10),
-        old_wire.WatchRequest(1, SECRET, 0, 0),
-        old_wire.ContinueWatch(1, SECRET, Place(0), 0),
+        list_of(1, SYSTEM_PREFIX, 10, stale=True),
+        w.watch_of(1, SECRET, Place(0), 0),
+        w.watch_of(1, SECRET, Place(0, 1), 0),
         w.LifetimeRequest(1, SECRET),
         w.Backup(1, bytes(16), 0),
         w.MemberBackup(1, bytes(16), 0),
@@ -129,12 +126,11 @@ def test_lists_leave_out_the_keys_of_the_system(
     keys = [None]
     more = True
     while more:
-        (page,) = application.send(
-            cluster.leader(), old_wire.List(1, False, b"raftudp/", keys[-1], limit)
-        )
-        assert page.items
-        keys += [item.key for item in page.items]
-        more = page.more
+        request = list_of(1, b"raftudp/", limit, after=keys[-1])
+        page = application.ask(cluster.leader(), request, w.RangePage).page
+        assert page.keys
+        keys += page.keys
+        more = page.total > len(page.keys)
     assert keys[1:] == [b"raftudp/a", b"raftudp/z"]
 
 
@@ -143,7 +139,7 @@ def test_watches_leave_out_the_keys_of_the_system(
 ) -> None:
     """Also if an administrator waits for the same changes."""
     leader = cluster.leader()
-    watch = old_wire.WatchRequest(1, b"", application.opened_at, 5000)
+    watch = w.watch_of(1, b"", Place(application.opened_at), 5000)
     assert client.send(leader, watch) == application.send(leader, watch) == []
     both = c.Transaction((), ((b"public", b"x"), (SECRET, b"x")), ())
     answers = client.send(leader, client.write(leader, {6: both}))
@@ -158,8 +154,9 @@ def test_parts_for_an_administrator_are_not_sent_to_an_application(
     """It knows the ID of the process and the number of the transfer."""
     client.send(leader, client.write(leader, {6: c.Put(SECRET, bytes(200_000))}))
     first, *_ = client.send(leader, w.Read(False, (w.GetRequest(1, SECRET),)))
-    assert application.send(leader, PartsReceived(first.transfer, 32, ())) == []
-    assert client.send(leader, PartsReceived(first.transfer, 32, ()))
+    arrived = w.PartsArrived((w.ArrivedParts(first.transfer, b"\xff" * 4),))
+    assert application.send(leader, arrived) == []
+    assert client.send(leader, arrived)
 
 
 def test_the_status_has_members_and_no_figures(
@@ -197,8 +194,8 @@ def test_a_list_ends_if_only_keys_of_the_system_follow(
 ) -> None:
     """The page does not announce another one."""
     application.send(leader, application.write(leader, {1: c.Delete(b"raftudp/z")}))
-    (page,) = application.send(leader, old_wire.List(1, True, b"raftudp/", None, 2))
-    assert ([item.key for item in page.items], page.more) == ([b"raftudp/a"], False)
+    page = application.ask(leader, list_of(1, b"raftudp/", 2, stale=True), w.RangePage).page
+    assert (page.keys, page.total) == ((b"raftudp/a",), 1)
 
 
 @pytest.mark.parametrize(
@@ -214,12 +211,12 @@ def test_reads_of_etcd_are_answered_without_secrets(
     application.execute(c.Put(b"mine", b"x"))
     fetch = k.GetRange(key, end, None, False)
     page = application.ask(
-        leader, old_wire.RangeRequest(1, False, fetch, 0, None), old_wire.RangeAnswer
+        leader, w.RangePages(1, False, fetch, 0, None, True, 0), w.RangePage
     ).page
     assert (page.total, list(page.keys)) == (len(visible), visible)
     transaction = w.TxnRequest(2, False, encode_operation(k.Txn((), (fetch,), ())))
     assert list(decode_result(application.ask(leader, transaction, w.TxnAnswer)[1])[1]) == [page]
-    watch = old_wire.EventsRequest(3, key, end, Place(0), False, False, 0)
+    watch = w.Watch(3, key, end, Place(0), True, False, False, 0)
     assert [each.key for each in application.ask(leader, watch, w.EventsAnswer).events] == visible
 
 

@@ -15,15 +15,14 @@ from raftudp.core.store.keys.changes import Place
 from raftudp.core.store.keys.leases import lease_name
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.core.store.work import work_of
+from raftudp.formats.encoding.changes import decode_page
 from raftudp.formats.encoding.keyspace import decode_result, encode_operation
 from raftudp.formats.encoding.records import decode_command
 from raftudp.formats.encoding.snapshots import SnapshotDecoder
 from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
-from raftudp.formats.wire.compat import messages as old_wire
 from raftudp.limits import REPEATED_WITHIN_US, UNAPPLIED_SHARES_MAXIMUM
 from raftudp.server.replica.applier import Applier
-from raftudp.server.replica.compat.changes import decode_changes
 from raftudp.server.replica.received import ReceivedRequest
 from raftudp.server.replica.requests import intake, range_requests, write_requests
 from raftudp.server.replica.scheduling.alarms import NOW
@@ -37,6 +36,7 @@ from tests.in_memory_cluster import (
     Node,
     only,
 )
+from tests.server.replica.client_requests import list_of
 from tests.server.replica.long_commands import (
     KEYS,
     SHARE,
@@ -120,11 +120,11 @@ READERS: dict[str, tuple[w.Request, Callable[[Any], Sequence[bytes]]]] = {
         lambda answer: [one.value for one in answer.results],
     ),
     "list": (
-        old_wire.List(1, True, b"key", None, 1_000),
-        lambda answer: [item.value for item in answer.items],
+        list_of(1, b"key", 1_000, stale=True),
+        lambda answer: answer.page.records,
     ),
     "range": (
-        old_wire.RangeRequest(1, True, ALL_KEYS, 0, None),
+        w.RangePages(1, True, ALL_KEYS, 0, None, True, 0),
         lambda answer: answer.page.records,
     ),
     "transaction": (
@@ -160,7 +160,7 @@ def test_no_page_is_read_from_a_replaced_store() -> None:
     client = with_old_keys(cluster)
     leader = cluster.leader()
     service = leader.replica.service
-    wanted = old_wire.ListPages(1, True, b"key", None, 1_000, 100_000)
+    wanted = list_of(1, b"key", 1_000, stale=True, size_bytes=100_000)
     pages = range_requests.series(service.reads._state_machine, client.origin, wanted)
     service.sender.large_messages.send_pages(client.origin, 1, pages, cluster.now_us)
     service.drop_reading()
@@ -176,10 +176,9 @@ def test_no_page_of_a_list_has_half_a_command() -> None:
     pages = leader.replica.service.sender.large_messages
     begin(client, set_all(b"new"))
     service = leader.replica.service
-    asked = old_wire.ListPages(1, True, b"key", None, 1_000, 100_000)
-    origin, request = service.sender.translator.translate(client.origin, asked, cluster.now_us)
-    reads = range_requests.series(service.reads._state_machine, origin, request)
-    pages.send_pages(origin, 1, reads, cluster.now_us)
+    asked = list_of(1, b"key", 1_000, stale=True, size_bytes=100_000)
+    reads = range_requests.series(service.reads._state_machine, client.origin, asked)
+    pages.send_pages(client.origin, 1, reads, cluster.now_us)
     cluster.run(10_000)
     part = next(one for one in client.take(leader) if isinstance(one, w.Part))
     assert (part.data.count(b"new"), part.data.count(b"old")) == (len(KEYS), 0)
@@ -194,8 +193,8 @@ def test_watches_get_a_long_command_as_a_whole(is_waiting: bool) -> None:
     watcher = InMemoryClient(cluster)
     after = leader.replica.last_applied
     watches = (
-        old_wire.WatchRequest(1, b"key", after, 5_000),
-        old_wire.EventsRequest(2, b"key", b"kez", Place(after), False, True, 5_000),
+        w.watch_of(1, b"key", Place(after), 5_000),
+        w.Watch(2, b"key", b"kez", Place(after), True, False, True, 5_000),
     )
     if is_waiting:
         watcher.send(leader, *watches)
@@ -204,7 +203,7 @@ def test_watches_get_a_long_command_as_a_whole(is_waiting: bool) -> None:
     assert not watcher.send(leader, *([] if is_waiting else watches))
     cluster.run(1_000)
     changes, events = sorted(watcher.take(leader), key=lambda answer: answer.request)
-    assert len(decode_changes(changes.changes, after, index)) == len(KEYS)
+    assert len(decode_page(changes.changes, after, index)) == len(KEYS)
     assert (len(events.events), events.place) == (len(KEYS), Place(index))
 
 
@@ -217,9 +216,7 @@ def test_a_lock_that_is_free_only_inside_a_command_is_not_offered() -> None:
     assigns = [k.PutKey(key, b"new", 0, False, False) for key in reversed(KEYS)]
     begin(client, k.Txn((), (k.DeleteRange(KEYS[0], b""), *assigns), ()))
     assert leader.state.get(KEYS[0]) is None
-    assert not waiter.send(
-        leader, old_wire.WatchRequest(old_wire.WAITS_FOR_LOCK, KEYS[0], 0, 5_000)
-    )
+    assert not waiter.send(leader, w.LockWait(1, KEYS[0], 0, 5_000))
     cluster.run(ELECTION_US // 10)
     assert not waiter.take(leader)
 

@@ -31,8 +31,6 @@ from raftudp.formats.encoding.keyspace import decode_result, encode_operation
 from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as wire
 from raftudp.formats.wire.all_decoders import REQUESTS
-from raftudp.formats.wire.compat import messages as old_wire
-from raftudp.formats.wire.compat.parts import PartsReceived, parts_received
 from raftudp.limits import (
     COMMANDS_PER_REQUEST_MAXIMUM,
     DATAGRAMS_PER_WAKEUP,
@@ -43,11 +41,11 @@ from raftudp.limits import (
     VALUE_BYTES_MAXIMUM,
     WATCHES_MAXIMUM,
 )
-from raftudp.server.replica.compat.changes import decode_changes
 from raftudp.server.replica.expiry.ttl_expiry import leader_command
 from raftudp.server.replica.requests.intake import SMALL_COMMAND_BYTES
 from raftudp.server.replica.snapshots.compaction import Compaction
 from tests.in_memory_cluster import BODY_BYTES, CLUSTER, Node
+from tests.server.replica.client_requests import list_of
 from tests.server.replica.metered_cluster import (
     KEYS,
     VALUE,
@@ -267,16 +265,13 @@ def test_most_gets(cluster: MeteredCluster, stale: bool) -> None:
 @row(wire.Read, wire.PartsArrived)
 def test_gets_of_the_largest_values(cluster: MeteredCluster) -> None:
     """Together they are more than the memory for answers."""
-    gets = tuple(
-        wire.GetRequest(old_wire.NEW_CLIENT, one)
-        for one in LARGE_KEYS[: 40 // len(cluster.callers) + 1]
-    )
+    gets = tuple(wire.GetRequest(0, one) for one in LARGE_KEYS[: 40 // len(cluster.callers) + 1])
     assert all(one.value == LARGEST for one in each(cluster, wire.Read(False, gets), 160))
 
 
-@row(wire.PartsArrived, PartsReceived)
+@row(wire.PartsArrived)
 def test_answers_in_the_smallest_datagrams(start: Start) -> None:
-    """Also with the acknowledgements of old clients."""
+    """Also with acknowledgements that have a gap."""
     cluster = start(CROWD, body_bytes=BODY_BYTES)
     cluster.add_keys([b"medium"], bytes(32_000))
     results = cluster.send([wire.Read(False, (wire.GetRequest(0, b"medium"),))] * CROWD)
@@ -284,7 +279,7 @@ def test_answers_in_the_smallest_datagrams(start: Start) -> None:
     senders = cluster.leader.replica.service.sender.large_messages._clients
     cluster.post(
         [
-            (one.origin, parts_received(transfer, 0b101))
+            (one.origin, wire.PartsArrived((wire.ArrivedParts(transfer, bytes([0b101])),)))
             for one in senders.values()
             for transfer in one.requests_of
         ]
@@ -292,45 +287,42 @@ def test_answers_in_the_smallest_datagrams(start: Start) -> None:
     assert {len(one.value) for one in results()} == {32_000}
 
 
-@row(old_wire.List)
+@row(wire.RangePages)
 def test_lists(cluster: MeteredCluster) -> None:
     """The most keys, and the most bytes."""
-    pages = each(cluster, old_wire.List(0, False, b"", key(500_000), LIST_ITEMS_MAXIMUM), 64)
-    assert {(len(one.items), one.items[0].key) for one in pages} == {(1_000, key(500_001))}
-    assert {len(one.items) for one in each(cluster, old_wire.List(0, True, b"k", None, 1))} == {1}
-    pages = each(cluster, old_wire.List(old_wire.NEW_CLIENT, True, b"large", None, 2), 64)
+    pages = each(cluster, list_of(0, b"", LIST_ITEMS_MAXIMUM, after=key(500_000)), 64)
+    assert {(len(one.page.keys), one.page.keys[0]) for one in pages} == {(1_000, key(500_001))}
+    assert {len(one.page.keys) for one in each(cluster, list_of(0, b"k", 1, stale=True))} == {1}
+    pages = each(cluster, list_of(0, b"large", 2, stale=True), 64)
     assert all(one.page.records[0].endswith(LARGEST) for one in pages)
-    refusals = each(cluster, old_wire.List(0, True, b"large", None, 2), 64)
-    assert set(refusals) == {wire.RefusalReason.TOO_LARGE}
 
 
-@row(old_wire.ListPages)
+@row(wire.RangePages)
 def test_lists_of_many_pages(cluster: MeteredCluster) -> None:
     """Each page is read when the link has room for it."""
     count = min(len(cluster.callers), 32)
     most = limits.LIST_PAGES_BYTES_MAXIMUM
-    last = each(cluster, old_wire.ListPages(0, False, b"k", None, 64_000 // count, most), count)
+    last = each(cluster, list_of(0, b"k", 64_000 // count, size_bytes=most), count)
     cluster.run_until(lambda: len(cluster.pages) + count == 64)
-    assert {one.items[-1].key for one in last} == {key(64_000 // count - 1)}
+    assert {one.page.keys[-1] for one in last} == {key(64_000 // count - 1)}
 
 
 def range_of(start: bytes, end: bytes, revision: int = 0, limit: int | None = None) -> wire.Request:
-    return old_wire.RangeRequest(
-        0, False, key_commands.GetRange(start, end, limit, False), revision, None
-    )
+    fetch = key_commands.GetRange(start, end, limit, False)
+    return wire.RangePages(0, False, fetch, revision, None, True, 0)
 
 
-@row(old_wire.RangeRequest)
+@row(wire.RangePages)
 def test_ranges(cluster: MeteredCluster) -> None:
     """All keys are counted."""
     total = len(cluster.store)
     assert {one.page.total for one in each(cluster, range_of(*EVERYTHING, limit=0))} == {total}
     assert {len(one.page.keys) for one in each(cluster, range_of(*EVERYTHING), 64)} == {1_000}
-    answers = each(cluster, range_of(LARGE_KEYS[0], b"")._replace(request=old_wire.NEW_CLIENT), 64)
+    answers = each(cluster, range_of(LARGE_KEYS[0], b""), 64)
     assert all(one.page.records[0].endswith(LARGEST) for one in answers)
 
 
-@row(old_wire.RangeRequest)
+@row(wire.RangePages)
 def test_ranges_at_an_old_revision(cluster: MeteredCluster) -> None:
     """Before many changes in the range, and before the deletion of half the store."""
     revision = cluster.add_history(map(key, range(MANY)))
@@ -401,12 +393,9 @@ def test_questions_about_leases(start: Start) -> None:
     leases = [lease_name(number) for number in range(1, 5_000)]
     cluster.add_times(leases, HOUR_MS, are_leases=True)
     cluster.add_keys(LONG_KEYS, lease=1)
-    pages = each(cluster, wire.LeaseRequest(old_wire.NEW_CLIENT, 1, b"\0\0"), 64)
+    pages = each(cluster, wire.LeaseRequest(0, 1, b"\0\0"), 64)
     assert {len(one.keys) for one in pages} == {limits.LIST_BYTES_MAXIMUM // KEY_BYTES_MAXIMUM}
-    assert all(
-        one.more
-        for one in each(cluster, wire.LeaseRequest(old_wire.NEW_CLIENT, 1, old_wire.LOWEST_KEY))
-    )
+    assert all(one.more for one in each(cluster, wire.LeaseCheck(0, 1, b"\0")))
     assert all(one.more for one in each(cluster, wire.LeasesRequest(0, None)))
     renewal = wire.renewal_of(b"".join(leases[: wire.RENEWALS_MAXIMUM]))
     assert {ttl_ms for one in each(cluster, renewal) for ttl_ms in one.ttls_ms} == {HOUR_MS}
@@ -459,32 +448,32 @@ def test_digest(start: Start) -> None:
 
 
 def events_after(revision: int, start: bytes, end: bytes, wait_ms: int = 0) -> wire.Request:
-    return old_wire.EventsRequest(0, start, end, Place(revision), True, True, wait_ms)
+    return wire.Watch(0, start, end, Place(revision), True, True, True, wait_ms)
 
 
-@row(wire.Watch, old_wire.WatchRequest, old_wire.EventsRequest)
+@row(wire.Watch)
 def test_watches_that_resume(cluster: MeteredCluster) -> None:
     """Far back, for quiet keys and for keys with many changes."""
     after = cluster.add_history(map(key, range(MANY)))
-    quiet = [old_wire.WatchRequest(0, b"quiet/%d" % n, after, 0) for n in range(1_000)]
+    quiet = [wire.watch_of(0, b"quiet/%d" % n, Place(after), 0) for n in range(1_000)]
     assert {one.changes for one in cluster.ask(quiet)} == {b""}
     answers = each(cluster, events_after(after, b"k", b"l"), 32)
     assert {len(one.events) for one in answers} == {LIST_ITEMS_MAXIMUM}
-    answers = each(cluster, old_wire.WatchRequest(0, b"k", after, 0), FEW)
-    assert all(one.begins_after > after for one in answers)  # too many for one answer
+    answers = each(cluster, wire.watch_of(0, b"k", Place(after), 0), FEW)
+    assert {one.place for one in answers} == {Place(after, 1 + LIST_ITEMS_MAXIMUM)}
 
 
-@row(old_wire.WatchRequest, old_wire.ContinueWatch)
+@row(wire.Watch)
 def test_watches_within_a_large_revision(cluster: MeteredCluster) -> None:
     """Its first page, and the next one."""
     after = cluster.add_history(map(key, range(MANY)))
-    (first,) = each(cluster, old_wire.WatchRequest(old_wire.NEW_CLIENT, b"k", after, 0), 1)
-    for page in each(cluster, old_wire.ContinueWatch(0, b"k", first.place, 0), 32):
+    (first,) = each(cluster, wire.watch_of(0, b"k", Place(after), 0), 1)
+    for page in each(cluster, wire.watch_of(0, b"k", first.place, 0), 32):
         changes = decode_page(page.changes, after, page.revision)
         assert [change.key for change in changes[:1]] == [key(LIST_ITEMS_MAXIMUM)]
 
 
-@row(old_wire.EventsRequest)
+@row(wire.Watch)
 def test_a_watch_from_before_the_history(start: Start) -> None:
     """The records of its keys prove that nothing was missed."""
     cluster = start()
@@ -495,59 +484,62 @@ def test_a_watch_from_before_the_history(start: Start) -> None:
     assert (answer.failure, answer.events) == (key_commands.Failure.NONE, ())
 
 
-def watches(cluster: MeteredCluster, prefixes: Sequence[bytes], number: int = 0) -> Any:
+def watches(cluster: MeteredCluster, prefixes: Sequence[bytes], *, for_locks: bool = False) -> Any:
     """They wait for the longest time."""
     after = cluster.leader.replica.last_applied
     wait_ms = limits.WATCH_WAIT_MS_MAXIMUM
-    results = cluster.send([old_wire.WatchRequest(number, one, after, wait_ms) for one in prefixes])
+    if for_locks:
+        results = cluster.send([wire.LockWait(0, one, after, wait_ms) for one in prefixes])
+    else:
+        results = cluster.send([wire.watch_of(0, one, Place(after), wait_ms) for one in prefixes])
     cluster.settle()
     return results
 
 
-@row(old_wire.WatchRequest)
+@row(wire.Watch)
 @pytest.mark.parametrize("prefixes", [1, 4_000])
 def test_all_watches_wake_at_once(start: Start, prefixes: int) -> None:
     """One transaction changes the keys of all."""
     cluster = start(CROWD)
     results = watches(cluster, [key(n % prefixes) for n in range(WATCHES_MAXIMUM)])
     cluster.execute([commands.Transaction((), tuple((key(n), b"") for n in range(prefixes)), ())])
-    assert {len(decode_changes(one.changes, 0, one.revision)) for one in results()} == {1}
+    assert {len(decode_page(one.changes, 0, one.revision)) for one in results()} == {1}
 
 
-@row(old_wire.WatchRequest)
+@row(wire.Watch)
 def test_watches_of_a_large_change(start: Start) -> None:
     """Prefixes of each length. All get the largest value."""
     cluster = start(CROWD)
-    results = watches(cluster, [LONG_KEYS[0][: 16 * n] for n in range(CROWD)], old_wire.NEW_CLIENT)
+    results = watches(cluster, [LONG_KEYS[0][: 16 * n] for n in range(CROWD)])
     cluster.execute([commands.Put(LONG_KEYS[0], LARGEST)])
     assert all(len(one.changes) > VALUE_BYTES_MAXIMUM for one in results())
 
 
-@row(old_wire.WatchRequest)
-@pytest.mark.parametrize("number", [0, old_wire.WAITS_FOR_LOCK], ids=["watches", "one lock"])
-def test_all_watches_end_at_once(start: Start, number: int) -> None:
+@row()
+@pytest.mark.parametrize("for_locks", [False, True], ids=["watches", "one lock"])
+def test_all_watches_end_at_once(start: Start, for_locks: bool) -> None:
     """Their time is up."""
     cluster = start(CROWD)
-    results = watches(cluster, [key(0)] * WATCHES_MAXIMUM, number)
+    results = watches(cluster, [key(0)] * WATCHES_MAXIMUM, for_locks=for_locks)
     cluster.run(11 * SECOND)
     assert {one.changes for one in results()} == {b""}
 
 
-@row(old_wire.WatchRequest, wire.LockWait)
+@row(wire.LockWait)
 def test_the_longest_queue_of_a_lock(start: Start) -> None:
     """The crowd releases it."""
     cluster = start(CROWD)
-    watches(cluster, [key(0)] * WATCHES_MAXIMUM, old_wire.WAITS_FOR_LOCK)
+    watches(cluster, [key(0)] * WATCHES_MAXIMUM, for_locks=True)
     cluster.execute([commands.Transaction((), (), (key(0),))] * CROWD)
     assert any(isinstance(one, wire.LockTurn) for one in cluster.results.values())
 
 
-@row(old_wire.WatchRequest)
+@row(wire.LockWait)
 def test_all_locks_are_released_at_once(start: Start) -> None:
     """Some have the largest values."""
     cluster = start(CROWD)
     locks = [*LARGE_KEYS, *map(key, range(WATCHES_MAXIMUM - len(LARGE_KEYS)))]
-    results = watches(cluster, locks, old_wire.WAITS_FOR_LOCK)
+    results = watches(cluster, locks, for_locks=True)
     cluster.execute([key_commands.DeletePrefix(b"")])
     assert set(map(type, results())) == {wire.LockTurn}
 
@@ -963,11 +955,11 @@ def test_a_new_leader_takes_over(start: Start) -> None:
     assert len(successor.replica.service.ttl_expiry._ends) == MANY
 
 
-@row(wire.Write, wire.Read, old_wire.WatchRequest)
+@row(wire.Write, wire.Read, wire.LockWait)
 def test_a_leader_with_full_queues_steps_down(start: Start) -> None:
     """It refuses all that wait."""
     cluster = start(64, size=2)
-    locks = watches(cluster, list(map(key, range(WATCHES_MAXIMUM))), old_wire.WAITS_FOR_LOCK)
+    locks = watches(cluster, list(map(key, range(WATCHES_MAXIMUM))), for_locks=True)
     cluster.cluster.cut_off.add(follower(cluster).name)
     cluster.is_time_stopped = True
     gets = wire.Read(False, (wire.GetRequest(0, b"a"),) * COMMANDS_PER_REQUEST_MAXIMUM)

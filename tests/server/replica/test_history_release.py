@@ -9,12 +9,10 @@ from raftudp.core.store.keys import commands as k
 from raftudp.core.store.keys.changes import Loss, Place
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.formats.wire import client_messages as w
-from raftudp.formats.wire.compat import messages as old_wire
 from raftudp.limits import KIB, MIB
 from tests.in_memory_cluster import InMemoryCluster
 
 SECOND = 1_000_000
-NEW = old_wire.NEW_CLIENT + 1
 
 
 class Store:
@@ -50,10 +48,10 @@ class Store:
     def page(self, first: bytes, revision: int = 0) -> w.RangePage:
         fetch = k.GetRange(first, b"l", None, False)
         entries = 0 if revision else None
-        return self.ask(w.RangePages(NEW, False, fetch, revision, entries, True, 0))
+        return self.ask(w.RangePages(1, False, fetch, revision, entries, True, 0))
 
     def watch(self, prefix: bytes, after: int) -> w.WatchPage:
-        return self.ask(old_wire.WatchRequest(request=NEW, prefix=prefix, after=after, wait_ms=0))
+        return self.ask(w.watch_of(1, prefix, Place(after), 0))
 
 
 @pytest.fixture

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from raftudp.common.compat.levels import KEYSPACE, ONE_REVISION
-from raftudp.common.compat.limits import KEY_BYTES_OLD
 from raftudp.core.store.commands import Put, Transaction
 from raftudp.core.store.keys import commands as k
 from raftudp.core.store.keys.changes import Place
@@ -14,7 +13,6 @@ from raftudp.core.store.work import finish
 from raftudp.formats.encoding.keyspace import decode_result, encode_operation
 from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
-from raftudp.formats.wire.compat import messages as old_wire
 from raftudp.limits import TOKEN_RECORD_PREFIX
 from raftudp.server.replica.received import Origin
 from raftudp.server.replica.requests.keyspace_requests import RETRY_US, KeyspaceRequests
@@ -40,9 +38,7 @@ def feature_level(client: InMemoryClient, leader: Node) -> None:
 
 
 def receipt(client: InMemoryClient, operation: k.KeyspaceWrite) -> k.Receipt:
-    """A command with a lease is also told the feature level, in a WriteAnswer."""
-    answers = [one for one in client.execute(operation) if not isinstance(one, w.WriteAnswer)]
-    return decode_result(only(answers, w.Called).data)[0]
+    return decode_result(only(client.execute(operation), w.Called).data)[0]
 
 
 def events_of(machine: ReplicatedState, watch: w.Watch) -> w.EventsAnswer:
@@ -114,7 +110,7 @@ def test_revisions_advance_after_a_recovery() -> None:
     write = k.PlainPut(b"b", b"")
     assert only(client.execute(write), w.WriteRefused).reason is w.RefusalReason.NOT_READY
     assert survivor.replica.last_applied < lost < client.result(write).revision
-    watch = old_wire.EventsRequest(1, b"a", b"", Place(lost), False, False, 0)
+    watch = w.Watch(1, b"a", b"", Place(lost), True, False, False, 0)
     assert client.ask(survivor, watch, w.EventsAnswer).failure is k.Failure.COMPACTED
 
 
@@ -127,9 +123,7 @@ def test_a_recovery_ends_watches(has_advance: bool) -> None:
     cluster = client.replicas
     leader = client.replicas.leader()
     watcher = InMemoryClient(cluster)
-    watch = old_wire.EventsRequest(
-        1, b"a", b"", Place(leader.replica.last_applied), False, False, 9_000
-    )
+    watch = w.Watch(1, b"a", b"", Place(leader.replica.last_applied), True, False, False, 9_000)
     assert not watcher.send(leader, watch)
     cluster.cut_off = set(cluster.nodes) - {leader.name}
     if has_advance:
@@ -172,24 +166,6 @@ def test_a_late_repetition_gets_no_values_of_a_later_state() -> None:
     execute(machine, *[Put(b"a", b"later")] * 20)
     again, pages = decode_result(finish(requests.result_of(read, 4)))
     assert (again, list(pages)) == (first, [None])
-
-
-@pytest.mark.parametrize(("count", "key_bytes"), [(10_000, 100), (3_000, KEY_BYTES_OLD)])
-def test_a_watch_is_told_if_a_deletion_is_too_large_for_it(
-    cluster: InMemoryCluster, client: InMemoryClient, leader: Node, count: int, key_bytes: int
-) -> None:
-    """The answer has the form that older clients take for lost changes."""
-    store = leader.state.store
-    after = leader.replica.last_applied
-    for number in range(count):
-        store.records.put((b"%d" % number).ljust(key_bytes), after.to_bytes(8))
-    assert not client.send(leader, old_wire.WatchRequest(1, b"", after, 1_000))
-    answers = client.execute(k.DeletePrefix(b""))
-    cluster.run(1)
-    answers += client.take(leader)
-    (told,) = (each for each in answers if isinstance(each, old_wire.WatchAnswer))
-    assert (told.begins_after, told.changes) == (after + 1, b"")
-    assert leader.replica.data_bytes == 0
 
 
 def test_deleting_tokens_by_prefix_is_audited(client: InMemoryClient, leader: Node) -> None:
@@ -249,14 +225,11 @@ def test_a_change_reaches_a_watch_at_a_follower_within_10_ms(
     for _ in range(10):
         cluster.run(13_000)
         after = cluster.leader().replica.last_applied
-        events = old_wire.EventsRequest(2, b"a", b"", Place(after), False, False, 1_000)
-        assert not client.send(follower, old_wire.WatchRequest(1, b"a", after, 1_000), events)
+        events = w.Watch(2, b"a", b"", Place(after), True, False, False, 1_000)
+        assert not client.send(follower, w.watch_of(1, b"a", Place(after), 1_000), events)
         client.execute(Put(b"a", b""))
         cluster.run(5_000)
-        assert {type(each) for each in client.take(follower)} == {
-            old_wire.WatchAnswer,
-            w.EventsAnswer,
-        }
+        assert {type(each) for each in client.take(follower)} == {w.WatchPage, w.EventsAnswer}
 
 
 @pytest.mark.parametrize("first", [GRANT, k.Txn(), k.Txn(success=(k.Txn(), k.PutKey(b"a")))])

@@ -21,10 +21,8 @@ from raftudp.formats.wire.client_messages import (
     WriteAnswer,
     WriteResult,
 )
-from raftudp.formats.wire.compat.messages import WAITS_FOR_LOCK, WatchRequest
 from raftudp.limits import WATCHES_MAXIMUM
-from raftudp.server.replica.compat.locks import OLD_CLIENT_US, OldLocks
-from raftudp.server.replica.received import EARLIER_ORIGINS, Origin, UnversionedOrigin
+from raftudp.server.replica.received import Origin
 from raftudp.server.replica.requests.lock_queues import (
     ATTEMPT_US,
     CONTENDED_US,
@@ -144,17 +142,6 @@ def test_a_repeated_request_has_one_answer() -> None:
     assert leader.run_for(2 * SECOND) == []
 
 
-def test_old_clients_have_the_same_chance() -> None:
-    """While one tries to get a lock, this lock has no queue."""
-    queues = OldLocks()
-    queues.note_attempt(KEY, SECOND)
-    assert not queues.has_queue(KEY, SECOND)
-    assert queues.has_queue(b"raftudp/lock/b", SECOND)
-    assert queues.has_queue(KEY, SECOND + OLD_CLIENT_US)
-    queues.note_attempt(b"raftudp/lock/b", SECOND + OLD_CLIENT_US)
-    assert len(queues._tried_us) == 1
-
-
 def test_the_lock_is_never_left_free() -> None:
     """The next client is told at once, however long the lock has been wanted."""
     leader = Leader()
@@ -183,11 +170,11 @@ def test_only_the_leader_has_queues(cluster: InMemoryCluster, client: InMemoryCl
     client.execute(TAKEN)
     cluster.run(ELECTION_US)
     after = leader.replica.last_applied
-    waits = WatchRequest(WAITS_FOR_LOCK, KEY, after, 10_000)
+    waits = LockWait(1, KEY, after, 10_000)
     assert client.send(leader, waits) == []
-    assert client.send(follower, waits) == [LockTurn(WAITS_FOR_LOCK)]
+    assert client.send(follower, waits) == [LockTurn(1)]
     answers = client.execute(FREE)
-    assert LockTurn(WAITS_FOR_LOCK) in answers and len(answers) == 2
+    assert LockTurn(1) in answers and len(answers) == 2
     cluster.run(SECOND)
 
     client.execute(TAKEN)
@@ -195,18 +182,6 @@ def test_only_the_leader_has_queues(cluster: InMemoryCluster, client: InMemoryCl
     cluster.cut_off.add(leader.name)
     cluster.run(2 * ELECTION_US)
     assert only(client.take(leader), RequestRefused)
-
-
-def test_the_version_of_a_client_is_seen_in_its_attempt(
-    cluster: InMemoryCluster, client: InMemoryClient, leader: Node
-) -> None:
-    """Version 0.3.0 asks for a fencing token from 0 on, later ones from 1 on."""
-    queues = leader.replica.service.sender.translator.locks
-    client.origin = UnversionedOrigin(*client.origin)
-    for minimum, has_queue in ((None, True), (1, True), (0, False)):
-        attempt = PutWithTtl(KEY, b"me", 10_000, 0, minimum)
-        client.execute(attempt)
-        assert queues.has_queue(KEY, cluster.now_us) is has_queue
 
 
 def test_a_release_says_if_nobody_wants_the_lock(
@@ -228,9 +203,6 @@ def test_a_release_says_if_nobody_wants_the_lock(
     assert not is_unwanted()
     client.execute(ATTEMPT)
     assert is_unwanted()
-    leader.replica.service.sender.translator.locks.note_attempt(KEY, cluster.now_us)
-    client.execute(ATTEMPT)
-    assert not is_unwanted(), "without a queue, the leader does not know who waits"
 
 
 def test_only_recent_failed_attempts_are_kept() -> None:
@@ -258,13 +230,6 @@ def test_a_repeated_attempt_gets_its_own_token_or_none(
         again = client.send(leader, client.write(leader, attempt))
         plain = WriteResult(first.sequence, Outcome.DONE, first.revision)
         assert again in ([first], [WriteAnswer(client.client_id, (plain,))]), meanwhile
-
-
-@pytest.mark.parametrize("name", ["p2", "p3", "p4"])
-def test_older_clients_get_plain_results(client: InMemoryClient, name: str) -> None:
-    client.origin = EARLIER_ORIGINS[name](*client.origin)
-    for write in (ATTEMPT, RELEASE):
-        assert only(client.execute(write), WriteAnswer)
 
 
 def test_no_deadline_is_left_without_a_queue() -> None:

@@ -7,14 +7,16 @@ import pytest
 from raftudp.common.compat.levels import KEYSPACE, MACHINES, ONE_REVISION
 from raftudp.core.store.commands import Delete, Outcome, Put, PutWithTtl, RenewTtl, Transaction
 from raftudp.core.store.keys import commands as k
+from raftudp.core.store.keys.changes import Loss, Place
+from raftudp.core.store.keys.records import revision_of
 from raftudp.core.store.keys.revisions import STEP
 from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.formats.encoding.changes import decode_page
 from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
-from raftudp.formats.wire.compat import messages as old_wire
 from raftudp.limits import ADVANCES_KEPT
-from raftudp.server.replica.compat.changes import decode_changes
 from tests.in_memory_cluster import ELECTION_US, InMemoryClient, InMemoryCluster, Node, only
+from tests.server.replica.client_requests import list_of
 from tests.server.replica.upgraded_cluster import recover, recover_without_advance, upgraded
 
 HIGH = 10**12
@@ -40,12 +42,10 @@ def get(client: InMemoryClient, key: bytes) -> tuple[int, int]:
 
 def watch(client: InMemoryClient, node: Node, after: int) -> tuple[list[tuple[bytes, int]], int]:
     """The keys and revisions of all changes, and the next position."""
-    answer = client.ask(
-        node, old_wire.WatchRequest(client.request(), b"", after, 0), old_wire.WatchAnswer
-    )
-    assert answer.begins_after <= after
-    changes = decode_changes(answer.changes, after, answer.revision) if answer.changes else ()
-    return [(change.key, change.revision) for change in changes], answer.revision
+    answer = client.ask(node, w.watch_of(client.request(), b"", Place(after), 0), w.WatchPage)
+    assert answer.loss is Loss.NONE
+    changes = decode_page(answer.changes, after, answer.revision)
+    return [(change.key, change.revision) for change in changes], answer.place.after
 
 
 def lose_writes(client: InMemoryClient) -> tuple[Node, list[int]]:
@@ -74,11 +74,9 @@ def test_all_answers_name_the_revision_of_etcd(client: InMemoryClient, leader: N
     assert client.result(Transaction(((b"b", 1),), (), ()))[1:] == (Outcome.DIFFERENT, HIGH + 2)
     assert only(client.execute(k.DeletePrefix(b"absent")), w.Called).revision == HIGH + 2
     assert (get(client, b"a"), get(client, b"b")) == ((before, HIGH + 2), (HIGH + 1, HIGH + 2))
-    listed = client.ask(
-        leader, old_wire.List(client.request(), False, b"", None, 9), old_wire.ListAnswer
-    )
-    assert listed.applied_index == HIGH + 2
-    assert [item.revision for item in listed.items] == [before, HIGH + 1, HIGH + 2]
+    listed = client.ask(leader, list_of(client.request(), b"", 9), w.RangePage)
+    assert (listed.revision, listed.has_indexes) == (HIGH + 2, False)
+    assert list(map(revision_of, listed.page.records)) == [before, HIGH + 1, HIGH + 2]
     assert client.ask(leader, first, w.WriteAnswer).results[0].revision == before
     leased = client.result(PutWithTtl(b"b", b"4", 9_000, HIGH + 1, None))
     assert client.result(RenewTtl(b"b", leased.revision, 9_000))[1:] == leased[1:]
@@ -103,12 +101,13 @@ def test_a_watch_continues_across_an_advance(client: InMemoryClient, leader: Nod
     changes = [(b"a", first), (b"a", deleted), (b"b", HIGH + 1)]
     assert watch(client, leader, start) == (changes, HIGH + 1)
     assert watch(client, leader, deleted) == (changes[2:], HIGH + 1)
-    assert not client.send(follower, old_wire.WatchRequest(client.request(), b"", HIGH + 1, 5_000))
+    assert not client.send(follower, w.watch_of(client.request(), b"", Place(HIGH + 1), 5_000))
     client.execute(Put(b"c", b""))
     cluster.cut_off = set()
     cluster.run(ELECTION_US)
-    answer = only(client.take(follower), old_wire.WatchAnswer)
-    (change,) = decode_changes(answer.changes, HIGH + 1, answer.revision)
+    copies = set(client.take(follower))  # the answer is sent again, because no request follows it
+    answer = only(list(copies), w.WatchPage)
+    (change,) = decode_page(answer.changes, HIGH + 1, answer.revision)
     assert (change.key, change.revision) == (b"c", HIGH + 2)
 
 
@@ -118,11 +117,10 @@ def test_a_watch_ends_if_its_advance_was_dropped(client: InMemoryClient, leader:
     start = get(client, b"")[1]
     client.execute(Put(b"a", b""), *[k.AdvanceRevision(0)] * ADVANCES_KEPT)
     written = client.result(Put(b"b", b"")).revision
-    lost = client.ask(
-        leader, old_wire.WatchRequest(client.request(), b"", start, 0), old_wire.WatchAnswer
-    )
-    assert lost.begins_after > start + 1
-    assert watch(client, leader, lost.begins_after) == ([(b"b", written)], written)
+    lost = client.ask(leader, w.watch_of(client.request(), b"", Place(start), 0), w.WatchPage)
+    assert lost.loss is Loss.DROPPED
+    assert lost.revision > start + 1
+    assert watch(client, leader, lost.revision) == ([(b"b", written)], written)
 
 
 @pytest.mark.usefixtures("earlier_writes")
@@ -172,7 +170,7 @@ def test_the_first_request_after_a_recovery_waits_for_the_advance(kind: str) -> 
     requests: dict[str, w.Request] = {
         "put": client.write(survivor, {99: Put(b"a", b"")}),
         "get": w.Read(False, (w.GetRequest(1, b"a"),)),
-        "list": old_wire.List(1, False, b"", None, 9),
+        "list": list_of(1, b"", 9),
     }
     (refused,) = client.send(survivor, requests[kind])
     assert isinstance(refused, w.WriteRefused | w.RequestRefused)

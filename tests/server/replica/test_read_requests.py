@@ -17,10 +17,9 @@ from raftudp.formats.wire.client_messages import (
     ReadAnswer,
     RequestRefused,
 )
-from raftudp.formats.wire.compat.messages import NEW_CLIENT
 from raftudp.server.replica.expiry.ttl_expiry import TtlExpiry
 from raftudp.server.replica.expiry.unapplied import UnappliedCommands
-from raftudp.server.replica.received import Origin, ReceivedRequest, UnversionedOrigin
+from raftudp.server.replica.received import Origin, ReceivedRequest
 from raftudp.server.replica.requests.history_release import HistoryRelease
 from raftudp.server.replica.requests.keyspace_requests import KeyspaceRequests
 from raftudp.server.replica.requests.large_messages import LargeMessages
@@ -127,14 +126,9 @@ def test_reads_that_wait_for_a_round_are_refused_with_the_others() -> None:
     assert refusal.requests == (1, 2)
 
 
-def test_only_a_new_client_gets_the_numbers_of_a_key(leader: Node, client: InMemoryClient) -> None:
-    """An older one could not decode them."""
+def test_a_get_returns_the_numbers_of_a_key(leader: Node, client: InMemoryClient) -> None:
+    """They are its create revision, its version and its lease."""
     client.command(leader, RaiseLevel(KEYSPACE))
     created, written = [client.result(Put(b"k", b"v")).revision for _ in range(2)]
-    gets = (GetRequest(1, b"k"), GetRequest(NEW_CLIENT + 1, b"k"))
-    current = client.ask(leader, Read(False, gets[:1]), ReadAnswer).results[0]
-    client.origin = UnversionedOrigin(*client.origin)
-    old, new = (client.ask(leader, Read(False, (get,)), ReadAnswer).results[0] for get in gets)
-    assert current[1:] == new[1:]
-    assert old == (1, b"v", written)
-    assert new == (NEW_CLIENT + 1, b"v", written, NUMBERS.pack(created, 2, 0))
+    (result,) = client.ask(leader, Read(False, (GetRequest(1, b"k"),)), ReadAnswer).results
+    assert result == (1, b"v", written, NUMBERS.pack(created, 2, 0))

@@ -10,6 +10,7 @@ import pytest
 
 from raftudp.core.consensus.trace import Action
 from raftudp.core.store.commands import Call, Put
+from raftudp.core.store.keys.changes import Place
 from raftudp.core.store.user_machine import own_machine
 from raftudp.formats.wire.admin_messages import Admin, RemoveMember, StartMachine
 from raftudp.formats.wire.client_messages import (
@@ -23,8 +24,8 @@ from raftudp.formats.wire.client_messages import (
     StatusAnswer,
     WriteAnswer,
     WriteRefused,
+    watch_of,
 )
-from raftudp.formats.wire.compat.messages import WatchRequest
 from raftudp.server.replica.snapshots.compaction import Compaction
 from tests.core.store.words_machine import Words
 from tests.in_memory_cluster import ELECTION_US, InMemoryClient, InMemoryCluster, Node, only
@@ -168,7 +169,8 @@ def test_a_removed_replica_sends_its_waiting_clients_away(
 ) -> None:
     """They ask another replica at once, and not after their timeout."""
     removed = cluster.follower()
-    assert client.send(removed, WatchRequest(1, b"a", leader.replica.last_applied, 10_000)) == []
+    watch = watch_of(1, b"a", Place(leader.replica.last_applied), 10_000)
+    assert client.send(removed, watch) == []
     client.send(leader, Admin(2, client.challenge(leader), RemoveMember(removed.name)))
     cluster.run(ELECTION_US)
     assert len(removed.watcher.lives) == 2

@@ -28,7 +28,6 @@ from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
 from raftudp.formats.wire.codec import decode_answer, encode_answer
 from raftudp.limits import LOCK_PREFIX, TOKEN_RECORD_PREFIX
-from raftudp.server.replica.received import UnversionedOrigin
 from raftudp.server.replica.snapshots.compaction import Compaction
 from raftudp.server.runtime.log.restore_log import PLACEHOLDER_UPDATES, RestoreLog
 from raftudp.server.runtime.log.telemetry import Telemetry
@@ -147,16 +146,12 @@ def test_a_closed_store_is_ready_and_shows_locks(
     assert client.ask(new, get(b"a", stale=True), w.RequestRefused).reason is RESTORING
 
 
-def test_old_clients_get_only_what_they_know(client: InMemoryClient, leader: Node) -> None:
-    """Also for a write that is refused only when it is applied."""
-    client.origin = UnversionedOrigin(*client.origin)
+def test_a_write_right_behind_the_beginning_is_refused_when_it_is_applied(
+    client: InMemoryClient,
+) -> None:
+    """The leader has accepted it before the restore began."""
     both = only(client.execute(beginning(is_closed=True), Delete(b"a")), w.WriteAnswer)
-    assert [one.outcome for one in both.results] == [Outcome.DONE, Outcome.INVALID]
-    assert only(client.execute(Put(b"a", b"")), w.WriteRefused).reason is w.RefusalReason.NOT_READY
-    assert client.ask(leader, get(b"a"), w.RequestRefused).reason is w.RefusalReason.NOT_READY
-    client.execute(BLOCK, SWITCH)
-    page = client.ask(leader, w.watch_of(1, b"a", Place(1), 0), w.WatchPage)
-    assert page.loss is Loss.NOT_APPLIED
+    assert [one.outcome for one in both.results] == [Outcome.DONE, Outcome.RESTORING]
 
 
 @pytest.mark.parametrize("source", Source)

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.common.compat.limits import VALUE_BYTES_OLD
 from raftudp.core.congestion.runs import cut_runs
 from raftudp.core.consensus.vocabulary import Cluster, Membership
 from raftudp.core.store.commands import CompareAndSet, Delete, Outcome, Put
-from raftudp.core.store.keys.items import Item
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.formats.wire.admin_messages import (
     Admin,
@@ -25,12 +23,15 @@ from raftudp.formats.wire.client_messages import (
     PROTOCOL,
     AddressRequest,
     Answer,
+    ArrivedParts,
     Ask,
     GetRequest,
     Hello,
     HelloAnswer,
     LeaderHint,
     Part,
+    PartsArrived,
+    RangePage,
     Read,
     ReadAnswer,
     RefusalReason,
@@ -40,10 +41,9 @@ from raftudp.formats.wire.client_messages import (
     WriteAnswer,
     WriteRefused,
 )
-from raftudp.formats.wire.codec import decode_answer, encode_answer, encode_request
-from raftudp.formats.wire.compat.messages import List, ListAnswer
-from raftudp.formats.wire.compat.parts import PartReceiver, PartsReceived
-from raftudp.limits import CHALLENGES_MAXIMUM
+from raftudp.formats.wire.codec import decode_answer, encode_answer
+from raftudp.formats.wire.parts import ACKNOWLEDGEMENT_DELAY_US, FIRST_TRANSFER, PartReceiver
+from raftudp.limits import CHALLENGES_MAXIMUM, VALUE_BYTES_MAXIMUM
 from raftudp.server.replica.admin.admin_requests import CHALLENGE_VALID_US
 from raftudp.server.replica.received import AnswerTo, Origin
 from raftudp.server.replica.requests import large_messages
@@ -51,7 +51,6 @@ from raftudp.server.replica.requests import read_requests as reads
 from raftudp.server.replica.requests import write_requests as writes
 from raftudp.server.replica.response_batcher import ResponseBatcher
 from raftudp.server.replica.scheduling.budget import WorkBudget
-from tests.formats.wire.old_parts import OldIncoming, OldOutgoing
 from tests.in_memory_cluster import (
     BODY_BYTES,
     CLUSTER,
@@ -61,6 +60,7 @@ from tests.in_memory_cluster import (
     Node,
     only,
 )
+from tests.server.replica.client_requests import list_of, parts_of
 
 NOBODY = LeaderHint("", "")
 
@@ -96,7 +96,7 @@ def test_an_empty_replica_refuses_requests() -> None:
     for read in (
         Read(True, (GetRequest(2, b"a"),)),
         Read(False, (GetRequest(2, b"a"),)),
-        List(2, True, b"", None, 10),
+        list_of(2, b"", 10, stale=True),
     ):
         refused = RequestRefused((2,), RefusalReason.EMPTY, NOBODY)
         assert client.send(node, read) == [refused]
@@ -321,11 +321,11 @@ def test_a_list_has_pages(client: InMemoryClient, leader: Node) -> None:
     after = None
     found = []
     while True:
-        answer = client.ask(leader, List(1, False, b"page", after, 2), ListAnswer)
-        found += [item.key for item in answer.items]
-        if not answer.more:
+        page = client.ask(leader, list_of(1, b"page", 2, after=after), RangePage).page
+        found += page.keys
+        if page.total == len(page.keys):
             break
-        after = answer.items[-1].key
+        after = page.keys[-1]
     assert found == [b"page1", b"page2", b"page3", b"page4", b"page5"]
 
 
@@ -336,7 +336,8 @@ def receive_in_parts(
     client: InMemoryClient, node: Node, answers: list[Answer], loses: int
 ) -> bytes:
     """Receive an answer in parts as a client does. Every `loses`-th part is lost once."""
-    incoming = None
+    receiver = PartReceiver()
+    transfer = body = None
     lost = set()
     for _ in range(10_000):
         for part in answers:
@@ -344,13 +345,15 @@ def receive_in_parts(
             if part.number % loses == 1 and part.number not in lost:
                 lost.add(part.number)
                 continue
-            incoming = incoming or OldIncoming(part)
-            incoming.add(part)
-        assert incoming is not None
-        if incoming.complete:
-            assert client.send(node, incoming.received()) == []
-            return incoming.body()
-        answers = client.send(node, incoming.received())
+            transfer = part.transfer
+            body = receiver.receive(b"", part, client.replicas.now_us) or body
+
+        assert transfer is not None
+        answers = client.send(node, *receiver.acknowledgements(b"", [transfer]))
+        if body is not None:
+            assert answers == []
+            return body
+
         client.replicas.run(2_000)
         answers += client.take(node)
     raise AssertionError("the transfer does not end")
@@ -358,25 +361,27 @@ def receive_in_parts(
 
 @pytest.mark.parametrize("loses", [2, 7])
 def test_a_large_value_travels_both_ways_in_parts(loses: int) -> None:
-    """The largest value of an old client is written and read, although parts are lost."""
+    """The largest value is written and read, although parts are lost."""
     cluster = InMemoryCluster(1).create_cluster()
     client = cluster.connect()
     leader = cluster.leader()
-    value = bytes(range(256)) * (VALUE_BYTES_OLD // 256)
-    body = encode_request(client.write(leader, {1: Put(b"large", value)}))
-    outgoing = OldOutgoing(1, body, BODY_BYTES - 64)
-    parts = outgoing.parts()
-    lost = set[int]()
+    value = bytes(range(256)) * (VALUE_BYTES_MAXIMUM // 256)
+    parts = parts_of(client.write(leader, {1: Put(b"large", value)}), BODY_BYTES - 64)
     answers = list[Answer]()
-    for _ in range(10_000):
-        if not parts:
-            break
-        kept = [part for part in parts if part.number % loses != 1 or part.number in lost]
-        lost |= {part.number for part in parts}
-        answers += client.send(leader, *kept)
-        acknowledged = [one for one in answers if isinstance(one, PartsReceived)]
-        last = acknowledged[-1]
-        parts = outgoing.parts(last.received_below, last.missing)
+
+    def send(sent: list[Part]) -> list[Part]:
+        """Returns the parts that the leader has not acknowledged."""
+        answers.extend(client.send(leader, *sent))
+        cluster.run(ACKNOWLEDGEMENT_DELAY_US)
+        answers.extend(client.take(leader))
+
+        *_, last = (one for one in answers if isinstance(one, PartsArrived))
+        arrived = int.from_bytes(last.transfers[0].bits, "little")
+        return [part for part in parts if not arrived >> part.number & 1]
+
+    missing = send([part for part in parts if part.number % loses != 1])
+    assert missing == parts[1::loses]
+    assert send(missing) == []
     assert written([one for one in answers if isinstance(one, WriteAnswer)]) == {1: Outcome.DONE}
     first = client.send(leader, Read(False, (GetRequest(2, b"large"),)))
     answer = decode_answer(receive_in_parts(client, leader, first, loses))
@@ -423,11 +428,13 @@ def test_an_answer_begins_again_in_smaller_parts_if_the_path_shrinks() -> None:
 
 def test_parts_that_come_again_do_not_write_again(client: InMemoryClient, leader: Node) -> None:
     """A complete transfer is acknowledged again, but not executed again."""
-    body = encode_request(client.write(leader, {1: Put(b"twice", bytes(2_000))}))
-    parts = OldOutgoing(1, body, 800).parts()
+    parts = parts_of(client.write(leader, {1: Put(b"twice", bytes(2_000))}), 800)
     first = client.send(leader, *parts)
-    assert {type(answer) for answer in first} == {PartsReceived, WriteAnswer}
-    assert client.send(leader, *parts) == [PartsReceived(1, len(parts), ())]
+    assert {type(answer) for answer in first} == {PartsArrived, WriteAnswer}
+
+    assert client.send(leader, *parts) == []
+    client.replicas.run(ACKNOWLEDGEMENT_DELAY_US)
+    assert client.take(leader) == [PartsArrived((ArrivedParts(FIRST_TRANSFER, bytes([0b111])),))]
 
 
 @pytest.mark.parametrize(
@@ -438,19 +445,18 @@ def test_some_requests_are_refused_in_parts(
 ) -> None:
     """The joined parts must be a complete request, and none that the transport answers."""
     before = leader.replica.service.refusals["malformed"]
-    body = encode_request(joined)
-    assert only(client.send(leader, *OldOutgoing(1, body, 800).parts()), PartsReceived)
+    assert only(client.send(leader, *parts_of(joined, 800)), PartsArrived)
     assert leader.replica.service.refusals["malformed"] == before + 1
 
 
 def test_a_page_larger_than_a_datagram_comes_in_parts(client: InMemoryClient, leader: Node) -> None:
     """So does every answer that does not fit into one datagram."""
     client.execute(*(Put(b"wide%d" % number, bytes(500)) for number in range(1, 6)))
-    first = client.send(leader, List(1, True, b"wide", None, 10))
+    first = client.send(leader, list_of(1, b"wide", 10, stale=True))
     answer = decode_answer(receive_in_parts(client, leader, first, 100))
-    assert isinstance(answer, ListAnswer)
-    assert len(answer.items) == 5
-    assert isinstance(answer.items[0], Item)
+    assert isinstance(answer, RangePage)
+    assert len(answer.page.keys) == 5
+    assert all(record.endswith(bytes(500)) for record in answer.page.records)
 
 
 def test_large_answers_go_to_a_limited_number_of_clients(

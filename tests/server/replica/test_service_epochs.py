@@ -25,10 +25,7 @@ from raftudp.formats.wire.client_messages import (
     WriteAnswer,
     WriteRefused,
 )
-from raftudp.formats.wire.codec import encode_request
-from raftudp.formats.wire.compat.messages import List
 from raftudp.server.replica.received import ReceivedRequest
-from tests.formats.wire.old_parts import OldOutgoing
 from tests.in_memory_cluster import (
     CLUSTER,
     ELECTION_US,
@@ -36,6 +33,7 @@ from tests.in_memory_cluster import (
     InMemoryCluster,
     Node,
 )
+from tests.server.replica.client_requests import list_of, parts_of
 
 OTHERS = [None, CLUSTER._replace(epoch=2, epoch_id=b"f" * 16), CLUSTER._replace(epoch=0)]
 
@@ -71,7 +69,7 @@ def test_a_read_of_another_epoch_is_not_answered(
     """
     client.cluster = named
     gets = (GetRequest(1, b"k"), GetRequest(2, b"l"))
-    answers = client.send(cluster.leader(), Read(stale, gets), List(3, stale, b"", None, 9))
+    answers = client.send(cluster.leader(), Read(stale, gets), list_of(3, b"", 9, stale=stale))
     assert set(refusals(answers)) == {RefusalReason.OTHER_EPOCH}
     numbers = [n for a in answers if isinstance(a, RequestRefused) for n in a.requests]
     assert sorted(numbers) == [1, 2, 3]
@@ -81,10 +79,9 @@ def test_a_write_in_parts_of_another_epoch_is_not_executed(
     client: InMemoryClient, leader: Node
 ) -> None:
     """The parts name the epoch."""
-    body = encode_request(client.write(leader, {1: Put(b"large", bytes(3_000))}))
+    write = client.write(leader, {1: Put(b"large", bytes(3_000))})
     client.cluster = OTHERS[1]
-    parts = OldOutgoing(1, body, 800).parts()
-    answers = client.send(leader, *parts)
+    answers = client.send(leader, *parts_of(write, 800))
     assert refusals(answers) == [RefusalReason.OTHER_EPOCH]
 
 
@@ -119,7 +116,7 @@ def test_a_total_loss_is_reported_to_all_clients() -> None:
     service.availability.is_total_loss = True
     write = client.write(node, {1: Put(b"k", b"v")})
     read = Read(False, (GetRequest(2, b"k"),))
-    for request in (Hello(1), read, List(3, True, b"", None, 9), write):
+    for request in (Hello(1), read, list_of(3, b"", 9, stale=True), write):
         assert refusals(answers(request)) == [RefusalReason.TOTAL_LOSS]
     service.update(empty._replace(cluster=CLUSTER), cluster.now_us)
     assert isinstance(answers(Hello(5))[0], HelloAnswer)
@@ -144,5 +141,5 @@ def test_the_first_stale_read_of_a_client_causes_no_warning(
     """A new client learns the epoch from the refusal. Only a wrong epoch is unusual."""
     leader.watcher.reports.clear()
     client.cluster = named
-    client.send(leader, Read(True, (GetRequest(1, b"k"),)), List(2, True, b"", None, 9))
+    client.send(leader, Read(True, (GetRequest(1, b"k"),)), list_of(2, b"", 9, stale=True))
     assert len(leader.watcher.reports) == (0 if named is None else 2)

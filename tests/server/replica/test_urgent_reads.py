@@ -92,7 +92,7 @@ def test_the_read_of_a_token_waits_for_the_end_of_its_lease(busy: BusyLeader) ->
 def test_a_check_of_rights_does_not_wait(busy: BusyLeader) -> None:
     """A listing of the lease's keys does."""
     busy.begin()
-    assert only(busy.ask(w.LeaseRequest(1, 7, b"\0")), w.LeaseAnswer).keys == (b"leased",)
+    assert only(busy.ask(w.LeaseCheck(1, 7, b"\0")), w.LeaseAnswer).keys == (b"leased",)
     assert not busy.ask(w.LeaseRequest(2, 7, b""))
     assert only(busy.finish(), w.LeaseAnswer).keys == (b"leased",)
 

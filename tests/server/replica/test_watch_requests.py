@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from unittest import mock
 
-import pytest
-
 from raftudp.common.compat.levels import TRANSACTIONS
 from raftudp.core.consensus.state import NEVER
 from raftudp.core.store.commands import Delete, Put, Transaction
@@ -21,15 +19,7 @@ from raftudp.formats.wire.client_messages import (
     WatchPage,
     watch_of,
 )
-from raftudp.formats.wire.compat.messages import (
-    NEW_CLIENT,
-    ContinueWatch,
-    WatchAnswer,
-    WatchRequest,
-)
 from raftudp.limits import REPEATED_WITHIN_US, SYSTEM_PREFIX, VALUE_BYTES_MAXIMUM, WATCHES_MAXIMUM
-from raftudp.server.replica.compat import answers as old_answers
-from raftudp.server.replica.compat.changes import decode_changes
 from raftudp.server.replica.received import Origin
 from raftudp.server.replica.requests import watch_answers
 from raftudp.server.replica.requests.watch_requests import TICK_US
@@ -45,9 +35,8 @@ from tests.server.replica.watched_store import SECOND, WatchedStore
 
 
 def changes_in(answer: Answer) -> list[tuple[bytes, bytes | None, int]]:
-    assert isinstance(answer, WatchAnswer | WatchPage)
-    decode = decode_page if isinstance(answer, WatchPage) else decode_changes
-    return [change[:3] for change in decode(answer.changes, 0, answer.revision)]
+    assert isinstance(answer, WatchPage)
+    return [change[:3] for change in decode_page(answer.changes, 0, answer.revision)]
 
 
 def test_a_watch_waits_for_a_key_with_its_prefix() -> None:
@@ -57,8 +46,8 @@ def test_a_watch_waits_for_a_key_with_its_prefix() -> None:
     assert store.change(Put(b"b", b"1"), Put(b"a", b"1")) == []
     (answer,) = store.change(Put(b"a/1", b"x"), Delete(b"b"), Delete(b"a/1"))
     assert changes_in(answer) == [(b"a/1", b"x", 4), (b"a/1", None, 6)]
-    assert isinstance(answer, WatchAnswer)
-    assert (answer.begins_after, answer.revision, answer.more) == (0, 6, False)
+    assert isinstance(answer, WatchPage)
+    assert (answer.loss, answer.revision, answer.place) == (Loss.NONE, 6, Place(6))
     assert store.change(Put(b"a/1", b"y")) == []
 
 
@@ -87,13 +76,15 @@ def test_a_quiet_watch_learns_that_nothing_changed() -> None:
     assert store.watch(1, b"a", 1) == []
     assert store.change(*[Put(b"b", b"")] * 50) == []
     assert store.run_for(SECOND - 1) == []
-    assert store.run_for(2 * TICK_US) == [WatchAnswer(1, 0, 51, False, b"")]
+    assert store.run_for(2 * TICK_US) == [WatchPage(1, Loss.NONE, 51, Place(51), b"")]
     assert store.watches.alarm.deadline_us() == NEVER
 
 
 def test_without_waiting_the_answer_comes_at_once() -> None:
     """A client asks like that to learn whether a replica answers at all."""
-    assert WatchedStore().watch(1, b"a", 1, wait_ms=0) == [WatchAnswer(1, 0, 1, False, b"")]
+    assert WatchedStore().watch(1, b"a", 1, wait_ms=0) == [
+        WatchPage(1, Loss.NONE, 1, Place(1), b"")
+    ]
 
 
 def test_a_repeated_request_has_one_answer() -> None:
@@ -111,14 +102,14 @@ def test_changes_that_were_dropped_are_not_skipped() -> None:
     store = WatchedStore(SHORT_HISTORY)
     store.change(*[Put(b"b", b"")] * 10, *[Put(b"a", b"")] * 50)
     begins_after = store.machine.history.begins_after
-    assert store.watch(1, b"b", 5) == [WatchAnswer(1, begins_after, 0, True, b"")]
+    assert store.watch(1, b"b", 5) == [WatchPage(1, Loss.DROPPED, begins_after, Place(0), b"")]
 
 
 def test_a_quiet_watch_resumes_from_before_the_history() -> None:
     """None of its changes were dropped. The client must not take the answer for a loss."""
     store = WatchedStore(SHORT_HISTORY)
     store.change(Put(b"b1", b""), *[Put(b"a", b"")] * 50)
-    assert store.watch(1, b"b", 2, wait_ms=0) == [WatchAnswer(1, 0, 52, False, b"")]
+    assert store.watch(1, b"b", 2, wait_ms=0) == [WatchPage(1, Loss.NONE, 52, Place(52), b"")]
     store.change(Put(b"b2", b"x"))
     (answer,) = store.watch(1, b"b", 2)
     assert changes_in(answer) == [(b"b2", b"x", 53)]
@@ -131,7 +122,7 @@ def test_an_installed_snapshot_ends_the_waiting() -> None:
     loaded.finish_loading(100)
     store.watch(1, b"a", 1)
     store.machine.swap(loaded)
-    assert store.change() == [WatchAnswer(1, 100, 0, True, b"")]
+    assert store.change() == [WatchPage(1, Loss.NOT_APPLIED, 100, Place(0), b"")]
 
 
 def test_a_watch_ahead_of_the_replica_waits_for_it() -> None:
@@ -155,18 +146,15 @@ def test_a_replica_without_a_leader_refuses_quiet_watches() -> None:
     assert only(store.run_for(2 * SECOND), RequestRefused)
 
 
-@pytest.mark.parametrize("client", [0, NEW_CLIENT], ids=["old", "new"])
-def test_many_watches_of_one_prefix_share_the_work(client: int) -> None:
+def test_many_watches_of_one_prefix_share_the_work() -> None:
     """The changes are searched and encoded once, and all get them within a few iterations."""
     store = WatchedStore()
     for number in range(1_000):
-        store.watch(client + number, b"a", 1)
+        store.watch(number, b"a", 1)
         store.now_us += 1_000  # they asked at different times
         if number % 100 == 0:
             store.change(Put(b"b", b""))
-    old_answers._changes_in.cache_clear()
-    module, name = (watch_answers, "encode_page") if client else (old_answers, "encode_changes")
-    with mock.patch.object(module, name, wraps=getattr(module, name)) as encode:
+    with mock.patch.object(watch_answers, "encode_page", wraps=watch_answers.encode_page) as encode:
         answers = store.change(Put(b"a", b"1"))
         assert 1 < len(answers) < 1_000
         answers += store.run_for(0)
@@ -174,7 +162,7 @@ def test_many_watches_of_one_prefix_share_the_work(client: int) -> None:
     assert len({answer[1:] for answer in answers}) == 1
 
 
-def test_a_new_client_gets_a_large_revision_in_pages() -> None:
+def test_a_client_gets_a_large_revision_in_pages() -> None:
     """A page ends within a revision only if it has nothing else. The keys of the system are left
     out for applications.
     """
@@ -183,12 +171,12 @@ def test_a_new_client_gets_a_large_revision_in_pages() -> None:
     secret = SYSTEM_PREFIX + b"secret"
     store.machine.apply_level(2, TRANSACTIONS)
     store.change(Put(b"a", b""), Transaction((), tuple((key, b"") for key in [*keys, secret]), ()))
-    request: WatchRequest | ContinueWatch = WatchRequest(NEW_CLIENT, b"", 1, 0)
+    request = watch_of(1, b"", Place(1), 0)
     pages = []
     for _ in range(3):
         page = only(store.ask(request, is_application=True) + store.run_for(0), WatchPage)
         pages.append(([key for key, _, _ in changes_in(page)], page.place))
-        request = ContinueWatch(1, b"", page.place, 0)
+        request = watch_of(1, b"", page.place, 0)
     last = store.machine.last_applied
     assert pages == [
         ([b"a"], Place(last - 1)),
@@ -197,11 +185,11 @@ def test_a_new_client_gets_a_large_revision_in_pages() -> None:
     ]
 
 
-def test_a_new_client_is_told_why_changes_are_missing() -> None:
+def test_a_client_is_told_why_changes_are_missing() -> None:
     """A short history, a snapshot, or a deleted range whose keys don't fit."""
 
     def loss_after(store: WatchedStore, after: int) -> tuple[Loss, int]:
-        return only(store.watch(NEW_CLIENT, b"a", after), WatchPage)[1:3]
+        return only(store.watch(1, b"a", after), WatchPage)[1:3]
 
     store = WatchedStore(SHORT_HISTORY)
     loaded = ReplicatedState(decode_command)
@@ -258,7 +246,7 @@ def test_every_replica_serves_watches(cluster: InMemoryCluster, client: InMemory
     watcher = InMemoryClient(cluster)
     for node in cluster.nodes.values():
         after = node.replica.last_applied
-        assert watcher.send(node, WatchRequest(watcher.request(), b"w", after, 5_000)) == []
+        assert watcher.send(node, watch_of(watcher.request(), b"w", Place(after), 5_000)) == []
     value = bytes(VALUE_BYTES_MAXIMUM // 4)
     client.execute(Put(b"w", value))
     cluster.run(ELECTION_US)
@@ -269,7 +257,7 @@ def test_another_epoch_is_refused(cluster: InMemoryCluster) -> None:
     """Revisions of another recovery epoch mean something else."""
     watcher = InMemoryClient(cluster)
     watcher.cluster = CLUSTER._replace(epoch=7)
-    refused = watcher.ask(cluster.follower(), WatchRequest(1, b"", 1, 0), RequestRefused)
+    refused = watcher.ask(cluster.follower(), watch_of(1, b"", Place(1), 0), RequestRefused)
     assert refused.reason is RefusalReason.OTHER_EPOCH
 
 
@@ -280,6 +268,6 @@ def test_an_isolated_follower_sends_its_watches_away(cluster: InMemoryCluster) -
     cluster.cut_off.add(follower.name)
     cluster.run(ELECTION_US)
     after = follower.replica.last_applied
-    assert watcher.send(follower, WatchRequest(1, b"", after, 100)) == []
+    assert watcher.send(follower, watch_of(1, b"", Place(after), 100)) == []
     cluster.run(SECOND)
     assert only(watcher.take(follower), RequestRefused)

@@ -46,7 +46,6 @@ def test_the_class_name_of_a_restore(running: str, restored: str, is_proposed: b
         responses,
         [],
         Mock(),
-        has_queue=lambda *_: True,
         lock_queues=Mock(),
         keyspace=Mock(epoch=1),
         ttl_expiry=Mock(),
@@ -54,7 +53,6 @@ def test_the_class_name_of_a_restore(running: str, restored: str, is_proposed: b
         turns=Mock(),
         budget=Mock(),
         time_of_day_us=lambda: 0,
-        note_unversioned=Mock(),
     )
     command = encode_command(Command(CLIENT, 1, 1, 1, RestoreMachine(restored, 0, 0, b"", b"x")))
     writes.receive(Origin(("10.0.0.9", 50_000), CLIENT), Write(PROCESS, 1, (command,)), 0)

@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 from raftudp.core.store.commands import Operation
+from raftudp.core.store.keys.changes import Place
 from raftudp.core.store.keys.history import HistoryLimits
-from raftudp.formats.wire.client_messages import Answer, ChangesRequest, LeaderHint, RefusalReason
-from raftudp.formats.wire.compat.messages import WatchRequest
+from raftudp.formats.wire.client_messages import (
+    Answer,
+    ChangesRequest,
+    LeaderHint,
+    RefusalReason,
+    watch_of,
+)
 from raftudp.limits import PENDING_READS_MAXIMUM
-from raftudp.server.replica.compat.translator import Translator, translate_answers
 from raftudp.server.replica.received import Origin
 from raftudp.server.replica.requests.watch_requests import Watches
 from raftudp.server.replica.response_batcher import ResponseBatcher
@@ -29,7 +34,6 @@ class WatchedStore:
         self.watches = Watches(
             self.machine, self.responses, self.turns, self.budget, refusal=lambda: self.unable
         )
-        self.translator = Translator(self.machine, self.responses)
         self.now_us = SECOND
         self.unable: RefusalReason | None = None
 
@@ -41,17 +45,14 @@ class WatchedStore:
 
     def watch(self, number: int, prefix: bytes, after: int, wait_ms: int = 1_000) -> list[Answer]:
         """A client, known by the number, asks once."""
-        return self.ask(WatchRequest(number, prefix, after, wait_ms))
+        return self.ask(watch_of(number, prefix, Place(after), wait_ms))
 
     def ask(self, request: ChangesRequest, *, is_application: bool = False) -> list[Answer]:
         """The same for any kind of request."""
         process = request.request.to_bytes(16)
         if is_application:
             process += b"key"
-        translated = self.translator.translate(
-            Origin(("10.0.0.9", 1), process), request, self.now_us
-        )
-        self.watches.receive(*translated, self.now_us)
+        self.watches.receive(Origin(("10.0.0.9", 1), process), request, self.now_us)
         return self.answer()
 
     def answer(self) -> list[Answer]:
@@ -61,7 +62,7 @@ class WatchedStore:
             self.watches.alarm.reset()
         self.turns.run(self.budget.share, self.now_us)
         taken = self.responses.take_answers(LeaderHint("", ""))
-        return [answer for _, answer in translate_answers(taken)]
+        return [answer for _, answer in taken]
 
     def _answer_requests(self) -> None:
         self.watches.find_due(self.budget.share // 4, self.now_us)

@@ -1,4 +1,4 @@
-"""A leader and the limits of version 0.5.0: in its log, and in its answers to old clients."""
+"""A leader keeps to the limits of version 0.5.0 while its log has the level of that version."""
 
 from __future__ import annotations
 
@@ -9,7 +9,6 @@ from raftudp.common.compat.limits import KEY_BYTES_OLD, VALUE_BYTES_OLD
 from raftudp.core.store.commands import Outcome, Put
 from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
-from raftudp.formats.wire.compat import messages as old_wire
 from tests.in_memory_cluster import InMemoryCluster, only
 
 LONG = Put(b"b" * (KEY_BYTES_OLD + 1), b"")
@@ -27,17 +26,3 @@ def test_a_larger_command_is_appended_only_at_level_6(put: Put) -> None:
     assert client.ask(leader, w.Status(2), w.StatusAnswer).last_log_index == last
     client.command(leader, admin_wire.RaiseLevel(ONE_REVISION))
     assert client.result(put).outcome is Outcome.DONE
-
-
-@pytest.mark.parametrize("put", [LONG, LARGE], ids=["key", "value"])
-def test_a_page_for_an_old_client_ends_before_a_larger_key(put: Put) -> None:
-    """The next page is refused."""
-    cluster = InMemoryCluster(1).create_cluster()
-    client = cluster.connect()
-    leader = cluster.leader()
-    client.execute(Put(b"a", b""), put)
-    page = client.ask(leader, old_wire.List(1, False, b"", None, 10), old_wire.ListAnswer)
-    assert ([item.key for item in page.items], page.more) == ([b"a"], True)
-    answers = client.send(leader, old_wire.List(2, False, b"", b"a", 10))
-    cluster.run(10_000)  # a long read takes several iterations
-    assert only(answers + client.take(leader), w.RequestRefused).reason is w.RefusalReason.TOO_LARGE
