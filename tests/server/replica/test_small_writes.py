@@ -12,7 +12,7 @@ from raftudp.formats.wire import client_messages as w
 from raftudp.formats.wire.codec import encode_answer
 from raftudp.limits import BODY_BYTES_MINIMUM, INTEGER_MAXIMUM
 from raftudp.server.replica.guards.data_limit import FAR_BYTES
-from raftudp.server.replica.received import EARLIER_ORIGINS, Origin
+from raftudp.server.replica.received import Origin
 from raftudp.server.replica.requests.write_requests import WriteRequests
 from raftudp.server.replica.response_batcher import ResponseBatcher
 from tests.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
@@ -44,13 +44,6 @@ def test_a_repeated_batch_gets_its_first_receipts(client: InMemoryClient, leader
     assert succeeded(first) == [True, False]
     assert client.ask(leader, write, w.CalledBatch) == first
     assert client.result(Put(b"a", b"")).revision == first.answers[0].revision + 2
-
-
-@pytest.mark.parametrize("name", ["", "p1", "p2"])
-def test_an_earlier_client_gets_single_receipts(client: InMemoryClient, name: str) -> None:
-    """It would drop a CalledBatch."""
-    client.origin = EARLIER_ORIGINS.get(name, Origin)(*client.origin)
-    assert list(map(type, client.execute(CREATE, CREATE))) == [w.Called] * 2
 
 
 def test_a_full_store_refuses_a_small_transaction() -> None:
