@@ -11,9 +11,7 @@ from typing import Any, Final
 
 from raftudp.client.async_client import AsyncClient
 from raftudp.client.client_base import begin_anew, keyspace_of
-from raftudp.common.compat.releases import is_later
 from raftudp.core.consensus.vocabulary import Cluster
-from raftudp.diagnosis.versions import stopped_rollout, unusable_cluster
 from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.gateways.shared.authentication import Authenticator
 from raftudp.gateways.shared.certificate import Certificate
@@ -27,7 +25,6 @@ from raftudp.gateways.shared.watched_files import CHECK_INTERVAL_S, WatchedFiles
 from raftudp.limits import (
     HTTP_BUFFER_BYTES_MAXIMUM,
 )
-from raftudp.version import __version__
 
 MONITOR_INTERVAL_S: Final = 1.0
 RESTART_PAUSE_S: Final = 5.0
@@ -78,12 +75,8 @@ class Gateway:
 
         self.stopping = asyncio.Event()
         self.is_ready = False
-        """Whether any replica answered the latest status check, and there is no `version_problem`.
-        A quorum is not required, so that the gateway can still tell callers what is wrong.
-        """
-        self.version_problem = ""
-        """The error message, with advice, if the replicas' versions are too old for this gateway.
-        Empty otherwise.
+        """Whether any replica answered the latest status check. A quorum is not required, so that
+        the gateway can still tell callers what is wrong.
         """
         self.readiness_checked = asyncio.Event()
         """An event that wakes its waiters after each periodic check of the replicas, so that they
@@ -200,14 +193,7 @@ class Gateway:
         answers = self.statuses.values()
         self.cluster = next((one.cluster for one in answers if one.role == "leader"), self.cluster)
 
-        # The members that are too old for a later release can still serve this gateway.
-        not_later = [one for one in answers if not is_later(one.version, __version__)]
-        problem = str(unusable_cluster(answers) or stopped_rollout(not_later) or "")
-        if problem and problem != self.version_problem:
-            self.log.warning("replicas_too_old", message=problem)
-        self.version_problem = problem
-
-        self.is_ready = bool(answers) and not problem
+        self.is_ready = bool(answers)
         self.readiness_checked.set()
         self.readiness_checked.clear()
 

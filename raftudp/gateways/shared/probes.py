@@ -195,10 +195,6 @@ class Probes:
             return PlainTextResponse(f"{STALLED}\n", 503)
         if self._gateway.is_ready:
             return PlainTextResponse("ready\n")
-        if self._gateway.version_problem:  # its text names replicas, so it is not sent
-            return PlainTextResponse(
-                "the replicas are too old: the log says what to install\n", 503
-            )
         return PlainTextResponse(
             "no replica answers: check that they run, and check --servers and --key-file\n", 503
         )
