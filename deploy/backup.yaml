@@ -44,12 +44,11 @@ spec:
       containers:
         - name: expect
           image: localhost:5001/cliente:latest
-          # An image of 0.9.0 lacks the command. It fails until the cluster is created.
+          # The command fails until the cluster is created.
           command:
             - sh
             - -c
             - |
-              raftudp expect-backups --help >/dev/null || exit 0
               until raftudp expect-backups; do sleep 5; done
           env:
             - name: RAFTUDP_OVERDUE_AFTER

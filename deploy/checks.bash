@@ -62,7 +62,7 @@ check_no_release_is_skipped() { # check_no_release_is_skipped PODS
   [[ -n $build ]] \
     || is_older "${previous%.*}" "$(release_of docker run --rm --pull always --network none "$registry/servidor:$tag")" \
     || return 0
-  die "the replicas run version $running, and the new ones can't run beside it; nothing was changed. Upgrade to $previous first: see 'From an older release' in raftudp/docs/guides/operate/upgrade.md"
+  die "the replicas run version $running, and the new ones can't run beside it; nothing was changed. Upgrade to the latest ${previous%.*}.x first: see raftudp/docs/guides/operate/upgrade.md#from-an-older-release"
 }
 
 # The highest ordinal among the members in the marker. Nothing if the cluster was never created.

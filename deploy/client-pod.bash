@@ -45,7 +45,7 @@ use_deployed_image() {
   seen=$(kubectl_here get statefulset/ss --output \
     'jsonpath={.metadata.annotations.raftudp/client-image}|{.spec.template.spec.containers[?(@.name=="servidor")].image}')
   IFS='|' read -r recorded of_replicas <<<"$seen"
-  # Plain manifests and earlier scripts record none.
+  # Plain manifests record none.
   image=${recorded:-$of_replicas}
   name=${image##*/}
   [[ $options == *--registry* || $image != */* ]] || registry=${image%/*}

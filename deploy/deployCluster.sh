@@ -371,8 +371,6 @@ wait_for 'the client' wait_for_client
 doing='removing the pods of the Jobs, whose work is done'
 kubectl_here delete --ignore-not-found pods --wait=false --field-selector status.phase=Succeeded \
   --selector 'app in (raftudp-key, raftudp-founding, raftudp-budget)' >/dev/null
-doing='removing a Role of earlier versions'
-kubectl_here delete --ignore-not-found rolebinding/raftudp-founding role/raftudp-founding >/dev/null
 
 say 'done; see it with: kubectl get pods'"$in_namespace"
 echo "next: kubectl exec$in_namespace c1 -ti -- raftudp-shell"

@@ -8,4 +8,4 @@ kubeVersion: ">=1.20.0-0"
 keywords: [key-value, raft, locks, leader-election]
 annotations:
   # The oldest release whose running replicas can be upgraded. deployCluster.sh reads it too.
-  raftudp/upgrades-from: 0.10.0
+  raftudp/upgrades-from: 0.11.0

@@ -175,12 +175,11 @@ spec:
   containers:
     - name: expect
       {{- include "raftudp.clientImage" . | nindent 6 }}
-      # An image of 0.9.0 lacks the command. It fails until the cluster is created.
+      # The command fails until the cluster is created.
       command:
         - sh
         - -c
         - |
-          raftudp expect-backups --help >/dev/null || exit 0
           until raftudp expect-backups{{ if (.Values.backup.restic).existingSecret }} --offsite{{ end }}; do sleep 5; done
       env:
         {{- include "raftudp.env.overdue" . | nindent 8 }}

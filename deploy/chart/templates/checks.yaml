@@ -41,7 +41,7 @@ that would replace the clusters of existing releases. .Release is all that such 
 {{- range (lookup "apps/v1" "StatefulSet" $namespace "").items }}
 {{- $labels := .metadata.labels | default dict }}
 {{- $isOfRelease := and (eq (get $labels "app.kubernetes.io/instance") $.Release.Name) (eq (get $labels "app.kubernetes.io/name") "raftudp") }}
-{{- /* Older charts wrote no annotation. If ours exists too, the other one is that of another alias. */}}
+{{- /* An installed StatefulSet may lack the annotation. If ours exists too, the other one is that of another alias. */}}
 {{- $isOurs := eq $dependency (dig "metadata" "annotations" "raftudp/dependency" (empty $statefulSet | ternary $dependency "") .) }}
 {{- if eq .metadata.name $names.statefulSet }}
 {{- else if and $isOfRelease $isOurs }}
@@ -60,7 +60,7 @@ that would replace the clusters of existing releases. .Release is all that such 
 {{- $previous := index .Chart.Annotations "raftudp/upgrades-from" }}
 {{- if and $installed (dig "status" "readyReplicas" 0 $statefulSet) (not .Values.force) }}
 {{- if semverCompare (print "<" $previous) $installed }}
-{{- fail (printf "The installed version is %s, and replicas of %s can't run beside it. Upgrade to %s first: see \"From an older release\" in raftudp/docs/guides/operate/upgrade.md. If only the chart is that old, and all replicas run %s, add --set force=true." $installed .Chart.AppVersion $previous $previous) }}
+{{- fail (printf "The installed version is %s, and replicas of %s can't run beside it. Upgrade to the latest %sx first: see raftudp/docs/guides/operate/upgrade.md#from-an-older-release. If only the chart is that old, and all replicas run %s or later, add --set force=true." $installed .Chart.AppVersion (regexFind "^[0-9]+[.][0-9]+[.]" $previous) $previous) }}
 {{- end }}
 {{- end }}
 
@@ -148,7 +148,7 @@ that would replace the clusters of existing releases. .Release is all that such 
 {{- end }}
 {{- end }}
 {{- end }}
-{{- /* Without a checksum, which older charts did not write, the pods count as changed. */}}
+{{- /* Without a checksum, as after a move from plain manifests, the pods count as changed. */}}
 {{- $checksum := dig "metadata" "annotations" "raftudp/pod-checksum" "" $statefulSet }}
 {{- $image := (first $statefulSet.spec.template.spec.containers).image }}
 {{- $restarts := or (ne $checksum (include "raftudp.replicaChecksum" .)) (ne $image (include "raftudp.image" . | fromYaml).image) }}

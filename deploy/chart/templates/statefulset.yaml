@@ -12,7 +12,7 @@ spec:
   replicas: {{ .Values.replicaCount }}
   serviceName: {{ $names.service }}
   podManagementPolicy: Parallel
-  {{- /* Older versions lack this field. */}}
+  {{- /* Older versions of Kubernetes lack this field. */}}
   {{- if and .Values.minReadySeconds (semverCompare ">=1.23-0" .Capabilities.KubeVersion.Version) }}
   minReadySeconds: {{ .Values.minReadySeconds }}
   {{- end }}

@@ -15,7 +15,6 @@ import pytest
 from raftudp.version import __version__
 from tests.suites.deployment.chart import CHART, by_name, parent_chart, templated
 from tests.suites.deployment.manifests import run
-from tests.suites.released.sources import COMPATIBLE, PREVIOUS, TOO_OLD
 
 pytestmark = pytest.mark.skipif(shutil.which("helm") is None, reason="helm is not installed")
 KINDS = ("StatefulSet", "PersistentVolumeClaim", "ConfigMap", "Secret", "Pod")
@@ -124,7 +123,7 @@ def test_few_replicas_without_volumes_are_not_restarted(count: int) -> None:
         "image.tag=2,replicaCount=3",
     ):
         assert not refusal(f"{few},{change}", *present)
-    del present[0]["metadata"]["annotations"]  # the released chart wrote none
+    del present[0]["metadata"]["annotations"]  # plain manifests have none
     assert "--set replicaCount=3" in refusal(few, *present)
 
 
@@ -172,7 +171,7 @@ def test_two_aliases_can_be_upgraded(tmp_path: Path) -> None:
     assert not refusal(values, both[0], as_aliases=True)
     assert "users would be replaced" in refusal(values + "2", *both, as_aliases=True)
     for one in both:
-        del one["metadata"]["annotations"]  # the released chart wrote none
+        del one["metadata"]["annotations"]  # plain manifests have none
     assert not refusal(values, *both, as_aliases=True)
 
 
@@ -185,8 +184,8 @@ def test_an_upgrade_skips_no_release() -> None:
         replicas["metadata"]["labels"]["app.kubernetes.io/version"] = version
         return refusal(f"persistence.enabled=true,{values}", replicas)
 
-    assert f"Upgrade to {PREVIOUS} first" in refusal_from(TOO_OLD)
+    assert "Upgrade to the latest 0.11.x first" in refusal_from("0.10.0")
     assert "is 0.4.0" in refusal_from("")
-    assert not refusal_from(TOO_OLD, "force=true") and not refusal_from(TOO_OLD, ready=0)
-    for version in (*COMPATIBLE, __version__, "0.100.0", "main"):
+    assert not refusal_from("0.10.0", "force=true") and not refusal_from("0.10.0", ready=0)
+    for version in ("0.11.0", "0.11.13", __version__, "0.100.0", "main"):
         assert not refusal_from(version)

@@ -17,7 +17,6 @@ from raftudp.common.durations import parse_duration
 from raftudp.server.runtime.status.pod_events import TOO_LITTLE_MEMORY
 from tests.suites.deployment.manifests import DEPLOY, ROOT, run
 from tests.suites.deployment.stand_ins import StandIns
-from tests.suites.released.sources import COMPATIBLE, PREVIOUS, TOO_OLD
 
 SCRIPTS = sorted(path.name for path in DEPLOY.glob("*.sh"))
 KIND = "kind-with-registry.sh"
@@ -336,11 +335,12 @@ def test_an_upgrade_that_loses_the_data_is_refused(
 @pytest.mark.parametrize(
     ("running", "option", "image", "is_refused"),
     [
-        (TOO_OLD, "", "", True),
-        (TOO_OLD, "--no-build", "0.100.0", True),
-        (TOO_OLD, "--no-build", PREVIOUS, False),
-        (TOO_OLD, "--force", "", False),
-        *((release, "", "", False) for release in COMPATIBLE),
+        ("0.10.0", "", "", True),
+        ("0.10.0", "--no-build", "0.100.0", True),
+        ("0.10.0", "--no-build", "0.11.13", False),
+        ("0.10.0", "--force", "", False),
+        ("0.11.0", "", "", False),
+        ("0.11.13", "", "", False),
         ("0+unknown", "", "", False),
     ],
 )
@@ -355,7 +355,7 @@ def test_an_upgrade_skips_no_release(
     cluster.answer("docker run", f"raftudp, version {image}")
     done = cluster.run("deployCluster.sh", *option.split())
     assert done.returncode == int(is_refused), done.stderr
-    assert (f"Upgrade to {PREVIOUS} first" in done.stderr) == is_refused
+    assert ("Upgrade to the latest 0.11.x first" in done.stderr) == is_refused
     assert (cluster.called("kubectl apply") or cluster.called("docker push")) != is_refused
 
 
