@@ -12,8 +12,6 @@ import sys
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from raftudp.common.compat.moved_modules import MovedModules
-
 if TYPE_CHECKING:
     from raftudp.client.async_client import AsyncClient
     from raftudp.client.blocking_client import Client
@@ -92,8 +90,6 @@ if sys.platform == "win32":
     raise ImportError(
         "raftudp does not run on Windows: install it in WSL, or use a gateway that runs on Linux."
     )
-
-sys.meta_path.append(MovedModules())
 
 __all__ = [
     "DELETE",

@@ -1,7 +1,7 @@
 """A pytest plugin with fixtures. See raftudp/docs/guides/python/testing.md.
 
 The plugin is not loaded automatically, because pytest would then rewrite the assertions of the
-whole package in every project that has raftudp installed. A client may import this module before
+whole package in every project that has raftudp installed. A program may import this module before
 pytest does. The word PYTEST_DONT_REWRITE in this docstring keeps pytest from warning about that.
 """
 
@@ -90,7 +90,7 @@ class _SharedCluster:
 _SHARED: Final = pytest.StashKey[_SharedCluster]()
 
 
-def expect_run() -> _SharedCluster:
+def _expect_run() -> _SharedCluster:
     """Register the shared cluster of the coming pytest run, and return it. From now on, a
     `Client()` at the top of a module uses that cluster.
     """
@@ -105,12 +105,12 @@ def pytest_addoption() -> None:
     """Register the shared cluster before `conftest.py` is imported. With `-p raftudp.testing`, this
     is the only hook that runs so early. It adds no options.
     """
-    expect_run()
+    _expect_run()
 
 
 def pytest_configure(config: pytest.Config) -> None:
     """Register the shared cluster, so that it ends with this run of pytest."""
-    shared = config.stash[_SHARED] = expect_run()
+    shared = config.stash[_SHARED] = _expect_run()
     shared.is_configured = True
     config.add_cleanup(shared.stop)
     config.add_cleanup(shared.restore_variables)

@@ -12,6 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 
 from raftudp.client import calls, methods
+from raftudp.client.blocking_base import BlockingBase
 from raftudp.client.calls import (
     DIAGNOSIS_TIMEOUT_S,
     LOCK_TTL_S,
@@ -35,13 +36,13 @@ from raftudp.client.locks.keeper_job import KeeperJob
 from raftudp.client.locks.lock_progress import Holder
 from raftudp.client.locks.presence import PresenceJob
 from raftudp.client.locks.thread_keeper import ThreadKeeper
-from raftudp.client.low_level_methods import LowLevelMethods
 from raftudp.client.queues.job_queue import JobQueue
 from raftudp.client.queues.queue_keys import QueueKeys
 from raftudp.client.results import (
     Administered,
     Deleted,
     Dump,
+    Executed,
     FeatureLevel,
     Items,
     Listing,
@@ -57,11 +58,12 @@ from raftudp.client.typed.view import TypedView
 from raftudp.client.watches.mirror import Mirror
 from raftudp.client.watches.watch_iterator import Watch
 from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.keys.commands import AdvanceRevision
 from raftudp.core.store.keys.items import Item
 from raftudp.diagnosis.reports import Explanation
 from raftudp.errors import ClientError
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer, HistoryAnswer
-from raftudp.limits import INTEGER_MAXIMUM
+from raftudp.limits import INTEGER_MAXIMUM, REVISION_MINIMUM_MAXIMUM
 
 if TYPE_CHECKING:
     from raftudp.client.connection.link import Link
@@ -69,7 +71,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 
-class Client(LowLevelMethods):
+class Client(BlockingBase):
     """A client of a cluster. Calls block, and any number of threads can use it.
 
         with Client(["127.0.0.1:6000", "127.0.0.1:6001"], key_file="key") as client:
@@ -709,7 +711,7 @@ class Client(LowLevelMethods):
     ) -> Mapping[str, HistoryAnswer]:
         """The latest events of these servers, by `HOST:PORT`, and their log entries up to
         `last_index`. Servers that don't answer are left out. `with_summaries` gives each entry a
-        `summary` such as `put colour`, unless the server is too old.
+        `summary` such as `put colour`.
         """
         return run_blocking(
             methods.ask_history,
@@ -761,6 +763,11 @@ class Client(LowLevelMethods):
     def add_member(self, name: str, *, timeout: float | None = MEMBER_TIMEOUT_S) -> Administered:
         """Allow a removed server to join again. Returns when this is committed."""
         return run_blocking(methods.add_member, self, name, timeout=timeout)
+
+    def advance_revision(self, minimum: int, *, timeout: float) -> int:
+        """Raise the store's revision to at least `minimum`, and return the new revision."""
+        advance = AdvanceRevision(min(minimum, REVISION_MINIMUM_MAXIMUM))
+        return run_blocking(calls.run, self, advance, Executed, timeout).receipt.revision
 
     # -- the thread of the session -----------------------------------------------------------------
 

@@ -2,8 +2,8 @@
 
 A subclass's `status`, `ask_diagnosis` or `ask_history` is used only if its signature and result
 match those of the original. Some subclasses filter or cache the answers of servers, and expect
-`explain` to use their methods. Others have a `status` with a meaning of its own. Earlier releases
-allowed each of the two.
+`explain` to use their methods. Others have a `status` with a meaning of its own.
+The manual allows both.
 """
 
 from __future__ import annotations

@@ -45,9 +45,7 @@ class RunningUp(NamedTuple):
 
     connection: ConnectionSettings
     gateway_url: str = ""
-    """The URL of the gateway. Empty if this `raftudp up` has no gateway, or is of version 0.6.0 or
-    older.
-    """
+    """The URL of the gateway. Empty if this `raftudp up` has no gateway."""
     token_file: str = ""
 
 

@@ -12,7 +12,7 @@ from raftudp.timeline.lanes import ROLES
 from raftudp.timeline.timing import Timing
 
 STARTING: Final = {"incarnation", "recovered", "resume", "data_damaged", "data_mended"}
-"""The names of the log events that replicas of earlier raftudp versions write before `started`.
+"""The names of the log events that come before `started` in the stored logs of early releases.
 They belong to the new process, not to the one that ended before it.
 """
 _ENDED: Final = {"stopped", "crashed"}

@@ -115,7 +115,7 @@ class FakeCluster:
     begun_anew: int = 0
     is_open: bool = True
     data_uses: dict[str, DataUse] = field(default_factory=dict)
-    """By name. The others are like an older version, which does not tell it."""
+    """By name. The others don't answer the question."""
     differing: set[str] = field(default_factory=set)
     """Servers whose state machine had other results than that of the leader."""
     logs: dict[str, tuple[int, tuple[LogEntry, ...]]] = field(default_factory=dict)

@@ -39,7 +39,7 @@ def test_the_details_of_a_server_have_its_own(capsys: Captured) -> None:
 
 
 def test_the_json_fields_are_null_if_a_server_does_not_tell_it(capsys: Captured) -> None:
-    """As with older versions."""
+    """As with a replica that has just started."""
     first, second, _ = printed_json(capsys, FakeCluster(data_uses={"ss-0": USE}), "status")
     assert {name: first[name] for name in DataUse._fields} == USE._asdict()
     assert {name: second[name] for name in DataUse._fields} == dict.fromkeys(DataUse._fields)

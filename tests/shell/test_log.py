@@ -61,7 +61,7 @@ def test_for_programs(capsys: Captured) -> None:
 @pytest.mark.parametrize(
     ("line", "status", "error"),
     [
-        ("log ss-2", ExitStatus.FAILED, "ss-2 does not tell its log: its version is too old"),
+        ("log ss-2", ExitStatus.FAILED, "ss-2 did not send its log in time"),
         ("log ss-1", ExitStatus.FAILED, "ss-1: 127.0.0.1:6001 did not answer"),
         (
             "log ss-0 --count 65",
@@ -84,11 +84,11 @@ def test_other_servers_that_tell_nothing(capsys: Captured) -> None:
     told = capsys.readouterr().out
     assert "INDEX  KIND     ss-0\n    4  command     2\n" in told
     assert "ss-1: 127.0.0.1:6001 did not answer" in told
-    assert "ss-2: does not tell its log: its version is too old" in told
+    assert "ss-2: did not send its log in time" in told
 
 
 def test_what_entries_do(capsys: Captured) -> None:
-    """ss-0 is too old for summaries. That of another server counts only for the same entry."""
+    """The summary from another server counts only for the same entry."""
     put = SummarisedEntry(1, "command", "put [b]")
     fake = FakeCluster(logs={"ss-0": (1, (FIRST, SECOND)), "ss-1": (1, (put, put))})
     run(fake, "log ss-0")

@@ -11,7 +11,6 @@ from collections.abc import Callable
 from typing import Final, Protocol
 from weakref import WeakValueDictionary
 
-from raftudp.client.connection.compat.named_plugin import load_if_named
 from raftudp.common.connection import ConnectionSettings
 from raftudp.formats.wire.forks import fork_count
 
@@ -54,8 +53,6 @@ def connection_at_import() -> ConnectionSettings | None:
     """Return the connection settings of the shared test cluster if pytest is importing tests that
     use `raftudp.testing`, and otherwise None.
     """
-    if not runs:
-        load_if_named()
     return runs[-1].connection() if runs and runs[-1].is_for_new_clients else None
 
 

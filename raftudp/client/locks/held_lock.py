@@ -35,7 +35,6 @@ from raftudp.client.locks.release_guard import (
 from raftudp.client.locks.thread_keeper import LostEvent, ThreadKeeper
 from raftudp.client.not_copied import NotCopied
 from raftudp.common.clock import boot_us
-from raftudp.common.compat.moved_modules import moved_class
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError, InvalidRequest, LockHeld, LockLost, OutcomeUnknown
 from raftudp.formats.wire.forks import fork_count
@@ -528,7 +527,3 @@ class Lock(LockObject[ThreadKeeper, Held]):
     def _give_up(self, who: LockUser, job: LockJob[ThreadKeeper, Held]) -> None:
         self._remove(who, job)
         job.keeper.leave(job, 0)
-
-
-if not TYPE_CHECKING:  # type checkers would accept any name
-    __getattr__ = partial(moved_class, __name__)

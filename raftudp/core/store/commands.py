@@ -14,7 +14,6 @@ from raftudp.core.store.keys.commands import (
     Txn,
     declared_fields,
 )
-from raftudp.core.store.keys.items import Item as Item  # noqa: PLC0414  # pickles of 0.5.0 name it here
 from raftudp.core.store.restores.commands import (
     NOTHING_KEPT,
     RESTORE_OPERATIONS,

@@ -453,8 +453,8 @@ class ReplicatedState:
         There can be only one freeze at a time. Until it is released, the first change to a key or
         session that was not read yet copies its old state.
 
-        `only_data` is for backups. It leaves out what old clients can't read: a pending restore,
-        the sessions and the log's clock.
+        `only_data` is for backups. It leaves out what their format lacks: a pending restore, the
+        sessions and the log's clock.
         """
         assert not self.is_applying, "the state is between two indexes"
         return FrozenState(

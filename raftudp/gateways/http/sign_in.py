@@ -134,8 +134,8 @@ class SignIn:
     async def new_cookie(self, identity: ValidToken) -> str:
         """Create a session cookie's value, which all gateways with the same token file accept.
 
-        The session's expiry time is also its ID, because gateways of version 0.6.0 would reject a
-        cookie with a separate ID field.
+        The session's expiry time is also its ID, because that is the format of the cookies that
+        browsers hold, and of the sign-outs in stored login records.
         """
         identity = await self._authenticator.for_login(identity)
         name = identity.name

@@ -54,8 +54,8 @@ class LimitedNames:
         return _hidden_mark(sha256) in self._marks
 
     def add_token(self, name: str) -> None:
-        """Record that a token has had this name. `raftudp access` of version 0.6.0 does not record
-        that itself.
+        """Record that a token has had this name. A stored token lacks the mark if version 0.6.0
+        added it, or if the write of the mark failed.
         """
         self._add(TOKEN_MARK_PREFIX + name.encode())
 

@@ -164,7 +164,7 @@ class Users:
         ids = self.keys.password_ids(digest)
         endings = self._records[name].counter(ids) // 2
         self._count(name, ids, 2 * endings + 1)
-        # Before the first ending, it is the secret of version 0.6.0, whose logins stay valid.
+        # Issued logins are signed with this secret, so another form would end them all.
         secret = hash_of(f"{digest.hex()}.{endings}" if endings else digest.hex())
         return _Fingerprint(self._records[name], self.keys.present(), secret)
 
@@ -177,7 +177,8 @@ class Users:
             ids = self.keys.password_ids(await self.checks.digest_of(password))
             if password in passwords:  # another task may have been faster
                 passwords.remove(password)
-                counter = self._records[name].counter(ids) or 1  # version 0.6.0 records no use
+                # Logins may exist without a recorded use, as in the data of version 0.6.0.
+                counter = self._records[name].counter(ids) or 1
                 self._count(name, ids, counter + counter % 2)
         self._retired.pop(name, None)
 

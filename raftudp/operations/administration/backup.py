@@ -55,10 +55,8 @@ class BlockSource(Protocol):
 
     def ask_for_block(
         self, token: bytes, number: int, server: str, *, timeout: float
-    ) -> Callable[[], Fetched] | None:
-        """Ask for a block now, and return the function that waits for it. None if the server may
-        not be asked for several blocks at a time.
-        """
+    ) -> Callable[[], Fetched]:
+        """Ask for a block now, and return the function that waits for it."""
 
 
 class BlockWriter(Protocol):
@@ -183,8 +181,6 @@ class _ReadAhead:
         for later in range(number, min(end, self._blocks or end)):
             if later not in self._asked and later not in self._arrived:
                 wait = self._source.ask_for_block(self._token, later, server, timeout=timeout_s)
-                if wait is None:
-                    return
                 self._asked[later] = wait
 
 

@@ -5,7 +5,8 @@ The ConfigMap lives as long as the data. If the replicas have volumes, it stays 
 deleted. If their data is only in memory, Kubernetes deletes it with their StatefulSet. It is not in
 the manifests: applying them again would empty it if it was ever restored by `kubectl apply`.
 
-A ConfigMap without the key `marker` counts as a missing marker file. Older manifests contain one.
+A ConfigMap without the key `marker` counts as a missing marker file. The manifests of early
+releases created one, and it may still be stored.
 """
 
 from __future__ import annotations
@@ -72,8 +73,8 @@ class ConfigMapMarker:
     def keep_with_data(self) -> None:
         """Make the replicas' StatefulSet the owner of the ConfigMap if it has no volumes, so that
         Kubernetes deletes the marker together with the in-memory data. `create` does this too, but
-        older versions set no owner. If another command changes the ConfigMap at the same time,
-        nothing is done.
+        a stored marker may have no owner. If another command changes the ConfigMap at the same
+        time, nothing is done.
         """
         with self._explaining():
             found = self._api.read(self._path)
@@ -90,7 +91,7 @@ class ConfigMapMarker:
         place = set_and_ordinal(content.servers[0][0])
         try:
             owner = place and read_stateful_set(self._api, self._namespace, place[0])
-        except KubernetesError:  # older manifests do not give the right to read it
+        except KubernetesError:  # the user's own Role may lack the right to read it
             owner = None
         if not owner:
             return found

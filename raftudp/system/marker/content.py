@@ -43,8 +43,7 @@ class MarkerContent(NamedTuple):
     current_members: tuple[tuple[str, str], ...] = ()
     """The name and `host:port` of each current member, if the members differ from `membership`;
     otherwise empty. The leader writes this field, so that a server that joined later is still known
-    after all replicas have lost their data. Older versions ignore the field, and remove it when
-    they change the file.
+    after all replicas have lost their data. A stored marker may lack the field.
     """
 
     @property

@@ -108,7 +108,7 @@ class LiveView:
         """Compute the operations per second since the last answer."""
         counts = [figure.value for figure in diagnosis.figures if figure.name in SERVED]
         if not counts:
-            return  # an older version, or it has not counted yet
+            return  # the server has not counted yet
         served = sum(counts)
         before = self._served.get(name)
         self._served[name] = served, self._now_s

@@ -60,8 +60,10 @@ class Source:
     def report_backup(self, *_: object, timeout: float) -> None:
         pass
 
-    def ask_for_block(self, *_: object, timeout: float) -> None:
-        """Like a replica that gives one block at a time."""
+    def ask_for_block(
+        self, token: bytes, number: int, server: str, *, timeout: float
+    ) -> Callable[[], Fetched]:
+        return lambda: self.fetch_backup(token, number, server, timeout=timeout)
 
     def fetch_backup(
         self, token: bytes, number: int, server: str | None, *, timeout: float

@@ -162,8 +162,10 @@ class Target:
     def ask_diagnosis(self, servers: Iterable[str]) -> Mapping[str, object]:
         return {"host:1": SimpleNamespace(figures=[Figure(*one) for one in self.figures.items()])}
 
-    def ask_for_block(self, *_: object, timeout: float) -> None:
-        """Like a replica that gives one block at a time."""
+    def ask_for_block(
+        self, token: bytes, number: int, server: str, *, timeout: float
+    ) -> Callable[[], Fetched]:
+        return lambda: self.fetch_backup(token, number, server, timeout=timeout)
 
     def fetch_backup(
         self, token: bytes, number: int, server: str | None, *, timeout: float

@@ -9,13 +9,13 @@ import pytest
 
 import raftudp
 from raftudp import Client, LocalCluster
+from raftudp.client import many_keys
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.restore_requests import RestoreRequests
+from raftudp.client.steps import AdminSteps
 from raftudp.core.store.restores.commands import BeginRestore, Source
-from raftudp.core.store.slices import MachineSlice
 from raftudp.operations.administration.administrative_command import CommandSettings
 from tests.marks import thorough
-from tests.suites.features.both_clients import LONG_S, NOTES
 from tests.suites.features.tried import tries
 from tests.suites.integration.replicas import STABLE_LEADER, TIMEOUT_S, RealCluster, wait_until
 
@@ -160,52 +160,47 @@ def test_a_disk_keeps_the_data_until_it_is_lost(tmp_path: Path) -> None:
 
 @tries(
     *("Found", "Fetched", "RestoreInProgress"),
-    Client="create_all change_all list_page lifetimes grant_leases raise_token finish_restore"
-    " restore_machine fetch_backup ask_for_block report_backup",
+    Client="lifetimes",
     ConditionalChange="size_bytes",
 )
-def test_the_low_level_methods_for_backups() -> None:
-    with LocalCluster(1, machine=NOTES) as local, local.client(timeout=TIMEOUT_S) as client:
-        item = raftudp.Item(b"a", b"1", 0)
-        assert list(client.create_all([item], timeout=TIMEOUT_S)) == [(item, None)]
+def test_the_steps_of_imports_backups_and_restores() -> None:
+    with LocalCluster(1) as local, local.client(timeout=TIMEOUT_S) as client:
+        new = raftudp.ConditionalChange(b"a", None, b"1")
+        assert list(many_keys.change_all(client, [new], timeout=TIMEOUT_S)) == [(new, None)]
+
         late = raftudp.ConditionalChange(b"a", b"0", b"2")
-        ((_, found),) = client.change_all([late], timeout=TIMEOUT_S)
+        ((_, found),) = many_keys.change_all(client, [late], timeout=TIMEOUT_S)
         assert isinstance(found, raftudp.Found) and late.size_bytes > 0
-        assert list(client.list_page(None, 10, timeout=TIMEOUT_S)) == [found.item] == client.list()
+        assert client.list() == [found.item]
         assert list(client.lifetimes([b"a"])) == [(b"a", None)]
-        client.grant_leases({7: LONG_S * 1_000}, timeout=TIMEOUT_S)
-        assert client.lease_info(7).ttl == LONG_S
-        client.raise_token(10**15, timeout=TIMEOUT_S)
-        with client.lock("a", ttl=LONG_S) as held:
-            assert held.token > 10**15
-        client.finish_restore(1, 2, timeout=TIMEOUT_S)
-        assert client.restore_machine(MachineSlice("Notes", 1, b"saved"), b"", timeout=TIMEOUT_S)
-        assert client.ask("?") == b"saved"
+
+        steps = AdminSteps(client)
         token = bytes(16)
-        wait_until(lambda: client.fetch_backup(token, 0, None, timeout=TIMEOUT_S).block.data)
-        fetched = client.fetch_backup(token, 0, None, timeout=TIMEOUT_S)
+        wait_until(lambda: steps.fetch_backup(token, 0, None, timeout=TIMEOUT_S).block.data)
+        fetched = steps.fetch_backup(token, 0, None, timeout=TIMEOUT_S)
         assert isinstance(fetched, raftudp.Fetched)
-        again = client.ask_for_block(token, 0, fetched.server, timeout=TIMEOUT_S)
-        assert again is not None and again().block.data == fetched.block.data
-        client.report_backup(token, fetched.server, timeout=TIMEOUT_S)
+        again = steps.ask_for_block(token, 0, fetched.server, timeout=TIMEOUT_S)
+        assert again().block.data == fetched.block.data
+        steps.report_backup(token, fetched.server, timeout=TIMEOUT_S)
+
         begin = BeginRestore(1, "monday", Source.SAME_CLUSTER, 2, 0, False)
         RestoreRequests(client).execute(begin, timeout=TIMEOUT_S)
         with pytest.raises(raftudp.RestoreInProgress):
             client.put("a", "2")
 
 
-@tries(Client="create_cluster found_cluster open_cluster recover_epoch skip_command")
-def test_the_low_level_methods_spare_a_working_cluster(cluster: RealCluster, other: Client) -> None:
+def test_administrative_steps_spare_a_working_cluster(cluster: RealCluster, other: Client) -> None:
+    steps = AdminSteps(other)
     address = cluster.addresses["ss-0"]
     answer = other.status(timeout=TIMEOUT_S)[0].answer
     assert answer is not None and answer.cluster is not None and answer.membership is not None
     foreign = answer.cluster._replace(cluster_id=b"x" * 16)
     ignored = (raftudp.OutcomeUnknown, raftudp.NotDone)  # the server does not answer
     with pytest.raises(ignored):
-        other.create_cluster(address, foreign, answer.membership, timeout=0.2)
+        steps.create_cluster(address, foreign, answer.membership, timeout=0.2)
     with pytest.raises(ignored):
-        other.recover_epoch(address, foreign._replace(epoch=2), timeout=0.2)
+        steps.recover_epoch(address, foreign._replace(epoch=2), timeout=0.2)
     with pytest.raises(ignored):
-        other.skip_command(answer.commit_index, timeout=0.2)
-    assert other.open_cluster(answer.cluster, timeout=TIMEOUT_S).server == address
+        steps.skip_command(answer.commit_index, timeout=0.2)
+    assert steps.open_cluster(answer.cluster, timeout=TIMEOUT_S).server == address
     assert other.put("a", "1") and other.cluster == answer.cluster

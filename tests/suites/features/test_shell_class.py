@@ -5,14 +5,12 @@ from __future__ import annotations
 import io
 import sys
 from contextlib import redirect_stderr
-from importlib import import_module
 from pathlib import Path
 
 import pexpect
 import pytest
 
 from raftudp import Client, OutcomeUnknown
-from raftudp_shell.old_paths import MOVED
 from raftudp_shell.parsing.command_table import command_tree
 from raftudp_shell.parsing.words import words_of
 from raftudp_shell.running.signals import Ended
@@ -214,11 +212,6 @@ def test_errors_follow_standard_error(other: Client) -> None:
 def test_parseline_names_each_spelling_of_a_write(other: Client) -> None:
     names = {Shell(other).parseline(f"{word} a 1")[0] for word in ("PUT", "pu", "write")}
     assert names == {"put"}
-
-
-def test_the_old_paths_give_the_same_modules() -> None:
-    for old, new in MOVED.items():
-        assert import_module(old) is import_module(new)
 
 
 def test_typed_lines_continue_in_spite_of_stop_on_error(other: Client) -> None:

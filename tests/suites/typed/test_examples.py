@@ -120,16 +120,15 @@ def test_views_and_queues_have_their_type(user_python: Path, tmp_path: Path) -> 
 
 
 SUBCLASSES = """
-from collections.abc import Sequence
 from typing import assert_type
-from raftudp import AsyncClient, Client, Item, LocalCluster
+from raftudp import AsyncClient, Client, LocalCluster
 
 class Own(AsyncClient): ...
 class OwnCluster(LocalCluster): ...
 
 async def use(client: Client) -> None:
     client.begin_anew()
-    assert_type(client.list_page(None, 5, timeout=1), Sequence[Item])
+    assert_type(client.advance_revision(5, timeout=1), int)
     async with Own() as own:
         assert_type(own, Own).begin_anew()
     with OwnCluster() as cluster:

@@ -126,7 +126,7 @@ def test_the_marker_lives_as_long_as_the_data(
 def test_a_marker_is_created_without_the_right_to_read_the_stateful_set(
     marker: ConfigMapMarker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Older manifests do not give it."""
+    """A user's own Role may not give it."""
     forbidden = Mock(side_effect=KubernetesError("403 forbidden"))
     monkeypatch.setattr("raftudp.system.marker.config_map_marker.read_stateful_set", forbidden)
     assert marker.create(CREATING)

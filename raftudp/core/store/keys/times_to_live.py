@@ -26,8 +26,8 @@ PLAIN_TTL_BYTES: Final = _PLAIN.size
 WHOLE_TTL_BYTES: Final = _WHOLE.size
 _WINDOW_IN_BACKUP: Final = 1
 """The `renewed_at` that stands for `TimeToLive.is_window` in a backup. Backups store only
-`renewed_at` and `ttl_ms`, so that old clients can read them. No renewal has this index, because
-entry 1 of a log is its first membership.
+`renewed_at` and `ttl_ms`, because their format is that of `BACKUP_LEVEL`. No renewal has this
+index, because entry 1 of a log is its first membership.
 """
 
 

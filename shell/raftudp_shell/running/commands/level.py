@@ -17,7 +17,7 @@ from raftudp_shell.running.servers import require_answers
 _COUNTERS_CHANGE = (
     "It breaks programs that use the lease of a counter: a new counter has none, so a key that is"
     " written with `lease=counter.lease` never expires. See"
-    " raftudp/docs/guides/operate/upgrade.md#what-level-10-changes"
+    " raftudp/docs/reference/changelog.md"
 )
 
 

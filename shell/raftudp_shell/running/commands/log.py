@@ -30,7 +30,7 @@ TICK: Final = "tick"
 TICK_NOTE: Final = (
     "A tick records that time has passed, while a key or lease has a long time to live."
 )
-NOT_TOLD: Final = "does not tell its log: its version is too old"
+NOT_TOLD: Final = "did not send its log in time; try again"
 OTHER_ENTRY = "!"
 ABSENT = "-"
 IN_SNAPSHOT = "*"
@@ -148,7 +148,7 @@ def _rows(known: Sequence[HistoryAnswer], first_index: int) -> Iterator[_Row]:
         cells = [_entry_at(log, index) for log in known]
         entries = [cell for cell in cells if not isinstance(cell, str)]
 
-        # Entries with the same index and term are equal, but an older server tells no summary.
+        # Entries with the same index and term are equal, so any of them gives the summary.
         same = [entry for entry in entries if entry.term == entries[0].term]
         kind = same[0].kind if same else ""
         summaries = [visible(one.summary) for one in same if isinstance(one, SummarisedEntry)]

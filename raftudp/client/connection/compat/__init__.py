@@ -1,1 +1,0 @@
-"""Set-ups that the manuals of earlier releases described."""
