@@ -460,7 +460,8 @@ def test_watches_that_resume(cluster: MeteredCluster) -> None:
     answers = each(cluster, events_after(after, b"k", b"l"), 32)
     assert {len(one.events) for one in answers} == {LIST_ITEMS_MAXIMUM}
     answers = each(cluster, wire.watch_of(0, b"k", Place(after), 0), FEW)
-    assert {one.place for one in answers} == {Place(after, 1 + LIST_ITEMS_MAXIMUM)}
+    within = cluster.store.changed_at - 1  # the revision is too large for one page
+    assert {one.place for one in answers} == {Place(within, 1 + LIST_ITEMS_MAXIMUM)}
 
 
 @row(wire.Watch)
