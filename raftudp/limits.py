@@ -127,12 +127,9 @@ PART_BYTES_OVERHEAD = 26
 MESSAGE_BYTES_MAXIMUM = COMMAND_BYTES_MAXIMUM + 8 * KIB
 """The maximum size of a client message that is sent in parts."""
 PARTS_MAXIMUM = -(-MESSAGE_BYTES_MAXIMUM // 880)
-"""The maximum number of parts of one message. Versions up to 0.4 send parts of 880 bytes. Later
-ones send larger parts.
+"""The maximum number of parts of one message. Every part but the last has more than 880 bytes.
 """
 TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM = 64
-PARTS_MISSING_MAXIMUM = 64
-"""The maximum number of missing parts that one acknowledgement lists."""
 GSO_DATAGRAMS_MAXIMUM = 64
 """The maximum number of datagrams that one system call sends to one peer (`UDP_MAX_SEGMENTS` in
 Linux).
@@ -537,7 +534,7 @@ was none.
 """
 WATCH_ANSWER_BYTES = 128 * KIB
 """The size limit of the keys and values in one answer to a watch. An answer may be larger if a
-single change is, or if an old client needs all changes of a revision in one answer.
+single change is.
 """
 
 # The etcd gateway. It also has the limits of the HTTP gateway.

@@ -6,7 +6,7 @@ A `Flight` holds no data and sends nothing. Its owner decides what to send again
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right, insort
+from bisect import bisect_left, insort
 from collections.abc import Iterable, Iterator
 from operator import attrgetter
 from typing import Final
@@ -85,10 +85,6 @@ class Flight:
 
     def __bool__(self) -> bool:
         return bool(self._by_key)
-
-    def __contains__(self, key: int) -> bool:
-        place = bisect_right(self._by_key, key, key=_FIRST)
-        return place > 0 and key < self._by_key[place - 1].end
 
     def __iter__(self) -> Iterator[range]:
         """Iterate over the ranges of keys in flight, in the order of sending."""

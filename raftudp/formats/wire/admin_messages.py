@@ -118,10 +118,8 @@ class HistoryRequest(NamedTuple):
     """
     entries_maximum: int
     """The largest number of entries to return; at most `LOG_ENTRIES_MAXIMUM`."""
-    with_summaries: bool = False
-    """Whether to answer with `SummarisedEntry` in place of `LogEntry`. Older replicas ignore this
-    field.
-    """
+    with_summaries: bool
+    """Whether to answer with `SummarisedEntry` in place of `LogEntry`."""
 
 
 class LogEntry(NamedTuple):

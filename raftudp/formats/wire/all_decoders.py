@@ -13,19 +13,14 @@ from raftudp.formats.wire import (
     server_decoders,
 )
 from raftudp.formats.wire.client_messages import Answer, Request
-from raftudp.formats.wire.compat import messages as earlier
 from raftudp.formats.wire.envelope import Kind
 from raftudp.formats.wire.field_checks import DecoderRow, codes_in
 
 MESSAGES: Final[dict[int, DecoderRow[Message]]] = (
     replication_decoders.MESSAGES | server_decoders.MESSAGES
 )
-REQUESTS: Final[dict[int, DecoderRow[Request]]] = (
-    client_decoders.REQUESTS | admin_decoders.REQUESTS | earlier.REQUESTS
-)
-ANSWERS: Final[dict[int, DecoderRow[Answer]]] = (
-    client_decoders.ANSWERS | admin_decoders.ANSWERS | earlier.ANSWERS
-)
+REQUESTS: Final[dict[int, DecoderRow[Request]]] = client_decoders.REQUESTS | admin_decoders.REQUESTS
+ANSWERS: Final[dict[int, DecoderRow[Answer]]] = client_decoders.ANSWERS | admin_decoders.ANSWERS
 TABLES: Final[dict[Kind, Mapping[int, DecoderRow[Any]]]] = {
     Kind.SERVER: MESSAGES,
     Kind.REQUEST: REQUESTS,

@@ -124,7 +124,7 @@ def _call_status(value: object) -> CallStatus:
     return _CALL_STATUSES[integer(value, len(_CALL_STATUSES) - 1)]
 
 
-def lease_names(value: object) -> bytes:
+def _lease_names(value: object) -> bytes:
     """Check the concatenated lease IDs of one `RenewLeases`."""
     names = octets(value, wire.RENEWALS_MAXIMUM * LEASE_ID_BYTES)
     if len(names) % LEASE_ID_BYTES:
@@ -210,7 +210,7 @@ REQUESTS: dict[int, DecoderRow[wire.Request]] = {
         wait_ms=_wait_ms,
     ),
     101: row(wire.LockWait, key=key, wait_ms=_wait_ms),
-    102: row(wire.RenewLeases, names=lease_names),
+    102: row(wire.RenewLeases, names=_lease_names),
     103: row(wire.LeaseCheck, lease=signed, first_key=bound),
     104: row(wire.BackupSaved, token=identifier),
     106: row(wire.MemberBackup, token=identifier),

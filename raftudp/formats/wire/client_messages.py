@@ -148,9 +148,9 @@ class HelloAnswer(NamedTuple):
     leader: LeaderHint
     is_open: bool
     protocol: int = 0
-    """The replica's `PROTOCOL`; 0 if the replica does not report it."""
+    """The replica's `PROTOCOL`. A replica that is too old to report it has 0."""
     level: int = 0
-    """The feature level that the replica has applied; 0 if the replica does not report it."""
+    """The feature level that the replica has applied."""
 
 
 class Write(NamedTuple):
@@ -222,7 +222,7 @@ class Called(NamedTuple):
     """The answer of a user's own state machine to one command, after it was committed and applied.
 
     It takes the place of a `WriteResult`. It also answers the commands of etcd's API, with data in
-    the format of `formats.encoding.keyspace`, and from protocol 5 on some writes of a lock.
+    the format of `formats.encoding.keyspace`, and some writes of a lock.
     """
 
     client_id: bytes
@@ -234,7 +234,7 @@ class Called(NamedTuple):
 
 
 class CalledBatch(NamedTuple):
-    """Several small answers to the commands of one session, from protocol 3 on."""
+    """Several small answers to the commands of one session."""
 
     answers: tuple[Called, ...]
 
@@ -669,7 +669,7 @@ class StatusAnswer(NamedTuple):
     """The replica's role: leader, candidate, follower, learner or blank (not initialised)."""
     state: ReplicaState
     """The replica's state: unformed (not initialised), returning (catching up), ready, no-quorum,
-    quorum-lost, total-loss, peers-too-old or outdated.
+    quorum-lost, total-loss or outdated. A replica of 0.11 may also report peers-too-old.
     """
     durability: Durability
     """Where the replica keeps its data: memory or disk."""

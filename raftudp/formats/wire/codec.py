@@ -20,7 +20,7 @@ from raftudp.formats.wire.all_decoders import ANSWERS, CODES, MESSAGES, REQUESTS
 from raftudp.formats.wire.client_messages import Answer, Request, UnknownRequest
 from raftudp.formats.wire.envelope import Kind
 from raftudp.formats.wire.field_checks import DecoderRow
-from raftudp.formats.wire.native_codec import CODEC, GROWN
+from raftudp.formats.wire.native_codec import CODEC
 
 T = TypeVar("T")
 
@@ -58,16 +58,8 @@ def encode_answer(answer: Answer) -> bytes:
     if CODEC is not None and (encoded := CODEC.encode(answer)):
         return encoded
 
-    # Some answers have gained optional fields at their end, which clients up to version 0.6.0 don't
-    # accept. For those clients the fields are empty, so empty ones are left out.
-    fields: tuple[object, ...] = answer
-    if type(answer) in GROWN:
-        required = len(answer) - len(answer._field_defaults)
-        while len(fields) > required and not fields[-1]:
-            fields = fields[:-1]
-
     code = code_of(type(answer))
-    return cbor.encode((code, *fields))
+    return cbor.encode((code, *answer))
 
 
 def decode_answer(data: bytes) -> Answer:

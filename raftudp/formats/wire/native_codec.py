@@ -23,15 +23,12 @@ from raftudp.formats.wire.client_messages import (
     ArrivedParts,
     GetRequest,
     GetResult,
-    HelloAnswer,
-    LifetimeAnswer,
     LongGetResult,
     Part,
     PartsArrived,
     RangePage,
     Read,
     ReadAnswer,
-    RequestRefused,
     Write,
     WriteAnswer,
     WriteResult,
@@ -81,10 +78,6 @@ _LIMITS: Final = (
     "ENTRY_RUNS_MAXIMUM",
     "TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM",
 )
-GROWN: Final = (HelloAnswer, RequestRefused, LifetimeAnswer)
-"""The answer types that gained trailing fields in later versions. Those fields are sent only if
-they are set, so `formats.wire.codec` encodes these answers in Python.
-"""
 
 
 def make_codec() -> _native.Codec | None:
@@ -94,7 +87,6 @@ def make_codec() -> _native.Codec | None:
     if native.Codec is None:
         return None
 
-    codes = codes_in(MESSAGES, REQUESTS, ANSWERS)
     return native.Codec(
         {
             **{message.__name__: message for message in _CLASSES},
@@ -102,7 +94,7 @@ def make_codec() -> _native.Codec | None:
             "outcomes": tuple(Outcome),
             "command_kind": EntryKind.COMMAND,
             "no_failure": Failure.NONE,
-            "codes": {kind: code for kind, code in codes.items() if kind not in GROWN},
+            "codes": codes_in(MESSAGES, REQUESTS, ANSWERS),
             "Checksum": Checksum,
             "crc32": crc32,
             "InvalidTag": InvalidTag,

@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from raftudp.core.congestion.flight import Flight, single
+from raftudp.core.congestion.flight import Flight
 from raftudp.core.congestion.path import LOSSY_FROM, NEVER, Path
 from raftudp.core.congestion.pieces import PieceProgress
 from raftudp.core.congestion.ranges import Ranges
@@ -157,7 +157,7 @@ class PartSender:
         """
         self._with_lost: dict[OutgoingParts, None] = {}
         """An ordered set of the messages with lost parts that must be sent again."""
-        self._heard_us = self._repeated_us = 0
+        self._heard_us = 0
 
         self.size_bytes = 0
         """The total size of the messages that are neither fully acknowledged nor cancelled."""
@@ -259,27 +259,6 @@ class PartSender:
                 self._with_lost.pop(message, None)
 
         self._flight.arrived(keys, now_us)
-        if not keys and (missing := getattr(acknowledgement, "missing", None)):
-            self._repeat_missing(acknowledgement.transfers[0].transfer, missing, now_us)
-
-    def _repeat_missing(self, transfer: int, missing: Iterable[int], now_us: int) -> None:
-        """Mark as lost the parts that an old receiver lists as `missing`, so that they are resent.
-        Does nothing within two round trips of the last progress or the last such marking.
-        """
-        # An acknowledgement that lists gaps says nothing about the parts after the last one. So it
-        # may never show that the repetition of a missing part was overtaken.
-        message = self._messages.get(transfer)
-        if (
-            message is None
-            or now_us < max(message.progress_us, self._repeated_us) + 2 * self.path.rtt_us
-        ):
-            return
-        self._repeated_us = now_us
-        for number in missing:
-            keys = message.keys(single(number))
-            if number < message.count and keys.start in self._flight:
-                self._flight.forget(keys)
-                self._note_lost([keys])
 
     def _note_lost(self, lost: Iterable[range]) -> None:
         for keys in lost:
@@ -345,8 +324,8 @@ class PartSender:
         """
         message = next(iter(self._with_lost))
         if now_us - max(message.began_us, message.progress_us) >= TRANSFER_SILENCE_US:
-            # The receiver acknowledges only other messages. An old one that has dropped this
-            # message would never acknowledge the rest of it.
+            # The receiver acknowledges only other messages. It has no room for this one, or has
+            # dropped it.
             self.cancel(message)
             return message, range(0)
         numbers = message.take_lost(_count_in(room_bytes, message.part_bytes))

@@ -106,10 +106,9 @@ class PartReceiver:
         """The incomplete messages, by sender and transfer number. The one that has got no part for
         longest comes first.
         """
-        self._completed: OrderedDict[TransferKey, tuple[int, int]] = OrderedDict()
-        """Maps each recently completed message (sender and transfer number) to its number of parts
-        and its completion time in microseconds. This keeps a late duplicate part from being taken
-        for the start of a new message.
+        self._completed: OrderedDict[TransferKey, int] = OrderedDict()
+        """Maps each recently completed message (sender and transfer number) to its number of
+        parts. This keeps a late duplicate part from being taken for the start of a new message.
         """
         self.size_bytes = 0
         """The total size of all incomplete messages, including the parts that have not arrived."""
@@ -131,9 +130,7 @@ class PartReceiver:
         if incoming is not None:
             incoming.add(parts)
             self._incoming.move_to_end(key)
-        elif not self._is_repetition(key, now_us) and self._has_room(
-            process, part.total_bytes, now_us
-        ):
+        elif key not in self._completed and self._has_room(process, part.total_bytes, now_us):
             incoming = self._incoming[key] = IncomingParts(parts)
             self.size_bytes += part.total_bytes
             self._bytes_of[process] += part.total_bytes
@@ -145,13 +142,10 @@ class PartReceiver:
             return None
 
         self.drop(key)
-        self._completed[key] = (part.count, now_us)
+        self._completed[key] = part.count
         if len(self._completed) > TRANSFERS_MAXIMUM:
             self._completed.popitem(last=False)
         return incoming.body()
-
-    def _is_repetition(self, key: TransferKey, _now_us: int, /) -> bool:
-        return key in self._completed
 
     def _has_room(self, process: bytes, size_bytes: int, now_us: int) -> bool:
         while self._incoming:
@@ -183,7 +177,7 @@ class PartReceiver:
         incoming = self._incoming.get(key)
         if incoming is not None:
             return incoming.arrived
-        count, _ = self._completed.get(key, (0, 0))
+        count = self._completed.get(key, 0)
         return (1 << count) - 1
 
     def acknowledgements(self, process: bytes, transfers: Iterable[int]) -> list[PartsArrived]:

@@ -60,6 +60,4 @@ MESSAGES: dict[int, DecoderRow[Message]] = {
     27: row(messages.MayStop),
     121: row(messages.LeftBehind),
 }
-"""The decoders of the messages, by type code. Fields that a row does not name are integers. Codes 2
-and 18 are reserved.
-"""
+"""The decoders of the messages, by type code. Fields that a row does not name are integers."""

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from typing import Any, Final, NamedTuple, Protocol
+from collections.abc import Sequence
+from typing import NamedTuple, Protocol
 
 from raftudp.core.consensus.messages import AddressedMessage
 from raftudp.core.consensus.trace import TraceEvent
@@ -29,54 +29,6 @@ class Origin(NamedTuple):
     def is_application(self) -> bool:
         """Whether the client has only an application key."""
         return len(self.process) > IDENTIFIER_BYTES
-
-
-class PlainLockOrigin(Origin):
-    """A client of protocol 3 or 4. It expects a `WriteResult` for each write of a lock."""
-
-    __slots__ = ()
-
-
-class UnbatchedOrigin(Origin):
-    """A client of protocol 1 (version 0.7.0) or 2. It does not know `CalledBatch`."""
-
-    __slots__ = ()
-
-
-class UnversionedOrigin(Origin):
-    """A client whose envelope does not say the version of its protocol."""
-
-    __slots__ = ()
-
-
-class AdaptedOrigin(UnversionedOrigin):
-    """The origin of an old client's request, together with the function that converts the answer
-    for that client. The origin is passed along with the request, so the replica needs no table of
-    its clients.
-    """
-
-    adapt: Callable[[Any], Any]
-    """The function that converts an answer to the form that the old client expects. It returns None
-    if nothing is to be sent, so that the client asks again.
-    """
-    wants_whole_revisions = False
-    """Whether each answer to the client's watch must end with a complete revision, because the
-    client can't continue in the middle of one.
-    """
-
-
-EARLIER_ORIGINS: Final[dict[str, type[Origin]]] = {
-    "": UnversionedOrigin,
-    "p1": UnbatchedOrigin,
-    "p2": UnbatchedOrigin,
-    "p3": PlainLockOrigin,
-    "p4": PlainLockOrigin,
-}
-"""The `Origin` subclass for clients of each earlier protocol, by the sender's name in the envelope
-("p3" means protocol 3). All other clients have a plain `Origin`.
-"""
-BATCHING_ORIGINS: Final = (Origin, PlainLockOrigin)
-"""The origin classes of clients that can decode a `CalledBatch` answer."""
 
 
 class ReceivedRequest(NamedTuple):

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from raftudp.core.store.commands import Command, OpenSession, Operation, Outcome, Result
 from raftudp.core.store.keys.changes import KeyChange, Place, change_of
-from raftudp.core.store.keys.event_reads import read_revisions
+from raftudp.core.store.keys.event_reads import read_events
 from raftudp.core.store.keys.history import HistoryLimits
 from raftudp.core.store.keys.intervals import Interval, prefix_end
 from raftudp.core.store.keys.key_value_store import KeyValueStore
@@ -53,8 +55,12 @@ def execute(machine: ReplicatedState, *operations: Operation) -> None:
 def read_changes(
     store: KeyValueStore, intervals: list[Interval], after: int, bytes_maximum: int
 ) -> Stepwise[tuple[list[KeyChange], int]]:
-    """What an older client gets: whole revisions, without the numbers of the keys."""
-    events, place = yield from read_revisions(store, intervals, Place(after), bytes_maximum)
+    """Read on to the end of a revision, and return the changes without the numbers of the keys."""
+    read = partial(read_events, store, intervals, with_previous=False, bytes_maximum=bytes_maximum)
+    events, place = yield from read(Place(after))
+    while place != Place(place.after):
+        rest, place = yield from read(place)
+        events += rest
     return [KeyChange(*change_of(event)[:3]) for event in events], place.after
 
 

@@ -6,22 +6,18 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.core.store.keys.changes import KeyChange
+from raftudp.core.store.keys.changes import KeyChange, Loss, Place
 from raftudp.errors import DecodeError
 from raftudp.formats.encoding import cbor
 from raftudp.formats.encoding.changes import decode_page, encode_page
+from raftudp.formats.wire.client_messages import WatchPage
 from raftudp.formats.wire.codec import encode_answer
-from raftudp.formats.wire.compat.messages import WatchAnswer
 from raftudp.limits import (
-    COMMAND_BYTES_MAXIMUM,
     INTEGER_MAXIMUM,
     KEY_BYTES_MAXIMUM,
     MESSAGE_BYTES_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
 )
-from raftudp.server.replica.compat.changes import decode_changes, encode_changes
-
-TRANSACTION_KEYS = 4_096
 
 small = st.binary(max_size=9)
 numbers = st.integers(0, INTEGER_MAXIMUM)
@@ -35,12 +31,8 @@ changes = st.lists(
 
 @given(changes)
 def test_changes_survive_encoding(some: list[KeyChange]) -> None:
-    """Deletions, empty values and several changes with one revision too. The released form has no
-    numbers of keys.
-    """
+    """Deletions, empty values and several changes with one revision too."""
     assert decode_page(encode_page(some), 0, 9) == tuple(some)
-    plain = tuple(KeyChange(*change[:3]) for change in some)
-    assert decode_changes(encode_changes(some), 0, 9) == plain
 
 
 @pytest.mark.parametrize(
@@ -71,37 +63,17 @@ def test_a_page_with_an_invalid_column_is_refused(column: int, wrong: object) ->
         decode_page(cbor.encode(tuple(columns)), 2, 9)
 
 
-@pytest.mark.parametrize(
-    "value",
-    [
-        7,
-        (7,),
-        ((),) * 6,
-        ((),),
-        ((5,),),
-        ((5, b"k"),),
-        ((5, b"k", b"v", b"l"),),
-        ((5, "k", b"v"),),
-        ((5, b"k", 1),),
-        ((2, b"k", b"v"),),
-        ((10, b"k", b"v"),),
-        ((5, b"k", b"v"), (5, b"l", b"v")),
-        ((6, b"k", b"v"), (5, b"l", b"v")),
-    ],
-)
-def test_what_is_not_new_and_in_order_is_refused(value: object) -> None:
-    """A watch never sees a change that it had, or that is out of order."""
-    with pytest.raises(DecodeError):
-        decode_changes(cbor.encode(value), 2, 9)
+@pytest.mark.parametrize("value", [7, (7,), ((),) * 6, ((),), ((5, b"k", b"v"),)])
+def test_what_is_not_six_columns_of_changes_is_refused(value: object) -> None:
+    """An answer without changes has no page at all."""
     with pytest.raises(DecodeError):
         decode_page(cbor.encode(value), 2, 9)
 
 
-def test_the_changes_of_the_largest_command_fit_a_message() -> None:
-    """They are never separated, so they may be as large as a command."""
-    key_bytes = COMMAND_BYTES_MAXIMUM // TRANSACTION_KEYS - 3
-    many = [KeyChange(bytes(key_bytes), None, INTEGER_MAXIMUM)] * TRANSACTION_KEYS
-    two = [KeyChange(bytes(KEY_BYTES_MAXIMUM // 2), bytes(VALUE_BYTES_MAXIMUM), 5)] * 2
-    for some in (many, two):
-        answer = WatchAnswer(INTEGER_MAXIMUM, 0, INTEGER_MAXIMUM, True, encode_changes(some))
-        assert len(encode_answer(answer)) <= MESSAGE_BYTES_MAXIMUM
+def test_the_largest_change_fits_a_message() -> None:
+    """A page may end within a revision, but never within a change."""
+    most = INTEGER_MAXIMUM
+    key = bytes(KEY_BYTES_MAXIMUM)
+    change = KeyChange(key, bytes(VALUE_BYTES_MAXIMUM), most, most, most, most)
+    answer = WatchPage(most, Loss.NONE, most, Place(most, most, key), encode_page([change]))
+    assert len(encode_answer(answer)) <= MESSAGE_BYTES_MAXIMUM

@@ -28,31 +28,25 @@ from raftudp.core.consensus.vocabulary import (
 from raftudp.core.store import commands as c
 from raftudp.core.store.keys import commands as k
 from raftudp.core.store.keys.changes import Loss, Place
-from raftudp.core.store.keys.items import Item
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.formats.encoding.keyspace import encode_operation
 from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
-from raftudp.formats.wire.compat import messages as old_wire
-from raftudp.formats.wire.compat.parts import PartsReceived
 from raftudp.limits import (
     ENTRY_PIECES_MAXIMUM,
     ENTRY_RUNS_MAXIMUM,
     EVENT_DETAIL_CHARACTERS,
     INTEGER_MAXIMUM,
     KEY_BYTES_MAXIMUM,
-    LIST_ITEMS_MAXIMUM,
     LOG_ENTRIES_MAXIMUM,
     MACHINE_VERSION_MAXIMUM,
     NAME_BYTES_MAXIMUM,
     PARTS_MAXIMUM,
-    PARTS_MISSING_MAXIMUM,
     SNAPSHOT_PIECES_MAXIMUM,
     SNAPSHOT_RUNS_MAXIMUM,
     TOKEN_MINIMUM_MAXIMUM,
     TTL_MS_MAXIMUM,
     TTL_MS_MINIMUM,
-    WATCH_WAIT_MS_MAXIMUM,
 )
 
 integers = st.one_of(st.integers(0, 30), st.integers(0, INTEGER_MAXIMUM), st.just(INTEGER_MAXIMUM))
@@ -322,7 +316,6 @@ actions = st.one_of(
     st.builds(admin_wire.ForceSkip, st.integers(1, 2**63 - 1)),
     st.builds(admin_wire.SkipCommand, st.integers(1, 2**63 - 1)),
 )
-part_numbers = st.integers(0, PARTS_MAXIMUM - 1)
 parts = st.builds(
     w.Part,
     integers,
@@ -331,26 +324,11 @@ parts = st.builds(
     st.integers(1, 100_000),
     values,
 )
-parts_received = st.builds(
-    PartsReceived,
-    integers,
-    st.integers(0, PARTS_MAXIMUM),
-    tuples_of(part_numbers, PARTS_MISSING_MAXIMUM),
-)
 parts_arrived = st.builds(
     w.PartsArrived, tuples_of(st.builds(w.ArrivedParts, integers, st.binary(max_size=40)))
 )
 requests = st.one_of(
     parts_arrived,
-    st.builds(
-        old_wire.ListPages,
-        integers,
-        st.booleans(),
-        keys,
-        st.none() | keys,
-        st.integers(1, 2**62),
-        st.integers(1, 2**25),
-    ),
     st.builds(w.Hello, integers),
     st.builds(w.Watch, integers, keys, keys, places, *[st.booleans()] * 3, st.integers(0, 999)),
     st.builds(w.LockWait, integers, keys, integers, st.integers(0, 999)),
@@ -359,23 +337,9 @@ requests = st.one_of(
     st.builds(w.BackupSaved, integers, identifiers),
     st.builds(w.Write, identifiers, integers, tuples_of(values)),
     st.builds(w.Read, st.booleans(), tuples_of(st.builds(w.GetRequest, integers, keys))),
-    st.builds(
-        old_wire.List,
-        integers,
-        st.booleans(),
-        keys,
-        st.none() | keys,
-        st.integers(1, LIST_ITEMS_MAXIMUM),
-    ),
     st.builds(w.Backup, integers, identifiers, integers),
     st.builds(w.MemberBackup, integers, identifiers, integers),
     st.builds(w.AddressRequest, integers, addresses),
-    st.builds(
-        old_wire.WatchRequest, integers, keys, integers, st.integers(0, WATCH_WAIT_MS_MAXIMUM)
-    ),
-    st.builds(
-        old_wire.ContinueWatch, integers, keys, places, st.integers(0, WATCH_WAIT_MS_MAXIMUM)
-    ),
     st.builds(admin_wire.DiagnosisRequest, integers),
     st.builds(admin_wire.RestoreRequest, integers),
     st.builds(admin_wire.DigestRequest, integers, integers),
@@ -389,9 +353,6 @@ requests = st.one_of(
     st.builds(w.Ask, integers, st.booleans(), values),
     st.builds(w.LifetimeRequest, integers, keys),
     st.builds(
-        old_wire.RangeRequest, integers, st.booleans(), fetches, integers, st.none() | integers
-    ),
-    st.builds(
         w.RangePages,
         integers,
         st.booleans(),
@@ -402,23 +363,12 @@ requests = st.one_of(
         st.just(9),
     ),
     st.builds(w.TxnRequest, integers, st.booleans(), branches(fetches).map(encode_operation)),
-    st.builds(w.LeaseRequest, integers, signed.filter(bool), st.none() | keys),
+    st.builds(w.LeaseRequest, integers, signed, st.none() | keys),
     st.builds(w.LeasesRequest, integers, st.none() | signed),
-    st.builds(
-        old_wire.EventsRequest,
-        integers,
-        keys,
-        keys,
-        places,
-        st.booleans(),
-        st.booleans(),
-        st.just(9),
-    ),
     st.builds(w.Status, integers),
     st.builds(admin_wire.ChallengeRequest, integers),
     st.builds(admin_wire.Admin, integers, identifiers, actions),
     parts,
-    parts_received,
 )
 
 hints = st.one_of(st.just(w.LeaderHint("", "")), st.builds(w.LeaderHint, names, addresses))
@@ -449,35 +399,11 @@ answers = st.one_of(
             )
         ),
     ),
-    st.builds(
-        old_wire.ListAnswer,
-        integers,
-        integers,
-        tuples_of(st.builds(Item, keys, values, integers)),
-        st.booleans(),
-    ),
     parts_arrived,
-    st.builds(
-        old_wire.ListPage,
-        integers,
-        integers,
-        tuples_of(st.builds(Item, keys, values, integers)),
-        st.booleans(),
-        st.none() | keys,
-        st.booleans(),
-    ),
     st.builds(w.BackupBlock, integers, integers, integers, integers, values),
     st.builds(w.AddressAnswer, integers, st.just("") | addresses),
-    st.builds(old_wire.WatchAnswer, integers, integers, integers, st.booleans(), values),
     st.builds(w.WatchPage, integers, st.sampled_from(Loss), integers, places, values),
     st.builds(w.LockTurn, integers),
-    st.builds(
-        old_wire.RangeAnswer,
-        integers,
-        failures,
-        integers,
-        st.builds(k.Page, st.just(2), st.tuples(keys), st.tuples(records)),
-    ),
     st.builds(
         w.RangePage,
         integers,
@@ -580,5 +506,4 @@ answers = st.one_of(
     st.builds(admin_wire.ChallengeAnswer, integers, identifiers),
     st.builds(admin_wire.AdminAnswer, integers),
     parts,
-    parts_received,
 )

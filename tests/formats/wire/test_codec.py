@@ -25,7 +25,8 @@ from raftudp.core.consensus.vocabulary import (
     MembershipPosition,
 )
 from raftudp.core.store.commands import Outcome
-from raftudp.core.store.keys.items import Item
+from raftudp.core.store.keys.commands import Failure, GetRange, Page
+from raftudp.core.store.keys.records import LONG_HEAD_BYTES
 from raftudp.errors import DecodeError
 from raftudp.formats.encoding import cbor
 from raftudp.formats.wire import admin_messages as admin_wire
@@ -39,9 +40,6 @@ from raftudp.formats.wire.codec import (
     encode_message,
     encode_request,
 )
-from raftudp.formats.wire.compat import messages as old_wire
-from raftudp.formats.wire.compat.parts import PartsReceived
-from raftudp.formats.wire.native_codec import GROWN
 from raftudp.limits import (
     COMMAND_BYTES_MAXIMUM,
     COMMANDS_PER_REQUEST_MAXIMUM,
@@ -50,18 +48,20 @@ from raftudp.limits import (
     INTEGER_MAXIMUM,
     KEY_BYTES_MAXIMUM,
     LIST_ITEMS_MAXIMUM,
+    LIST_PAGES_BYTES_MAXIMUM,
     MEMBERS_MAXIMUM,
     MESSAGE_BYTES_MAXIMUM,
     PARTS_MAXIMUM,
-    PARTS_MISSING_MAXIMUM,
     SNAPSHOT_PIECE_BYTES_MAXIMUM,
     SNAPSHOT_PIECES_MAXIMUM,
     SNAPSHOT_RUNS_MAXIMUM,
+    TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
 )
 from raftudp.system.disk.log_records import entry_records
 from tests.formats.wire import strategies
 from tests.formats.wire.checked_decoding import decode_or_refuse, is_exactly
+from tests.formats.wire.largest_messages import largest_status
 
 FAMILIES = {
     "message": (encode_message, decode_message, strategies.messages),
@@ -87,8 +87,7 @@ def test_every_kind_is_generated(encode: Callable, decode: Callable, valid: st.S
         encode_request: (w.OrdinaryRequest | admin_wire.RequestOfAdmin, REQUESTS),
         encode_answer: (w.OrdinaryAnswer | admin_wire.AnswerToAdmin, ANSWERS),
     }[encode]
-    old = {encode_request: old_wire.REQUESTS, encode_answer: old_wire.ANSWERS}.get(encode, {})
-    kinds = {*get_args(union), *(kind for kind, _ in old.values())} - {w.UnknownRequest}
+    kinds = set(get_args(union)) - {w.UnknownRequest}
     assert {kind for kind, _ in table.values()} == kinds
     assert len(table) == len(valid.branches) == len(kinds)
 
@@ -188,8 +187,6 @@ def test_further_fields_are_ignored(
     """A message that lacks a field without a default is rejected."""
     message = data.draw(valid)
     fields = list(cbor.decode(encode(message)))
-    if type(message) in GROWN:
-        fields = [fields[0], *message]
     assert decode(cbor.encode([*fields, 0, ("later", b"")])) == message
     with pytest.raises(DecodeError):
         decode(cbor.encode(fields[: -1 - len(message._field_defaults)]))
@@ -201,6 +198,29 @@ def test_reads_and_results_can_grow():
     assert decode_answer(cbor.encode((41, ID, ((1, 0, 2, b""),), 0))) == (ID, ((1, 0, 2),))
     with pytest.raises(DecodeError, match="not an array"):
         decode_request(cbor.encode((22, False)))
+
+
+def test_retired_type_codes_stay_unused():
+    """A program of an old release would take the new message for the old one."""
+    retired = {2, 18, 23, 29, 31, 44, 51, 61, 62, 70, 74, 77, 80}
+    assert retired.isdisjoint([*MESSAGES, *REQUESTS, *ANSWERS])
+
+
+def test_answers_without_their_empty_last_fields_are_decoded():
+    """Replicas of 0.11 leave those out."""
+    hello = w.HelloAnswer(1, ID, HINT, False, 5, 0)
+    assert decode_answer(cbor.encode((40, 1, ID, HINT, False, 5))) == hello
+
+    refused = w.RequestRefused((1,), w.RefusalReason.NOT_LEADER, HINT, None)
+    assert decode_answer(cbor.encode((45, (1,), 1, HINT))) == refused
+
+    assert decode_answer(cbor.encode((57, 1, 9))) == w.LifetimeAnswer(1, 9, b"", False)
+
+
+def test_a_status_may_have_a_state_of_another_release():
+    """Only replicas of 0.11 report this one."""
+    status = largest_status()._replace(state="peers-too-old")
+    assert decode_answer(encode_answer(status)) == status
 
 
 def test_requests_answers_and_messages_are_not_mixed():
@@ -235,8 +255,13 @@ def read_answer(value_bytes: int) -> w.ReadAnswer:
     return w.ReadAnswer(1, (w.GetResult(1, bytes(value_bytes), 1),))
 
 
-def listed(key_bytes: int, value_bytes: int) -> old_wire.ListAnswer:
-    return old_wire.ListAnswer(1, 1, (Item(bytes(key_bytes), bytes(value_bytes), 1),), False)
+def listed(key_bytes: int, value_bytes: int, count: int = 1) -> w.RangePage:
+    page = Page(count, (bytes(key_bytes),) * count, (bytes(LONG_HEAD_BYTES + value_bytes),) * count)
+    return w.RangePage(1, Failure.NONE, 1, 1, b"", page, False, True)
+
+
+def range_pages(start: bytes = b"a", end: bytes = b"z", size_bytes: int = 0) -> w.RangePages:
+    return w.RangePages(1, False, GetRange(start, end, None, False), 0, None, False, size_bytes)
 
 
 LIMITS = {
@@ -292,9 +317,9 @@ LIMITS = {
         COMMANDS_PER_REQUEST_MAXIMUM,
     ),
     "key of a get": (lambda n: w.Read(False, (w.GetRequest(1, bytes(n)),)), KEY_BYTES_MAXIMUM),
-    "prefix": (lambda n: old_wire.List(1, False, bytes(n), None, 1), KEY_BYTES_MAXIMUM),
-    "after": (lambda n: old_wire.List(1, False, b"", bytes(n), 1), KEY_BYTES_MAXIMUM),
-    "limit of a list": (lambda n: old_wire.List(1, False, b"", None, n), LIST_ITEMS_MAXIMUM),
+    "start of a range": (lambda n: range_pages(start=bytes(n)), KEY_BYTES_MAXIMUM + 1),
+    "end of a range": (lambda n: range_pages(end=bytes(n)), KEY_BYTES_MAXIMUM + 1),
+    "size of pages": (lambda n: range_pages(size_bytes=n), LIST_PAGES_BYTES_MAXIMUM),
     "results": (
         lambda n: w.WriteAnswer(ID, (w.WriteResult(1, Outcome.DONE, 1),) * n),
         COMMANDS_PER_REQUEST_MAXIMUM,
@@ -312,19 +337,21 @@ LIMITS = {
         lambda n: w.ReadAnswer(1, (w.GetResult(1, None, 0),) * n),
         COMMANDS_PER_REQUEST_MAXIMUM,
     ),
-    "items": (
-        lambda n: old_wire.ListAnswer(1, 1, (Item(b"", b"", 1),) * n, False),
-        LIST_ITEMS_MAXIMUM,
-    ),
+    "items": (lambda n: listed(0, 0, n), LIST_ITEMS_MAXIMUM),
     "listed key": (lambda n: listed(n, 0), KEY_BYTES_MAXIMUM),
     "listed value": (lambda n: listed(0, n), VALUE_BYTES_MAXIMUM),
     "part number": (lambda n: w.Part(1, n, n + 1, 1, b""), PARTS_MAXIMUM - 1),
     "parts": (lambda n: w.Part(1, 0, n, 1, b""), PARTS_MAXIMUM),
     "bytes in parts": (lambda n: w.Part(1, 0, 1, n, b""), MESSAGE_BYTES_MAXIMUM),
     "data of a part": (lambda n: w.Part(1, 0, 1, 1, bytes(n)), 65_000),
-    "received parts": (lambda n: PartsReceived(1, n, ()), PARTS_MAXIMUM),
-    "missing parts": (lambda n: PartsReceived(1, 0, (1,) * n), PARTS_MISSING_MAXIMUM),
-    "missing part": (lambda n: PartsReceived(1, 0, (n,)), PARTS_MAXIMUM - 1),
+    "arrived parts": (
+        lambda n: w.PartsArrived((w.ArrivedParts(1, bytes(n)),)),
+        -(-PARTS_MAXIMUM // 8),
+    ),
+    "acknowledged transfers": (
+        lambda n: w.PartsArrived((w.ArrivedParts(1, b""),) * n),
+        TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM,
+    ),
 }
 
 

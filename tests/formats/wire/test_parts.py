@@ -15,22 +15,19 @@ from raftudp.errors import DecodeError
 from raftudp.formats.wire.batches import join_runs
 from raftudp.formats.wire.client_messages import ArrivedParts, Part, PartsArrived
 from raftudp.formats.wire.codec import decode_answer, encode_answer
-from raftudp.formats.wire.compat.parts import PACED, PartReceiver, PartsReceived
 from raftudp.formats.wire.part_sender import OutgoingParts, PartSender
-from raftudp.formats.wire.parts import ranges_in
+from raftudp.formats.wire.parts import FIRST_TRANSFER, IncomingParts, PartReceiver, ranges_in
 from raftudp.limits import (
     BODY_BYTES_MINIMUM,
     MESSAGE_BYTES_MAXIMUM,
     PART_BYTES_OVERHEAD,
     PARTS_MAXIMUM,
-    PARTS_MISSING_MAXIMUM,
     TRANSFER_BYTES_MAXIMUM,
     TRANSFER_BYTES_PER_PEER_MAXIMUM,
     TRANSFER_SILENCE_US,
     TRANSFERS_MAXIMUM,
 )
 from tests.formats.wire import strategies
-from tests.formats.wire.old_parts import OldIncoming
 
 
 def body_of(size: int) -> bytes:
@@ -42,8 +39,8 @@ def cut(body: bytes, part_bytes: int) -> list[Part]:
     return [outgoing.part(number) for number in range(outgoing.count)]
 
 
-def join(parts: list[Part]) -> OldIncoming:
-    incoming = OldIncoming(parts[0])
+def join(parts: list[Part]) -> IncomingParts:
+    incoming = IncomingParts(parts[0])
     for part in parts:
         incoming.add(part)
     return incoming
@@ -59,17 +56,21 @@ def test_parts_in_any_order_and_number_join_to_the_body(
     incoming = join(data.draw(st.permutations(parts + again)))
     assert incoming.complete
     assert incoming.body() == body
-    assert incoming.received() == PartsReceived(7, len(parts), ())
+    assert incoming.arrived == (1 << len(parts)) - 1
 
 
 @given(st.lists(st.integers(0, 199), min_size=1, unique=True))
 def test_received_parts_are_reported(numbers: list[int]):
-    """`received_below` is the first missing part, and `missing` lists the gaps."""
+    """The acknowledgement has one bit for each of them."""
     parts = cut(body_of(400), 2)
-    received = join([parts[number] for number in numbers]).received()
-    below = next(n for n in range(201) if n not in numbers)
-    gaps = [n for n in range(below, max(numbers)) if n not in numbers]
-    assert received == PartsReceived(7, below, tuple(gaps[:PARTS_MISSING_MAXIMUM]))
+    receiver = PartReceiver()
+    for number in numbers:
+        receiver.receive(PROCESS, parts[number], 0)
+
+    (acknowledgement,) = receiver.acknowledgements(PROCESS, [7])
+    ((transfer, bits),) = acknowledgement.transfers
+    assert transfer == 7
+    assert int.from_bytes(bits, "little") == sum(1 << number for number in numbers)
 
 
 PART_BYTES = BODY_BYTES_MINIMUM - PART_BYTES_OVERHEAD
@@ -82,14 +83,12 @@ def parts_of(sender: PartSender, now_us: int, bytes_maximum: int = NEVER) -> lis
     return [part for (part,) in cut_runs(zip(sender.take_parts(now_us, bytes_maximum)))]
 
 
-def carry(
-    bodies: list[bytes], first_transfer: int, is_lost: Callable[[object], bool]
-) -> tuple[list[bytes], list[Part]]:
+def carry(bodies: list[bytes], is_lost: Callable[[object], bool]) -> tuple[list[bytes], list[Part]]:
     """Send until all is acknowledged. Returns the messages that arrived, and all parts sent."""
     sender = PartSender(BODY_BYTES_MINIMUM)
     receiver = PartReceiver()
     now_us = 0
-    for transfer, body in enumerate(bodies, first_transfer):
+    for transfer, body in enumerate(bodies, FIRST_TRANSFER):
         sender.add(transfer, body, now_us)
     arrived = []
     sent = []
@@ -110,18 +109,17 @@ def carry(
     return arrived, sent
 
 
-@pytest.mark.parametrize("first_transfer", [PACED, 1], ids=["new", "old acknowledgements"])
 @pytest.mark.parametrize("seed", range(12))
-def test_messages_arrive_once_although_datagrams_are_lost(first_transfer: int, seed: int):
+def test_messages_arrive_once_although_datagrams_are_lost(seed: int):
     """A tenth of all parts and acknowledgements is lost."""
     random = Random(seed)
     bodies = [random.randbytes(random.choice([1, 2_000, 20_000, 200_000])) for _ in range(12)]
-    arrived, _ = carry(bodies, first_transfer, lambda _: random.random() < 0.1)
+    arrived, _ = carry(bodies, lambda _: random.random() < 0.1)
     assert sorted(arrived) == sorted(bodies)
 
 
 def test_only_lost_parts_are_sent_again():
-    """This holds also with more gaps than an old acknowledgement can list."""
+    """This holds also with hundreds of gaps."""
     lost: list[object] = []
 
     def is_lost(one: object) -> bool:
@@ -130,27 +128,27 @@ def test_only_lost_parts_are_sent_again():
             return True
         return False
 
-    _, sent = carry([bytes(1_000 * PART_BYTES)], PACED, is_lost)
+    _, sent = carry([bytes(1_000 * PART_BYTES)], is_lost)
     assert (len(sent), len(lost)) == (1_200, 200)
 
 
 def test_a_short_message_does_not_wait_for_a_long_one():
     """It arrives first, although it was added later."""
-    arrived, _ = carry([bytes(500_000), bytes(3_000)], PACED, lambda _: False)
+    arrived, _ = carry([bytes(500_000), bytes(3_000)], lambda _: False)
     assert list(map(len, arrived)) == [3_000, 500_000]
 
 
 def test_short_messages_get_half_of_the_bytes_beside_a_long_one():
     """Neither kind can stop the other, although a run of the long one is much larger."""
-    _, sent = carry([bytes(600_000), *[bytes(3_000)] * 200], PACED, lambda _: False)
-    long_bytes = sum(len(part.data) for part in sent[:600] if part.transfer == PACED)
+    _, sent = carry([bytes(600_000), *[bytes(3_000)] * 200], lambda _: False)
+    long_bytes = sum(len(part.data) for part in sent[:600] if part.transfer == FIRST_TRANSFER)
     assert 0.35 < long_bytes / sum(len(part.data) for part in sent[:600]) < 0.65
 
 
 def test_a_window_of_parts_is_one_run_and_one_record():
     """The work does not grow with the number of datagrams."""
     sender = PartSender(BODY_BYTES_MINIMUM)
-    sender.add(PACED, bytes(500_000), 0)
+    sender.add(FIRST_TRANSFER, bytes(500_000), 0)
     (run,) = sender.take_parts(0)
     assert isinstance(run, Run) and len(run.message.data) == sender.path.in_flight_bytes > 20_000
 
@@ -166,9 +164,9 @@ def test_the_ranges_of_bits_have_all_of_them_and_do_not_touch(numbers: set[int])
 def test_a_larger_size_is_used_only_for_messages_that_have_not_begun():
     """A running one continues."""
     sender = PartSender(BODY_BYTES_MINIMUM)
-    sender.add(PACED, bytes(4 * PART_BYTES), 0)
+    sender.add(FIRST_TRANSFER, bytes(4 * PART_BYTES), 0)
     sender.take_parts(0, 1)
-    sender.add(PACED + 1, bytes(1_400), 0)
+    sender.add(FIRST_TRANSFER + 1, bytes(1_400), 0)
     assert sender.resize(1_400, lambda: 0, 0) == {}
     sizes = [len(part.data) for part in parts_of(sender, 0)]
     assert sizes == [*[PART_BYTES] * 3, 1_400 - PART_BYTES_OVERHEAD, PART_BYTES_OVERHEAD]
@@ -182,15 +180,16 @@ def test_after_a_shrink_a_message_is_sent_again_and_its_copies_are_counted(
     sender = PartSender(1_400)
     receiver = PartReceiver()
     body = body_of(9_000)
-    message = sender.add(PACED, body, 0)
+    message = sender.add(FIRST_TRANSFER, body, 0)
     large = sender.take_parts(0, sent_bytes)
-    assert sender.resize(BODY_BYTES_MINIMUM, lambda: PACED + 1, 1) == {PACED: PACED + 1}
+    renumbered = sender.resize(BODY_BYTES_MINIMUM, lambda: FIRST_TRANSFER + 1, 1)
+    assert renumbered == {FIRST_TRANSFER: FIRST_TRANSFER + 1}
     assert (message.copies, sender.path.in_flight_bytes) == (earlier_copies, 0)
     small = parts_of(sender, 1)
     assert max(len(encode_answer(part)) for part in small) <= BODY_BYTES_MINIMUM
     arrived = list(filter(None, [receiver.receive(PROCESS, one, 2) for one in large + small]))
     assert arrived == [body] * message.copies == [body] * (earlier_copies + 1)
-    for transfer in (PACED, PACED + 1):
+    for transfer in (FIRST_TRANSFER, FIRST_TRANSFER + 1):
         assert not message.has_ended
         for acknowledgement in receiver.acknowledgements(PROCESS, [transfer]):
             sender.acknowledge(acknowledgement, ROUND_TRIP_US)
@@ -201,9 +200,9 @@ def test_after_a_shrink_a_message_is_sent_again_and_its_copies_are_counted(
 def test_parts_that_were_never_sent_cannot_be_acknowledged():
     """They are still sent."""
     sender = PartSender(BODY_BYTES_MINIMUM)
-    message = sender.add(PACED, bytes(4 * PART_BYTES), 0)
+    message = sender.add(FIRST_TRANSFER, bytes(4 * PART_BYTES), 0)
     sender.take_parts(0, 2 * PART_BYTES)
-    sender.acknowledge(PartsArrived((ArrivedParts(PACED, b"\xff"),)), ROUND_TRIP_US)
+    sender.acknowledge(PartsArrived((ArrivedParts(FIRST_TRANSFER, b"\xff"),)), ROUND_TRIP_US)
     assert not message.has_ended
     assert [part.number for part in parts_of(sender, ROUND_TRIP_US)] == [2, 3]
 
@@ -211,46 +210,36 @@ def test_parts_that_were_never_sent_cannot_be_acknowledged():
 def test_a_cancelled_message_leaves_the_window_to_the_next_one():
     """None of its parts is sent afterwards."""
     sender = PartSender(BODY_BYTES_MINIMUM)
-    first = sender.add(PACED, bytes(500_000), 0)
-    sender.add(PACED + 1, bytes(500_000), 0)
+    first = sender.add(FIRST_TRANSFER, bytes(500_000), 0)
+    sender.add(FIRST_TRANSFER + 1, bytes(500_000), 0)
     window = len(parts_of(sender, 0))
     sender.cancel(first)
-    assert [part.transfer for part in parts_of(sender, 0)] == [PACED + 1] * window
+    assert [part.transfer for part in parts_of(sender, 0)] == [FIRST_TRANSFER + 1] * window
 
 
-def test_a_message_that_an_old_receiver_has_dropped_ends_although_others_arrive():
-    """Its acknowledgements list only the first gaps, so they never show the later parts."""
+def test_a_message_that_the_receiver_does_not_take_ends_although_others_arrive():
+    """A receiver without room for a message never acknowledges its parts."""
     sender = PartSender(BODY_BYTES_MINIMUM)
     receiver = PartReceiver()
-    dropped = sender.add(1, bytes(70 * PART_BYTES), 0)
-    tail = dropped.part(68), dropped.part(69)
-    for number, now_us in enumerate(range(0, 2 * TRANSFER_SILENCE_US, 5 * ROUND_TRIP_US), 2):
-        sender.add(number, bytes(4_000), now_us)
-        parts = parts_of(sender, now_us)
-        if dropped.arrived.count < 68:
-            parts = [part for part in parts if part not in tail]
-        else:
-            receiver.drop((PROCESS, 1))
+    ignored = sender.add(FIRST_TRANSFER, bytes(2 * PART_BYTES), 0)
+    times_us = range(0, 2 * TRANSFER_SILENCE_US, 5 * ROUND_TRIP_US)
+    for transfer, now_us in enumerate(times_us, FIRST_TRANSFER + 1):
+        other = sender.add(transfer, bytes(PART_BYTES), now_us)
+        parts = [part for part in parts_of(sender, now_us) if part.transfer != FIRST_TRANSFER]
         for part in parts:
             receiver.receive(PROCESS, part, now_us)
         for one in receiver.acknowledgements(PROCESS, {part.transfer for part in parts}):
             sender.acknowledge(one, now_us + ROUND_TRIP_US)
-    assert dropped.has_ended and dropped.arrived.count == 68
+        assert other.is_complete
+
+    assert ignored.has_ended and not ignored.is_complete
     assert not sender
-
-
-def test_an_old_sender_may_use_a_number_again_later():
-    """An old replica counts from 1 again when its process starts another instance."""
-    receiver = PartReceiver()
-    (part,) = cut(b"answer", 10)
-    times = 0, ROUND_TRIP_US, TRANSFER_SILENCE_US
-    assert [receiver.receive(PROCESS, part, t) for t in times] == [b"answer", None, b"answer"]
 
 
 def test_on_loopback_the_parts_in_flight_fit_into_the_usual_socket_buffer():
     """It has 212,992 bytes."""
     sender = PartSender(59_900)
-    sender.add(PACED, bytes(MESSAGE_BYTES_MAXIMUM), 0)
+    sender.add(FIRST_TRANSFER, bytes(MESSAGE_BYTES_MAXIMUM), 0)
     assert 120_000 < sum(len(part.data) for part in parts_of(sender, 0)) < 200_000
 
 
@@ -261,7 +250,7 @@ def test_on_loopback_more_is_in_flight_only_if_the_socket_buffer_takes_it(buffer
     receiver = PartReceiver()
     body = bytes(1_000_000)
     now_us = rounds = lost_bytes = 0
-    for transfer in range(PACED, PACED + 100):
+    for transfer in range(FIRST_TRANSFER, FIRST_TRANSFER + 100):
         sender.add(transfer, body, now_us)
         while sender:
             parts = parts_of(sender, now_us)
@@ -280,15 +269,15 @@ def test_the_memory_for_incomplete_messages_is_limited_for_each_sender_and_in_al
     """Messages beyond the limits wait, until others are complete or silent for long."""
     receiver = PartReceiver()
     size = 1 << 20
-    first = OutgoingParts(PACED, bytes(size), PART_BYTES).part(0)
-    for transfer in range(PACED, PACED + 100):
+    first = OutgoingParts(FIRST_TRANSFER, bytes(size), PART_BYTES).part(0)
+    for transfer in range(FIRST_TRANSFER, FIRST_TRANSFER + 100):
         receiver.receive(PROCESS, first._replace(transfer=transfer), 0)
     assert receiver.size_bytes == TRANSFER_BYTES_PER_PEER_MAXIMUM
     for number in range(1_000):
         receiver.receive(b"%d" % number, first, 1)
     assert receiver.size_bytes == TRANSFER_BYTES_MAXIMUM
-    assert (PROCESS, PACED) in receiver
-    assert receiver.acknowledgements(b"999", [PACED]) == []
+    assert (PROCESS, FIRST_TRANSFER) in receiver
+    assert receiver.acknowledgements(b"999", [FIRST_TRANSFER]) == []
     receiver.receive(b"999", first, 1 + TRANSFER_SILENCE_US)
     assert receiver.size_bytes == size
 
@@ -298,9 +287,10 @@ def test_acknowledgements_of_many_transfers_fit_into_datagrams():
     receiver = PartReceiver()
     for size, transfers in ((2_000, range(200)), (MESSAGE_BYTES_MAXIMUM, range(200, 210))):
         for transfer in transfers:
-            message = OutgoingParts(PACED + transfer, bytes(size), PART_BYTES)
+            message = OutgoingParts(FIRST_TRANSFER + transfer, bytes(size), PART_BYTES)
             receiver.receive(PROCESS, message.part(message.count - 1), 0)
-    encoded = map(encode_answer, receiver.acknowledgements(PROCESS, range(PACED, PACED + 210)))
+    transfers = range(FIRST_TRANSFER, FIRST_TRANSFER + 210)
+    encoded = map(encode_answer, receiver.acknowledgements(PROCESS, transfers))
     fitting = [decode_answer(one) for one in encoded if len(one) <= BODY_BYTES_MINIMUM]
     assert sum(len(one.transfers) for one in fitting) == 210
 
@@ -309,7 +299,7 @@ def test_the_largest_message_in_the_smallest_datagrams():
     """A message of maximum size needs at most PARTS_MAXIMUM parts, and each fits a datagram."""
     parts = cut(bytes(MESSAGE_BYTES_MAXIMUM), BODY_BYTES_MINIMUM - PART_BYTES_OVERHEAD)
     assert len(parts) <= PARTS_MAXIMUM
-    parts = [part._replace(transfer=2 * PACED - 1) for part in parts]
+    parts = [part._replace(transfer=2 * FIRST_TRANSFER - 1) for part in parts]
     assert all(len(encode_answer(part)) <= BODY_BYTES_MINIMUM for part in parts[-2:])
     assert decode_answer(encode_answer(parts[-1])) == parts[-1]
 
@@ -323,7 +313,7 @@ def test_any_parts_fit_together_or_are_refused(first: Part, others: list[Part]):
         return
     if incoming.complete:
         assert len(incoming.body()) == first.total_bytes
-    assert decode_answer(encode_answer(incoming.received())) == incoming.received()
+    assert 0 < incoming.arrived < 1 << first.count
 
 
 FIRST = Part(7, 0, 3, 25, bytes(10))
@@ -343,10 +333,10 @@ CONTRADICTIONS = {
 @pytest.mark.parametrize("part", CONTRADICTIONS.values(), ids=CONTRADICTIONS.keys())
 def test_contradicting_parts_are_refused_and_change_nothing(part: Part):
     """A part that contradicts the first one is rejected. The transfer continues."""
-    incoming = OldIncoming(FIRST)
+    incoming = IncomingParts(FIRST)
     with pytest.raises(DecodeError):
         incoming.add(part)
-    assert incoming.received() == PartsReceived(7, 1, ())
+    assert incoming.arrived == 0b1
     incoming.add(Part(7, 2, 3, 25, bytes(5)))
     incoming.add(Part(7, 1, 3, 25, bytes(10)))
     assert incoming.body() == bytes(25)
@@ -368,7 +358,7 @@ def test_contradicting_parts_are_refused_and_change_nothing(part: Part):
 def test_a_first_part_that_contradicts_itself_is_refused(part: Part):
     """The count, total size and data size of a part must be consistent."""
     with pytest.raises(DecodeError):
-        OldIncoming(part)
+        IncomingParts(part)
 
 
 def test_a_limited_number_of_complete_transfers_is_remembered():

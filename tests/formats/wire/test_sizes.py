@@ -35,12 +35,12 @@ from raftudp.core.consensus.vocabulary import (
 )
 from raftudp.core.store.commands import Command, CompareAndSet
 from raftudp.core.store.keys import commands as k
-from raftudp.core.store.keys.items import Item
+from raftudp.core.store.keys.commands import Failure, Page
+from raftudp.core.store.keys.records import LONG_HEAD_BYTES
 from raftudp.formats.encoding import cbor
 from raftudp.formats.encoding.records import encode_command
 from raftudp.formats.wire import client_messages as w
 from raftudp.formats.wire.codec import encode_answer, encode_message, encode_request
-from raftudp.formats.wire.compat import messages as old_wire
 from raftudp.formats.wire.envelope import DatagramEncryptor, KeyRing, Kind
 from raftudp.limits import (
     APPEND_ENTRIES_OVERHEAD_BYTES,
@@ -200,9 +200,11 @@ def test_the_largest_answers():
     """
     items = LIST_ITEMS_MAXIMUM - 1
     value = bytes(LIST_BYTES_MAXIMUM // items)
-    page = (Item(b"", value, GREATEST),) * items
-    last = Item(bytes(KEY_BYTES_MAXIMUM), b"", GREATEST)
-    listed = old_wire.ListAnswer(GREATEST, GREATEST, (*page, last), True)
+    keys = (*[b""] * items, bytes(KEY_BYTES_MAXIMUM))
+    records = (bytes(LONG_HEAD_BYTES) + value,) * len(keys)
+    page = Page(GREATEST, keys, records)
+    start = bytes(KEY_BYTES_MAXIMUM + 1)
+    listed = w.RangePage(GREATEST, Failure.NONE, GREATEST, GREATEST, start, page, True, True)
     assert len(encode_answer(listed)) <= MESSAGE_BYTES_MAXIMUM
     result = w.GetResult(GREATEST, bytes(VALUE_BYTES_MAXIMUM), GREATEST)
     assert len(encode_answer(w.ReadAnswer(GREATEST, (result,)))) <= MESSAGE_BYTES_MAXIMUM

@@ -9,17 +9,15 @@ from random import Random
 
 from raftudp.core.consensus.vocabulary import Cluster, Membership
 from raftudp.core.store.commands import Command, CompareAndSet, Delete, OpenSession, Outcome, Put
-from raftudp.core.store.keys.changes import KeyChange, Place
+from raftudp.core.store.keys.changes import KeyChange, Loss, Place
 from raftudp.core.store.keys.commands import Failure, GetRange, Page
-from raftudp.core.store.keys.items import Item
+from raftudp.formats.encoding.changes import encode_page
 from raftudp.formats.encoding.records import encode_command
 from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
 from raftudp.formats.wire.codec import encode_answer, encode_request
-from raftudp.formats.wire.compat import messages as old_wire
-from raftudp.formats.wire.compat.parts import PACED, PartsReceived
-from raftudp.limits import INTEGER_MAXIMUM, PARTS_MAXIMUM, PARTS_MISSING_MAXIMUM
-from raftudp.server.replica.compat.changes import encode_changes
+from raftudp.formats.wire.parts import FIRST_TRANSFER
+from raftudp.limits import INTEGER_MAXIMUM, PARTS_MAXIMUM
 
 KEYS = [b"", b"a", b"b", b"k" * 1_000]
 
@@ -49,29 +47,20 @@ class FalseRequests:
                 w.Write(self._id(), number(), self._several(self._command)),
                 w.Write(self._id(), number(), self._several(self._command)),
                 w.Read(self._yes(), self._several(lambda: w.GetRequest(number(), self._key()))),
-                old_wire.List(
-                    number(), self._yes(), self._key(), self._key() or None, 1 + number(999)
-                ),
-                old_wire.ListPages(
-                    number(), self._yes(), self._key(), None, 1 + number(999), 1 + number(999)
-                ),
-                old_wire.List(self._asked(), self._yes(), self._key(), None, 1),
+                self._range_pages(),
                 self._range_pages(),
                 self._parts_arrived(),
                 w.Backup(number(), self._id(), number()),
-                old_wire.WatchRequest(
-                    number(), self._key(), number(), random.choice([0, 1, 9_999])
-                ),
+                w.watch_of(number(), self._key(), Place(number()), random.choice([0, 1, 9_999])),
                 w.Status(number()),
                 w.AddressRequest(number(), "ss-1.example:6000"),
                 admin_wire.DiagnosisRequest(number()),
                 admin_wire.DigestRequest(number(), number()),
-                admin_wire.HistoryRequest(number(), number(), random.randrange(65)),
+                admin_wire.HistoryRequest(number(), number(), random.randrange(65), self._yes()),
                 admin_wire.ChallengeRequest(number()),
                 admin_wire.Admin(number(), self._id(), self._action()),
                 self._part(encode_request(w.Hello(number()))),
                 self._part(random.randbytes(6)),
-                self._parts_received(),
             ]
         )
 
@@ -84,31 +73,18 @@ class FalseRequests:
         hint = self._hint()
         return random.choice(
             [
-                w.HelloAnswer(asked(), self._id(), hint, self._yes()),
+                w.HelloAnswer(asked(), self._id(), hint, self._yes(), w.PROTOCOL, number()),
                 w.WriteAnswer(self._id(), self._several(self._result)),
                 w.WriteRefused(self._id(), number(), reason, hint, self._several(number)),
                 w.ReadAnswer(
                     number(),
                     self._several(lambda: w.GetResult(asked(), self._key(), number())),
                 ),
-                old_wire.ListAnswer(
-                    asked(),
-                    number(),
-                    self._several(lambda: Item(self._key(), b"v", number())),
-                    self._yes(),
-                ),
-                old_wire.ListPage(
-                    asked(),
-                    number(),
-                    self._several(lambda: Item(self._key(), b"v", number())),
-                    self._yes(),
-                    self._key() or None,
-                    self._yes(),
-                ),
+                self._range_page(),
                 self._range_page(),
                 self._parts_arrived(),
                 w.BackupBlock(asked(), number(), number(), number(), b"block"),
-                old_wire.WatchAnswer(asked(), number(), number(), self._yes(), self._changes()),
+                self._watch_page(),
                 w.LockTurn(asked()),
                 w.BackupNoted(asked()),
                 w.SessionOpened(self._id(), number(), number(), None),
@@ -134,7 +110,6 @@ class FalseRequests:
                 w.AddressAnswer(asked(), random.choice(["", "10.0.0.1:6000", "nonsense:1"])),
                 self._part(encode_answer(admin_wire.AdminAnswer(asked()))),
                 self._part(random.randbytes(6)),
-                self._parts_received(),
             ]
         )
 
@@ -177,13 +152,8 @@ class FalseRequests:
         return w.Part(self._number(), number, count, self._random.choice([1, len(body), 9]), data)
 
     def _parts_arrived(self) -> w.PartsArrived:
-        transfer = PACED + self._number(9)
+        transfer = FIRST_TRANSFER + self._number(9)
         return w.PartsArrived((w.ArrivedParts(transfer, self._random.randbytes(2)),))
-
-    def _parts_received(self) -> PartsReceived:
-        missing = self._several(lambda: min(self._number(), PARTS_MAXIMUM - 1))
-        below = min(self._number(), PARTS_MAXIMUM)
-        return PartsReceived(self._number(), below, missing[:PARTS_MISSING_MAXIMUM])
 
     def _hint(self) -> w.LeaderHint:
         names = ["ss-0", "ss-2", "nobody"]
@@ -196,9 +166,11 @@ class FalseRequests:
     def _key(self) -> bytes:
         return self._random.choice(KEYS)
 
-    def _changes(self) -> bytes:
+    def _watch_page(self) -> w.WatchPage:
         changes = [KeyChange(self._key(), value, self._number()) for value in (b"", None)]
-        return self._random.choice([b"", b"x", encode_changes(changes)])
+        data = self._random.choice([b"", b"x", encode_page(changes)])
+        loss = self._random.choice([*Loss, *[Loss.NONE] * 20])
+        return w.WatchPage(self._asked(), loss, self._number(), Place(self._number()), data)
 
     def _yes(self) -> bool:
         return self._random.random() < 0.5
@@ -210,7 +182,7 @@ class FalseRequests:
 
     def _asked(self) -> int:
         """A number that a session may have given to a request."""
-        return old_wire.NEW_CLIENT + self._random.randint(0, 12)
+        return self._random.randint(0, 12)
 
     def _range_pages(self) -> w.RangePages:
         number = self._number

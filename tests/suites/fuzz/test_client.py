@@ -35,7 +35,6 @@ def test_every_operation_ends_once_whatever_is_answered(seed: int) -> None:
     """
     random = Random(seed)
     world = SessionWorld(seed=seed)
-    world.change(version=random.choice(["0.6.0", "0.7.0", "0.9.0", "0.10.0"]))
     processes = [replica.process for replica in world.replicas.values()]
     false_requests = FalseRequests(random, [*processes, b"client-id-000000", b"x" * 16], CLUSTER)
     handles = [

@@ -9,9 +9,8 @@ from typing import cast
 import pytest
 
 from raftudp.core.congestion.path import NEVER
-from raftudp.formats.wire.client_messages import Part
+from raftudp.formats.wire.client_messages import ArrivedParts, Part, PartsArrived
 from raftudp.formats.wire.codec import decode_request, encode_request
-from raftudp.formats.wire.compat.parts import PartsReceived
 from raftudp.limits import BODY_BYTES_MINIMUM, DATAGRAM_BYTES_MINIMUM, PATHS_MAXIMUM
 from raftudp.system.network.paths import RAISE_INTERVAL_US, ROUNDS_PER_CALL_MAXIMUM, Paths
 from raftudp.system.network.udp import Datagram, SocketAddress, UdpSocket
@@ -58,7 +57,8 @@ class Network:
             self.paths.note_sent(0, sent_bytes)
             while self._answers and self._answers[0][0] <= self.now_us:
                 _, transfer, receiver = heapq.heappop(self._answers)
-                assert self.paths.acknowledge(receiver, PartsReceived(transfer, 1, ()), self.now_us)
+                arrived = PartsArrived((ArrivedParts(transfer, b"\x01"),))
+                assert self.paths.acknowledge(receiver, arrived, self.now_us)
             self.paths.send_probes(self.now_us)
             if self.used[-1:] != [self.found]:
                 self.used.append(self.found)

@@ -8,7 +8,6 @@ that it has missed nothing.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import Final
 
 from raftudp.core.store.keys.change_log import Block, ChangeLog, ChangesMissing
 from raftudp.core.store.keys.changes import Place
@@ -19,17 +18,7 @@ from raftudp.core.store.keys.key_value_store import KeyValueStore
 from raftudp.core.store.keys.range_reads import ITEM_OVERHEAD_BYTES, SEEK_WORK, window_at
 from raftudp.core.store.keys.records import index_of
 from raftudp.core.store.work import PASSED_PER_KEY, STEP_WORK, Stepwise, work_of
-from raftudp.limits import (
-    LIST_ITEMS_MAXIMUM,
-    REVISION_BYTES,
-    TRANSACTION_KEYS_MAXIMUM,
-    WATCH_ANSWER_BYTES,
-)
-
-REVISION_BYTES_MAXIMUM: Final = 4 * WATCH_ANSWER_BYTES
-"""The size limit of one revision's events. `read_revisions` stops with ChangesMissing if more
-events follow after this size and more than `TRANSACTION_KEYS_MAXIMUM` events.
-"""
+from raftudp.limits import LIST_ITEMS_MAXIMUM, REVISION_BYTES
 
 
 def read_events(
@@ -79,37 +68,6 @@ def read_events(
                 return found.events, reached or Place(last)
             whole = [event for event in found.events if event.revision <= reached.after]
             return whole, Place(reached.after)
-
-
-def read_revisions(
-    store: KeyValueStore, intervals: Sequence[Interval], place: Place, bytes_maximum: int
-) -> Stepwise[tuple[list[StoredEvent], Place]]:
-    """Like `read_events`, without previous records, for clients that can't continue within a
-    revision.
-
-    The first revision may be larger than `bytes_maximum`. Raises ChangesMissing also if that
-    revision has deleted too many keys.
-    """
-    whole: list[StoredEvent] = []
-    size_bytes = 0
-    while not whole or whole[0].revision > place.after:
-        if size_bytes > REVISION_BYTES_MAXIMUM and len(whole) > TRANSACTION_KEYS_MAXIMUM:
-            raise ChangesMissing(whole[0].revision)
-
-        events, place = yield from read_events(
-            store, intervals, place, with_previous=False, bytes_maximum=bytes_maximum
-        )
-        if whole and place.after > whole[0].revision:
-            place = Place(whole[0].revision)  # a large revision is alone in its answer
-
-        if not events:
-            break
-        whole += events
-        size_bytes += sum(
-            [len(key) + (len(record) or REVISION_BYTES) for _, key, record, _ in events]
-        )
-
-    return [event for event in whole if event.revision <= place.after], Place(place.after)
 
 
 class _Events:

@@ -1,2 +1,0 @@
-"""Translates the requests and answers of clients up to 0.6.0. See
-raftudp/server/replica/compat/README.md."""
