@@ -10,7 +10,6 @@ import sys
 from abc import abstractmethod
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from math import inf
 from pathlib import Path
 from random import SystemRandom
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
@@ -64,10 +63,6 @@ class ClientBase(NotCopied):
     _raftudp_pytest: FollowedRun | None = None
     """The object that moves the client to the test cluster of `raftudp.testing`. None unless the
     client was created under pytest, without servers.
-    """
-    _raftudp_ask_level_s = -inf
-    """Monotonic time until which `increment` assumes that the cluster lacks the `Increment`
-    command.
     """
 
     def __init__(

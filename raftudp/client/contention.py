@@ -166,8 +166,6 @@ class ContendedCall:
         attempt out of order. None if the call was first from the start.
         """
         self.had_early_attempt = False
-        self.advice = "Try again with a longer timeout, or spread the data over more keys"
-        """The advice at the end of the error about too much contention."""
 
         self._waiter = waiter
         self._timeout_s = timeout_s
@@ -198,7 +196,8 @@ class ContendedCall:
     def _contention(self) -> NotDone:
         return NotDone(
             f"not done: too much contention for {self.key!r}: other clients changed the key each"
-            f" time, or other calls were ahead of this one. {self.advice}"
+            " time, or other calls were ahead of this one. Try again with a longer timeout, or"
+            " spread the data over more keys"
         )
 
     async def run(self, attempt: Callable[[ContendedCall], Awaitable[T | Conflict]]) -> T:

@@ -1,8 +1,9 @@
 """Implements the clients' `count` and `increment`.
 
 `increment` normally sends one `Increment` command. It falls back to a read and a conditional write,
-as in `update`, if the cluster's feature level is too low, if a subclass of the client must see the
-values, or if the command can't handle the key or number.
+as in `update`, if a subclass of the client must see the values (it overrides `get` or
+`compare_and_set`), or if the command can't handle the key or a number, such as one with over 18
+digits or with white space.
 """
 
 from __future__ import annotations
@@ -22,24 +23,14 @@ from raftudp.client.keys.keyspace import new_lease_id
 from raftudp.client.overrides import overrides_any
 from raftudp.client.requests import ListKeys, ReadRange, check_limits, check_ttl
 from raftudp.client.results import Executed, Listing, RangeKeys
-from raftudp.client.session.feature_gate import LEVEL_TOO_LOW
 from raftudp.core.store.keys.commands import Failure, GetRange, GrantLease, Increment, RevokeLease
 from raftudp.core.store.keys.counters import from_receipt
 from raftudp.core.store.keys.intervals import range_after
 from raftudp.core.store.keys.items import Item
-from raftudp.diagnosis.advice import RAISE_LEVEL
 from raftudp.errors import ClientError, InvalidRequest, InvalidValue, LeaseNotFound, NotDone
 from raftudp.formats.wire.client_messages import LifetimeAnswer
 from raftudp.limits import COUNTER_MAXIMUM, RESERVED_PREFIX, TTL_MS_MINIMUM
 
-ASK_LEVEL_AGAIN_S: Final = 5.0
-"""Seconds for which `increment` does without the `Increment` command after finding the cluster's
-feature level too low. It then checks the level again.
-"""
-_FINISH_UPGRADE: Final = (
-    "Increments conflict only because the feature level of the cluster is too low: the last step"
-    f" of an upgrade is open. {RAISE_LEVEL}"
-)
 _USED_METHODS: Final = frozenset({"get", "compare_and_set"})
 _INTEGER: Final = re.compile(rb"\s*-?\d{1,4000}\s*")
 
@@ -75,19 +66,13 @@ async def increment(
 
     began_s = client._raftudp_now_s()
     timeout_s = calls.call_timeout(timeout, client._timeout_s)
-    if (
-        began_s >= client._raftudp_ask_level_s
-        and abs(by) <= COUNTER_MAXIMUM
-        and not overrides_any(client, _USED_METHODS)
-    ):
+    if abs(by) <= COUNTER_MAXIMUM and not overrides_any(client, _USED_METHODS):
         command = Increment(calls.in_bytes(key), by, new_lease_id() if ttl_ms else 0, ttl_ms)
         if (number := await _by_command(client, command, timeout_s)) is not None:
             return number
         timeout_s -= client._raftudp_now_s() - began_s
 
     call = ContendedCall(client, key, timeout_s)
-    if began_s < client._raftudp_ask_level_s:
-        call.advice = _FINISH_UPGRADE
     return await call.run(partial(_attempt, client, key, by, ttl_ms))
 
 
@@ -96,9 +81,6 @@ async def _by_command(client: ClientBase, command: Increment, timeout_s: float) 
     used; the key is then unchanged.
     """
     outcome = await client._result_of(command, timeout_s)
-    if type(outcome) is NotDone and str(outcome) == LEVEL_TOO_LOW:
-        client._raftudp_ask_level_s = client._raftudp_now_s() + ASK_LEVEL_AGAIN_S
-        return None
     receipt = calls.value_or_raise(outcome, Executed).receipt
     if receipt.failure is Failure.FORGOTTEN:
         raise error_of(receipt.failure)

@@ -9,7 +9,6 @@ from typing import Final
 
 from raftudp.client import calls
 from raftudp.client.blocking_base import BlockingBase
-from raftudp.client.calls import run
 from raftudp.client.connection.session_thread import ResultQueue
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.methods import LIFETIMES_AT_A_TIME
@@ -17,16 +16,12 @@ from raftudp.client.requests import ClientOperation, ConditionalChange
 from raftudp.client.results import Executed, Found, Swapped, Transacted, Value
 from raftudp.common.clock import monotonic_s
 from raftudp.core.congestion.backlog import Backlog
-from raftudp.core.store.commands import CompareAndSet, Delete, PutWithTtl, RenewTtl
+from raftudp.core.store.commands import CompareAndSet, PutWithTtl, RenewTtl
 from raftudp.core.store.keys.commands import RestoreKey
-from raftudp.errors import ClientError, NotDone
+from raftudp.errors import ClientError
 from raftudp.formats.wire.client_messages import LifetimeAnswer
 from raftudp.limits import KIB, MIB, SESSION_OUTSTANDING_MAXIMUM
 
-TRANSACTIONS_TIMEOUT_S: Final = 3.0
-"""The timeout, in seconds, of the check whether all members support transactions. The check is
-delayed while a member's version is unknown.
-"""
 CHANGES_AT_A_TIME: Final = SESSION_OUTSTANDING_MAXIMUM
 CHANGES_BYTES_AT_A_TIME: Final = (128 * KIB, 16 * MIB)
 """The initial and the highest limit for the total size of the changes in flight."""
@@ -63,15 +58,10 @@ def change_all(
     """Make many changes. Yields each change, in any order, with None if it is done, or with the
     current item if another client has changed the key. `timeout` is for each request. Raises
     ClientError as soon as a request fails.
-
-    If some members run a version without transactions, a deletion reads the key first. A write
-    between the two is deleted too.
     """
     under_way: deque[tuple[ConditionalChange, ClientOperation, ResultQueue]] = deque()
     under_way_bytes = 0
     backlog = Backlog(*CHANGES_BYTES_AT_A_TIME)
-    has_transactions: bool | None = None
-    """Whether all members support transactions. None before the first deletion."""
     thread = client._thread
 
     def begin(change: ConditionalChange, operation: ClientOperation) -> None:
@@ -98,7 +88,7 @@ def change_all(
                 yield change, None
             elif current == change.before:
                 # The first attempt may have failed because of a change that was undone since.
-                begin(change, _command_for(change, has_transactions))
+                begin(change, _command_for(change))
             else:
                 yield change, value
         elif _is_not_made(value):
@@ -107,12 +97,7 @@ def change_all(
             yield change, None
 
     for change in changes:
-        if change.after is None and has_transactions is None:
-            has_transactions = _has_transactions(client, min(timeout, TRANSACTIONS_TIMEOUT_S))
-        if change.after is None and not has_transactions:
-            begin(change, calls.get(change.key, stale=False))
-        else:
-            begin(change, _command_for(change, has_transactions))
+        begin(change, _command_for(change))
         allowed_bytes = backlog.allowed(monotonic_s())
         while len(under_way) >= CHANGES_AT_A_TIME or under_way_bytes > allowed_bytes:
             yield from take_first()
@@ -120,18 +105,10 @@ def change_all(
         yield from take_first()
 
 
-def _has_transactions(client: BlockingBase, timeout_s: float) -> bool:
-    """Whether all members support transactions."""
-    try:
-        return run_blocking(run, client, calls.transact(), Transacted, timeout_s).done
-    except NotDone:
-        return False
-
-
-def _command_for(change: ConditionalChange, has_transactions: bool | None) -> ClientOperation:
+def _command_for(change: ConditionalChange) -> ClientOperation:
     key, before, after, restored, ttl_ms, keeps_revision = change
     if after is None:
-        return calls.transact({key: before}, delete=[key]) if has_transactions else Delete(key)
+        return calls.transact({key: before}, delete=[key])
     if restored is not None:
         _, _, created, modified, version, lease = restored
         kept = modified if keeps_revision else 0

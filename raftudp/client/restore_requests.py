@@ -13,18 +13,16 @@ from raftudp.client.calls import run, value_or_raise
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.requests import Administer, Question
 from raftudp.client.results import Administered, RestoreResult, Value
-from raftudp.client.session.refusals import TEXTS
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.commands import level_of
 from raftudp.core.store.restores.commands import BeginRestore, RestoreBlock, RestoreOperation
-from raftudp.errors import ClientError, NotDone
+from raftudp.errors import ClientError
 from raftudp.formats.wire.admin_messages import (
     ForceLevel,
     OpenForRestore,
     RestoreAnswer,
     RestoreRequest,
 )
-from raftudp.formats.wire.client_messages import RefusalReason
 
 BLOCKS_AT_A_TIME: Final = 4
 """Maximum number of a backup's data blocks that a restore has in flight. While one block is sent,
@@ -46,17 +44,12 @@ class RestoreRequests:
             run, self._client, Administer(None, OpenForRestore(cluster)), Administered, timeout
         )
 
-    def pending(self, *, timeout: float) -> RestoreAnswer | None:
+    def pending(self, *, timeout: float) -> RestoreAnswer:
         """Ask the leader for the options of the pending restore; `restore_id` is 0 if there is
-        none. Returns None if the leader's version does not know this request.
+        none.
         """
         question = Question(RestoreRequest(0), None)
-        try:
-            return run_blocking(run, self._client, question, RestoreAnswer, timeout)
-        except NotDone as error:
-            if TEXTS[RefusalReason.UNKNOWN_REQUEST] in str(error):
-                return None
-            raise
+        return run_blocking(run, self._client, question, RestoreAnswer, timeout)
 
     def execute(self, command: RestoreOperation, *, timeout: float) -> RestoreResult:
         """Send one command of a restore, and return its result. Before a `BeginRestore`, raise the

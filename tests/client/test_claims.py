@@ -11,6 +11,7 @@ import pytest
 
 from raftudp.client.queues.async_queue import AsyncJob
 from raftudp.client.queues.queue_keys import JobClaim, JobOffer, QueueKeys
+from raftudp.client.queues.worker_group import WorkerGroup
 from raftudp.core.store.keys.commands import Failure, Receipt, Txn
 from raftudp.errors import InvalidRequest, JobLost, OutcomeUnknown
 from tests.in_memory_async_client import InMemoryAsyncClient, no_fault
@@ -43,7 +44,7 @@ class TwoJobs:
 
     def job(self) -> AsyncJob[str]:
         """What the function of a worker gets, while it believes that its lease lives."""
-        return AsyncJob(self.queue, self.claim, mock.Mock(left_s=60))
+        return AsyncJob(self.queue, self.claim, mock.Mock(left_s=60), WorkerGroup())
 
     def expire(self) -> None:
         self.run(self.client.delete("q/claims/a"))

@@ -73,7 +73,7 @@ def test_a_cluster_with_writes() -> None:
 
 
 def test_servers_that_can_not_be_compared() -> None:
-    """The others are compared. Older versions don't answer, and a removed server doesn't count."""
+    """The others are compared. One has stopped answering, and a removed server doesn't count."""
     reports = FakeCluster(empty={"ss-2"}).status()
     progress = begin(reports)
     silence = NoAnswer("no", "silent")
@@ -84,7 +84,7 @@ def test_servers_that_can_not_be_compared() -> None:
     assert (found.equal, found.different) == (None, ())
     assert [server.error for server in found.servers] == [
         None,
-        "does not answer. Its version, 0.10.0, may be too old to be compared: update it",
+        "stopped answering: it is overloaded, or has ended",
         "is empty",
     ]
     progress = begin(FakeCluster(dismissed={"ss-2"}).status())

@@ -8,9 +8,8 @@ from typing import Any
 
 import pytest
 
-from raftudp.client.session.feature_gate import LEVEL_TOO_LOW
 from raftudp.core.store.commands import Put
-from raftudp.core.store.keys.commands import Increment, PutKey, RevokeLease, Txn
+from raftudp.core.store.keys.commands import PutKey, RevokeLease, Txn
 from raftudp.errors import NotDone, OutcomeUnknown, StoreFull
 from tests.in_memory_async_client import InMemoryAsyncClient, failing, no_fault
 from tests.in_memory_cluster import one_replica
@@ -76,20 +75,13 @@ def test_a_refused_write_leaves_no_lease(client: Any, run: Any) -> None:
     assert not run(client.leases())
 
 
-@pytest.mark.parametrize(("is_level_low", "advice"), [(True, "level raise"), (False, "more keys")])
-def test_contention_names_an_open_upgrade(
-    client: Any, run: Any, is_level_low: bool, advice: str
-) -> None:
+def test_contention_ends_with_advice(client: Any, run: Any) -> None:
     async def compete(operation: object) -> None:
-        if isinstance(operation, Increment):
-            raise NotDone(LEVEL_TOO_LOW)
         if is_write(operation):
             client.replicas.write(Put(b"n", b"10"))
             client._raftudp_now_s = lambda: 60
 
-    if is_level_low:
-        del client.get
     client.before = compete
     client._raftudp_now_s = lambda: 0
-    with pytest.raises(NotDone, match=f"too much contention.*{advice}"):
+    with pytest.raises(NotDone, match=r"too much contention.*more keys"):
         run(client.increment("n"))

@@ -45,10 +45,3 @@ def test_each_export_is_found() -> None:
     assert all(getattr(raftudp, name) for name in raftudp.__all__)
     assert raftudp.StateMachine.__module__ == "raftudp.core.state_machines.protocol"
     assert raftudp.Lock.__module__.startswith("raftudp.client")
-
-
-def test_the_released_steps_of_administration_are_ordinary_methods() -> None:
-    """Type checkers, subclasses and mocks would not see methods that are found at run time."""
-    steps = {"create_cluster", "found_cluster", "recover_epoch", "open_cluster", "fetch_backup"}
-    steps |= {"restore_machine", "raise_token", "list_page", "create_all"}
-    assert steps <= set(dir(raftudp.Client))

@@ -1,10 +1,9 @@
 """Clients that want the same lock, with simulated time. `LockProgress` of the clients is the real
-one, and so are the store, the watches and the queues of the leader.
+one, and so are the store and the queues of the leader.
 """
 
 from __future__ import annotations
 
-from enum import Enum, auto
 from itertools import count
 from random import Random
 
@@ -14,20 +13,15 @@ from raftudp.client.locks.lock_progress import LockProgress, key_of
 from raftudp.client.locks.own_locks import PAUSE_US, TURN_US, OwnLocks
 from raftudp.client.requests import ClientOperation, Get, ReadChanges
 from raftudp.client.results import Changes, Found, Swapped, Value
-from raftudp.common.compat.levels import TIMES_TO_LIVE
 from raftudp.core.store.commands import Command, OpenSession, Outcome, PutWithTtl, Transaction
 from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.feature_level import FLOOR
 from raftudp.formats.encoding.records import decode_command, encode_command
-from raftudp.formats.wire.client_messages import LeaderHint, LockTurn
-from raftudp.formats.wire.compat.messages import WAITS_FOR_LOCK, WatchAnswer, WatchRequest
-from raftudp.server.replica.compat.changes import decode_changes
-from raftudp.server.replica.compat.translator import Translator, translate_answers
+from raftudp.formats.wire.client_messages import LeaderHint, LockTurn, LockWait, WatchPage
 from raftudp.server.replica.received import Origin
 from raftudp.server.replica.requests.lock_queues import LockQueues
-from raftudp.server.replica.requests.watch_requests import Watches
 from raftudp.server.replica.response_batcher import ResponseBatcher
 from raftudp.server.replica.scheduling.budget import WorkBudget
-from raftudp.server.replica.scheduling.turns import WorkQueues
 from raftudp.simulation.environment.event_queue import EventQueue
 from tests.client.world import CLUSTER, MS, SECOND
 
@@ -35,47 +29,29 @@ pytestmark = pytest.mark.thorough
 
 KEY = key_of("nightly")
 DURATION_US = 60 * SECOND
-HEARTBEAT_US = 50 * MS
 HOLD_US = 200 * MS
 COMMIT_US = 2 * MS
 """From the arrival of a write to its result."""
 SESSION = b"c" * 16
 
 
-class Versions(Enum):
-    """Which versions take part. 0.3.0 has no queues."""
-
-    NEW = auto()
-    OLD_LEADER = auto()
-    OLD_CLIENTS = auto()
-    """Every second client is old."""
-
-
 class Leader:
     """The leader's part. Datagrams take a millisecond."""
 
-    def __init__(self, schedule: EventQueue, versions: Versions = Versions.NEW) -> None:
+    def __init__(self, schedule: EventQueue) -> None:
         self.schedule = schedule
-        self.versions = versions
         self.writes = 0
         self._machine = ReplicatedState(decode_command)
         self._responses = ResponseBatcher(lambda _: 944)
         self._budget = WorkBudget(0)
-        self._turns = WorkQueues(self._budget, 1_000)
-        self._watches = Watches(self._machine, self._responses, self._turns, self._budget)
         self._queues = LockQueues(self._machine, self._responses, self._budget)
-        self._translator = Translator(self._machine, self._responses)
         self._waiting: dict[int, Looper] = {}
-        """Who asked for changes, by the number of the request."""
+        """Who waits for the lock, by the number of the request."""
         self._numbers = count()
         self._due_us = 0
         """When the next iteration is due if nothing arrives."""
-        self._machine.apply_level(1, TIMES_TO_LIVE)
+        self._machine.apply_level(1, FLOOR)
         self._apply(Command(SESSION, 0, 0, 0, OpenSession()))
-
-    def forget_old_clients(self) -> None:
-        """As if this leader were a new one."""
-        self._translator.locks._tried_us.clear()
 
     def ask(self, client: Looper, request: ClientOperation) -> None:
         """A client sends a request."""
@@ -84,9 +60,7 @@ class Leader:
     def _receive(self, client: Looper, request: ClientOperation) -> None:
         now_us = self.schedule.now_us
         match request:
-            case PutWithTtl(key, token_minimum=minimum):
-                if client.is_old or minimum == 0:
-                    self._translator.locks.note_attempt(key, now_us)
+            case PutWithTtl():
                 self.schedule.at(now_us + COMMIT_US, self._write, client, request)
             case Transaction():
                 self._queues.expect_releases(request.deletes, now_us)
@@ -94,16 +68,11 @@ class Leader:
             case Get(key):
                 answer = Found(self._machine.get(key), self._machine.last_applied)
                 self.schedule.at(now_us + MS, client.take, answer)
-            case ReadChanges(key, _, after, wait_ms, is_for_lock):
+            case ReadChanges(key, _, after, wait_ms):
                 number = next(self._numbers)
-                is_known = is_for_lock and self.versions is not Versions.OLD_LEADER
-                if is_known and not client.is_old and self._translator.locks.has_queue(key, now_us):
-                    number += WAITS_FOR_LOCK
                 self._waiting[number] = client
                 origin = Origin(("10.0.0.9", 1), id(client).to_bytes(16))
-                asked = WatchRequest(number, key, after, wait_ms)
-                handler = self._queues if number & WAITS_FOR_LOCK else self._watches
-                handler.receive(*self._translator.translate(origin, asked, now_us), now_us)
+                self._queues.receive(origin, LockWait(number, key, after, wait_ms), now_us)
             case _:
                 raise AssertionError(request)
         self._answer()
@@ -126,22 +95,16 @@ class Leader:
     def _answer(self) -> None:
         """One iteration of the event loop."""
         now_us = self.schedule.now_us
-        self._watches.find_due(self._budget.share, now_us)
-        self._turns.run(self._budget.share, now_us)
         self._queues.answer(self._budget.share, now_us)
-        for _, answer in translate_answers(self._responses.take_answers(LeaderHint("", ""))):
-            assert isinstance(answer, WatchAnswer | LockTurn)
-            client = self._waiting.pop(answer.request)
+        for _, answer in self._responses.take_answers(LeaderHint("", "")):
             if isinstance(answer, LockTurn):
-                self.schedule.at(now_us + MS, client.take, Changes((), 0, False, is_turn=True))
-                continue
-            _, _, revision, more, encoded = answer
-            changes = decode_changes(encoded, 0, revision) if encoded else ()
-            heard_us = now_us
-            if changes and client.is_old:
-                heard_us += HEARTBEAT_US - now_us % HEARTBEAT_US
-            self.schedule.at(heard_us + MS, client.take, Changes(changes, revision, more))
-        due_us = min(self._watches.alarm.deadline_us(), self._queues.alarm.deadline_us())
+                changes = Changes((), 0, False, is_turn=True)
+            else:
+                assert isinstance(answer, WatchPage) and not answer.changes
+                changes = Changes((), answer.place.after, False)
+            self.schedule.at(now_us + MS, self._waiting.pop(answer.request).take, changes)
+
+        due_us = self._queues.alarm.deadline_us()
         if due_us < self._due_us or self._due_us <= now_us:
             self._due_us = due_us
             self.schedule.at(due_us, self._answer_due, due_us)
@@ -157,8 +120,6 @@ class Looper:
     def __init__(
         self, number: int, leader: Leader, *, hold_us: int = HOLD_US, pause_us: int = 0
     ) -> None:
-        self.is_old = leader.versions is Versions.OLD_CLIENTS and number % 2 == 1
-        """Whether it has version 0.3.0. It watches at a follower, which learns of changes late."""
         self.turns: list[int] = []
         """When it got the lock."""
         self.is_dead = False
@@ -209,16 +170,15 @@ class Looper:
         self._schedule.at(self._schedule.now_us + self._pause_us, self._begin)
 
 
-@pytest.mark.parametrize("versions", Versions)
 @pytest.mark.parametrize("pause_ms", [0, 100, 1_000])
-def test_clients_get_a_lock_about_equally_often(pause_ms: int, versions: Versions) -> None:
-    """Also if each of them wants it again at once, and some learn of releases later than others."""
-    leader = Leader(EventQueue(), versions)
+def test_clients_get_a_lock_about_equally_often(pause_ms: int) -> None:
+    """Also if each of them wants it again at once."""
+    leader = Leader(EventQueue())
     loopers = [Looper(number, leader, pause_us=pause_ms * MS) for number in range(3)]
     leader.schedule.run_until(DURATION_US)
     counts = [len(looper.turns) for looper in loopers]
     assert sum(counts) > DURATION_US / (HOLD_US + max(PAUSE_US, pause_ms * MS / 3)) * 0.9
-    assert min(counts) > max(counts) / (3 if versions is Versions.OLD_CLIENTS else 2)
+    assert min(counts) > max(counts) / 2
     assert max(looper.waited_us() for looper in loopers) < 5 * SECOND
 
 
@@ -243,18 +203,6 @@ def test_dead_clients_delay_others_only_shortly() -> None:
         looper.is_dead = True
     leader.schedule.run_until(3 * SECOND)
     assert 0 < loopers[50].turns[0] < 2 * SECOND
-
-
-def test_a_leader_need_not_know_of_an_old_client() -> None:
-    """It may have become the leader after the client's attempt. Now and then the client is
-    prompted to try.
-    """
-    leader = Leader(EventQueue(), Versions.OLD_CLIENTS)
-    loopers = [Looper(number, leader) for number in range(3)]
-    leader.schedule.run_until(HOLD_US // 2)
-    leader.forget_old_clients()
-    leader.schedule.run_until(12 * SECOND)
-    assert loopers[1].turns
 
 
 def test_a_client_alone_rarely_pauses() -> None:

@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-from random import Random
-
-from raftudp.client.session.pulled_parts import GAP_PAUSE_US
 from raftudp.client.session.request_transport import (
     RequestTransport,
 )
 from raftudp.client.session.timers import Timers
 from raftudp.core.congestion.runs import cut_runs
-from raftudp.formats.wire.client_messages import Part, Write
+from raftudp.formats.wire.client_messages import ArrivedParts, Part, PartsArrived, Write
 from raftudp.formats.wire.codec import decode_request, encode_request
-from raftudp.formats.wire.compat.parts import PACED, PartsReceived
 from raftudp.formats.wire.part_sender import OutgoingParts
+from raftudp.formats.wire.parts import ACKNOWLEDGEMENT_DELAY_US, FIRST_TRANSFER
 from raftudp.limits import BODY_BYTES_MINIMUM, PART_BYTES_OVERHEAD, TRANSFER_SILENCE_US
 from tests.client.world import CLUSTER, SECOND
 
@@ -24,7 +21,7 @@ PROCESS = b"p" * 16
 def made() -> tuple[RequestTransport, Timers]:
     timers = Timers()
     transport = RequestTransport(
-        timers, Random(1), lambda _: BODY_BYTES_MINIMUM, lambda _: None, encode_request
+        timers, lambda _: BODY_BYTES_MINIMUM, lambda _: None, encode_request
     )
     return transport, timers
 
@@ -35,10 +32,16 @@ def sent_by(transport: RequestTransport, now_us: int = SECOND) -> list[int]:
     return [request.number for request in requests if isinstance(request, Part)]
 
 
-def told_by(transport: RequestTransport, now_us: int = SECOND) -> list[PartsReceived]:
+def told_by(transport: RequestTransport, now_us: int = SECOND) -> list[PartsArrived]:
     """The reports about answers that come in parts."""
     requests = [decode_request(body) for _, body, _, _ in transport.take_outgoing(now_us)]
-    return [request for request in requests if isinstance(request, PartsReceived)]
+    return [request for request in requests if isinstance(request, PartsArrived)]
+
+
+def arrived(transfer: int, *numbers: int) -> PartsArrived:
+    """The report that these parts have arrived."""
+    bits = sum(1 << number for number in numbers).to_bytes(max(numbers) // 8 + 1, "little")
+    return PartsArrived((ArrivedParts(transfer, bits),))
 
 
 def write_of(parts: int) -> Write:
@@ -56,9 +59,9 @@ def test_a_part_reported_missing_twice_is_sent_once() -> None:
     assert sent_by(transport) == [0, 1, 2, 3]
     later_us = SECOND + 50_000
     for _ in range(5):
-        transport.receive_acknowledgement(PartsReceived(PACED + 1, 1, (1, 2)), later_us)
+        transport.receive_acknowledgement(arrived(FIRST_TRANSFER + 1, 0, 3), later_us)
     assert sent_by(transport, later_us + 10_000) == [1, 2]
-    transport.receive_acknowledgement(PartsReceived(PACED + 1, 1, (1, 2)), later_us + 11_000)
+    transport.receive_acknowledgement(arrived(FIRST_TRANSFER + 1, 0, 3), later_us + 11_000)
     assert sent_by(transport, later_us + 11_000) == []
 
 
@@ -87,7 +90,7 @@ def test_a_delivery_knows_whether_it_can_have_arrived_and_how_often() -> None:
     assert not large.may_have_arrived
     assert small.may_have_arrived
     assert not small.may_arrive_twice
-    transport.receive_acknowledgement(PartsReceived(PACED + 1, 20, ()), SECOND + 20_000)
+    transport.receive_acknowledgement(arrived(FIRST_TRANSFER + 1, *range(20)), SECOND + 20_000)
     sent_by(transport, SECOND + 20_000)
     assert small.may_arrive_twice
 
@@ -95,9 +98,7 @@ def test_a_delivery_knows_whether_it_can_have_arrived_and_how_often() -> None:
 def test_a_request_that_is_sent_again_in_smaller_parts_may_arrive_twice() -> None:
     """It keeps its cluster, and is not taken for one that never left."""
     sizes = {"a": 1_400}
-    transport = RequestTransport(
-        Timers(), sizes.__getitem__, lambda _: CLUSTER, encode_request
-    )
+    transport = RequestTransport(Timers(), sizes.__getitem__, lambda _: CLUSTER, encode_request)
     delivery = transport.send("a", write_of(4), SECOND)
     assert sent_by(transport) == [0, 1, 2]
     assert not delivery.may_arrive_twice
@@ -122,19 +123,19 @@ def test_the_memory_for_requests_is_limited_for_each_server() -> None:
 def test_a_late_part_does_not_begin_an_answer_again() -> None:
     """The replica only gets another report that everything has arrived."""
     transport, _ = made()
-    parts = OutgoingParts(7, bytes(2 * PART_BYTES), PART_BYTES)
+    parts = OutgoingParts(FIRST_TRANSFER, bytes(2 * PART_BYTES), PART_BYTES)
     assert transport.receive_part("a", PROCESS, parts.part(0), SECOND) is None
     assert transport.receive_part("a", PROCESS, parts.part(1), SECOND) == bytes(2 * PART_BYTES)
-    assert told_by(transport) == [PartsReceived(7, 2, ())]
+    assert told_by(transport) == [arrived(FIRST_TRANSFER, 0, 1)]
     assert transport.receive_part("a", PROCESS, parts.part(0), SECOND) is None
-    assert told_by(transport) == [PartsReceived(7, 2, ())]
+    assert told_by(transport, SECOND + ACKNOWLEDGEMENT_DELAY_US) == [arrived(FIRST_TRANSFER, 0, 1)]
 
 
 def test_gaps_are_reported_after_a_pause() -> None:
-    """An old replica would send the missing parts for each report."""
+    """One report then covers all parts that have arrived meanwhile."""
     transport, timers = made()
-    parts = OutgoingParts(7, bytes(4 * PART_BYTES), PART_BYTES)
+    parts = OutgoingParts(FIRST_TRANSFER, bytes(4 * PART_BYTES), PART_BYTES)
     transport.receive_part("a", PROCESS, parts.part(2), SECOND)
     assert told_by(transport) == []
-    timers.fire(SECOND + GAP_PAUSE_US)
-    assert told_by(transport, SECOND + GAP_PAUSE_US) == [PartsReceived(7, 0, (0, 1))]
+    timers.fire(SECOND + ACKNOWLEDGEMENT_DELAY_US)
+    assert told_by(transport, SECOND + ACKNOWLEDGEMENT_DELAY_US) == [arrived(FIRST_TRANSFER, 2)]

@@ -140,12 +140,6 @@ def test_an_item_is_still_a_tuple_of_three() -> None:
     assert (new.create_revision, new.version, new.lease) == (10, 1, 0)
 
 
-def test_an_item_that_an_earlier_version_has_pickled() -> None:
-    """Programs may keep results in files or caches."""
-    earlier = b"\x80\x03craftudp.store.commands\nItem\nC\x01kC\x01vK\t\x87\x81."
-    assert pickle.loads(earlier) == Item(b"k", b"v", 9)  # written here
-
-
 def test_a_list_names_its_revision(servers: ScriptedServers) -> None:
     """It is an ordinary list besides."""
     with Client(servers.addresses, key=KEY) as client:

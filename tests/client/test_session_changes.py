@@ -324,8 +324,7 @@ def test_after_a_failure_the_next_replica_is_asked_for_the_whole_revision() -> N
     assert [request.place for request in asked] == [Place(1), Place(1, 1), Place(1)]
 
 
-def test_a_revision_is_read_again_if_its_number_changes() -> None:
-    """That happens when the feature level rises between two pages."""
+def test_a_revision_is_read_again_if_the_next_page_does_not_continue_it() -> None:
     world = changed()
     pages = [(b"a", Place(4, 1), 5), (b"b", Place(8), 8), (b"ab", Place(8), 8)]
     world.change(

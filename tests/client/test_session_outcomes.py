@@ -30,10 +30,13 @@ from raftudp.formats.encoding.records import decode_command
 from raftudp.formats.wire import client_messages as messages
 from raftudp.formats.wire.client_messages import (
     NO_PROCESS,
+    PROTOCOL,
     Answer,
+    ArrivedParts,
     Hello,
     HelloAnswer,
     Part,
+    PartsArrived,
     RefusalReason,
     Request,
     Status,
@@ -42,7 +45,6 @@ from raftudp.formats.wire.client_messages import (
     WriteResult,
 )
 from raftudp.formats.wire.codec import decode_request, encode_answer
-from raftudp.formats.wire.compat.parts import PartsReceived
 from tests.client.world import (
     CLUSTER,
     FOREIGN,
@@ -70,7 +72,7 @@ def refusing(
 
     def script(request: Request) -> list[Answer] | None:
         if isinstance(request, Hello) and not lead:
-            return [HelloAnswer(request.request, world["ss-0"].process, NOBODY, True)]
+            return [HelloAnswer(request.request, world["ss-0"].process, NOBODY, True, PROTOCOL)]
         if not isinstance(request, Write):
             return None
         number = request.attempt if attempt is None else attempt
@@ -170,7 +172,8 @@ def test_a_large_write_that_may_have_arrived_twice_is_not_refused_for_good() -> 
         if min(times_seen[number] for number in range(request.count)) < 2:
             # Only the repetition of the last part is acknowledged, so the first one counts as lost.
             is_told = times_seen[1] == 2
-            return [encode_answer(PartsReceived(request.transfer, 0, (0,)))] if is_told else []
+            last_part = PartsArrived((ArrivedParts(request.transfer, bytes([0b10])),))
+            return [encode_answer(last_part)] if is_told else []
         world.stop_all()
         reason = RefusalReason.NOT_LEADER
         return [encode_answer(WriteRefused(b"client-id-000000", 3, reason, NOBODY, (2,)))]

@@ -152,7 +152,11 @@ def test_two_servers_that_name_each_other_are_not_asked_without_end() -> None:
 
         def script(request: messages.Request) -> list[messages.Answer] | None:
             if isinstance(request, Hello):
-                return [messages.HelloAnswer(request.request, world[me].process, hint, True)]
+                return [
+                    messages.HelloAnswer(
+                        request.request, world[me].process, hint, True, messages.PROTOCOL
+                    )
+                ]
             if isinstance(request, Read):
                 return [refusal_of(request, messages.RefusalReason.NOT_LEADER, hint)]
             return None

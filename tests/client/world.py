@@ -79,15 +79,14 @@ from raftudp.formats.wire.client_messages import (
     WriteResult,
 )
 from raftudp.formats.wire.codec import decode_request, encode_answer, encode_request
-from raftudp.formats.wire.compat.parts import PartsReceived
+from raftudp.formats.wire.part_sender import OutgoingParts
+from raftudp.formats.wire.parts import FIRST_TRANSFER, PartReceiver
 from raftudp.limits import BODY_BYTES_MINIMUM, PART_BYTES_OVERHEAD, WATCH_ANSWER_BYTES
 from raftudp.server.replica.received import Origin
 from raftudp.server.replica.requests import range_requests
 from tests.core.store.applying import changes_of
-from tests.formats.wire.old_parts import OldIncoming, OldOutgoing
 
-PROTOCOLS = {"0.6.0": 0, "0.7.0": 1, "0.8.0": 3, "0.9.0": 3}
-"""What the replicas of these releases say."""
+PARTS_IN_FLIGHT = 32
 MS = 1_000
 SECOND = 1_000_000
 CLUSTER = Cluster(b"c" * 16, 1, b"e" * 16)
@@ -230,6 +229,36 @@ class State:
         return WriteResult(command.sequence, *result)
 
 
+class LargeAnswer:
+    """An answer in parts. A scripted replica has no timer, so it sends parts only in reply to an
+    acknowledgement or a repeated request.
+    """
+
+    def __init__(self, transfer: int, body: bytes, part_bytes: int) -> None:
+        self.body = body
+        self._parts = OutgoingParts(transfer, body, part_bytes)
+        self._arrived = 0
+        self._sent_below = 0
+
+    def unacknowledged(self) -> list[Part]:
+        """The parts that were sent, and are not known to have arrived."""
+        numbers = (number for number in range(self._sent_below) if not self._arrived >> number & 1)
+        return [self._parts.part(number) for number in numbers]
+
+    def acknowledge(self, bits: bytes) -> list[Part]:
+        """Returns the parts that later ones have overtaken, and as many new parts as may leave."""
+        self._arrived |= int.from_bytes(bits, "little")
+        sent_below = self._sent_below
+        self._sent_below = min(self._parts.count, self._arrived.bit_count() + PARTS_IN_FLIGHT)
+
+        overtaken_below = self._arrived.bit_length()
+        return [
+            part
+            for part in self.unacknowledged()
+            if not overtaken_below <= part.number < sent_below
+        ]
+
+
 class Replica:
     """A scripted replica. Without a script, it answers as real ones do."""
 
@@ -239,7 +268,7 @@ class Replica:
         self.state = state
         self.replicas = replicas
         self.is_up = True
-        self.version = __version__
+        self.protocol = PROTOCOL
         self.is_open = True
         self.cluster: Cluster | None = CLUSTER
         self.membership = Membership(())
@@ -259,9 +288,9 @@ class Replica:
         """Start another process, which knows no transfers and datagrams."""
         self.process = f"{self.name} {next(self._restarts)}".encode().ljust(16, b".")
         self.seen: set[int] = set()
-        self._incoming: dict[int, OldIncoming] = {}
-        self._outgoing: dict[int, OldOutgoing] = {}
-        self._transfers = count(1)
+        self._incoming = PartReceiver()
+        self._outgoing: dict[int, LargeAnswer] = {}
+        self._transfers = count(FIRST_TRANSFER)
 
     @property
     def identity(self) -> ServerId:
@@ -289,21 +318,18 @@ class Replica:
     def _take(self, request: Request, cluster: Cluster | None) -> list[Answer]:
         match request:
             case Part():
-                incoming = self._incoming.setdefault(request.transfer, OldIncoming(request))
-                was_complete = incoming.complete
-                incoming.add(request)
-                answers: list[Answer] = [incoming.received()]
-                if incoming.complete and not was_complete:
-                    answers += self._take(decode_request(incoming.body()), cluster)
+                body = self._incoming.receive(b"", request, 0)
+                answers: list[Answer] = [*self._incoming.acknowledgements(b"", [request.transfer])]
+                if body is not None:
+                    answers += self._take(decode_request(body), cluster)
                 return answers
-            case PartsReceived():
-                transfer, below, missing = request
-                outgoing = self._outgoing.get(transfer)
-                if outgoing is None:
-                    return []
-                return list(outgoing.parts(below, missing))
-            case PartsArrived():
-                return []  # only a false answer causes this
+            case PartsArrived(transfers):
+                return [
+                    part
+                    for transfer, bits in transfers
+                    if transfer in self._outgoing
+                    for part in self._outgoing[transfer].acknowledge(bits)
+                ]
         self.received.append(request)
         self.named.append(cluster)
         answers = self.script(request)
@@ -316,10 +342,15 @@ class Replica:
         body = encode_answer(answer)
         if len(body) <= self.body_bytes:
             return [answer]
+
+        for outgoing in self._outgoing.values():
+            if outgoing.body == body and (parts := outgoing.unacknowledged()):
+                return [*parts]  # the request was repeated
+
         transfer = next(self._transfers)
-        outgoing = OldOutgoing(transfer, body, self.body_bytes - PART_BYTES_OVERHEAD)
+        outgoing = LargeAnswer(transfer, body, self.body_bytes - PART_BYTES_OVERHEAD)
         self._outgoing[transfer] = outgoing
-        return list(outgoing.parts())
+        return [*outgoing.acknowledge(b"")]
 
     def _fenced(self, request: Request) -> list[Answer]:
         """The answers to a request that does not name this replica's epoch."""
@@ -332,16 +363,14 @@ class Replica:
     def _answer(self, request: Request) -> list[Answer]:
         match request:
             case Hello(number):
-                protocol = PROTOCOLS.get(self.version, PROTOCOL)
-                level = self.state.level if protocol >= 3 else 0
                 return [
                     HelloAnswer(
                         request=number,
                         process=self.process,
                         leader=self.hint,
                         is_open=self.is_open,
-                        protocol=protocol,
-                        level=level,
+                        protocol=self.protocol,
+                        level=self.state.level,
                     )
                 ]
             case Write():
@@ -359,8 +388,6 @@ class Replica:
 
     def _range(self, request: RangePages) -> list[Answer]:
         state = self.state.machine
-        if self.version == "0.6.0":
-            return []
         if request.size_bytes:
             steps = range_requests.series(state, ORIGIN, request)
             return [step for step in steps if not isinstance(step, int)]
@@ -368,8 +395,6 @@ class Replica:
 
     def _watch(self, watch: Watch | LockWait) -> list[Answer]:
         """The changes. If there are none, the request waits for ever, unless it must not wait."""
-        if self.version == "0.6.0":
-            return []  # this client does not read its answer
         number = watch.request
         prefix = watch.key
         wait_ms = watch.wait_ms
@@ -442,7 +467,7 @@ class Replica:
             called = self.state.machine.call_answer(revision)
             assert called is not None
             return Called(client_id, sequence, revision, *called)
-        if sequence == 0 and self.version != "0.6.0":
+        if sequence == 0:
             return SessionOpened(client_id, revision, self.state.level, None)
         return WriteAnswer(client_id, results)
 
@@ -466,7 +491,7 @@ class Replica:
             last_log_term=1,
             cluster=self.cluster,
             uptime_s=1,
-            version=self.version,
+            version=__version__,
             membership=self.membership,
             is_dismissed=False,
             is_open=True,

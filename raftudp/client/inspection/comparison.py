@@ -18,7 +18,6 @@ from raftudp.client.results import ServerReport, Value
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError, NoAnswer
 from raftudp.formats.wire.admin_messages import DigestAnswer, DigestRequest
-from raftudp.version import parse_reported_version
 
 ANSWER_TIMEOUT_S: Final = 1.0
 """Timeout of one request for a digest, in seconds. A running replica answers at once."""
@@ -94,10 +93,6 @@ class ComparisonProgress:
 
         self._answers: dict[str, DigestAnswer] = {}
         """Each server's latest answer to the request for its digest at `_index`, by address."""
-        self._able: set[str] = set()
-        """The addresses of the servers that have answered a request for a digest, which shows that
-        their version supports it.
-        """
 
     def questions(self) -> TimedQuestions:
         """Return a digest request for each server that has neither failed nor sent its digest."""
@@ -114,9 +109,8 @@ class ComparisonProgress:
         for server, outcome in outcomes.items():
             if isinstance(outcome, DigestAnswer):
                 self._answers[server] = outcome
-                self._able.add(server)
             else:
-                self._errors[server] = self._silence(server)
+                self._errors[server] = "stopped answering: it is overloaded, or has ended"
 
         asked = [server for server in self._answers if server not in self._errors]
         if all(map(self._has_digest, asked)):
@@ -151,17 +145,6 @@ class ComparisonProgress:
         self._index = applied + self._lead
         self._chosen_us = now_us
         self._answers.clear()
-
-    def _silence(self, server: str) -> str:
-        """Return the error text for a server that reported its status, but does not answer the
-        request for a digest.
-        """
-        if server in self._able:
-            return "stopped answering: it is overloaded, or has ended"
-        status = next(each.answer for each in self._reports if each.server == server)
-        assert status is not None
-        version = parse_reported_version(status.version)[0]
-        return f"does not answer. Its version, {version}, may be too old to be compared: update it"
 
     def _give_up(self) -> Comparison:
         """End the comparison after its timeout, with an error for each server that has sent no

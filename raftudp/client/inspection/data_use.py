@@ -35,7 +35,7 @@ class DataUse(NamedTuple):
 
 
 def data_use(diagnosis: DiagnosisAnswer | None) -> DataUse | None:
-    """How full a server's store is; None if its version does not tell it."""
+    """How full a server's store is; None if it has not answered, or has no such figures yet."""
     figures = {figure.name: figure.value for figure in diagnosis.figures} if diagnosis else {}
     if not figures.keys() >= set(DataUse._fields):
         return None

@@ -8,10 +8,17 @@ from typing import TYPE_CHECKING
 from raftudp.client.coroutines import blocking
 from raftudp.core.store.keys.commands import Compare, DeleteRange, PutKey, Relation, Target, Txn
 from raftudp.core.store.keys.records import KeyValue
-from raftudp.errors import Compacted, FutureRevision, KeyNotFound, LeaseNotFound, StoreFull
+from raftudp.errors import (
+    Compacted,
+    FutureRevision,
+    KeyNotFound,
+    LeaseExists,
+    LeaseNotFound,
+    StoreFull,
+)
 
 if TYPE_CHECKING:
-    from raftudp.client.keys.failures import LeaseExists, LeaseForbidden, ReservedKey
+    from raftudp.client.keys.failures import LeaseForbidden, ReservedKey
     from raftudp.client.keys.keyspace import Keyspace, RangeWatch
     from raftudp.client.keys.types import (
         LeaseInfo,

@@ -11,11 +11,11 @@ from raftudp.errors import (
     FutureRevision,
     InvalidRequest,
     KeyNotFound,
+    LeaseExists,
     LeaseNotFound,
     NotDone,
     OutcomeUnknown,
 )
-from raftudp.errors import LeaseExists as LeaseExists  # noqa: PLC0414  # exported
 from raftudp.limits import RESERVED_PREFIX
 
 

@@ -17,7 +17,7 @@ from raftudp.client.calls import (
     value_or_raise,
 )
 from raftudp.client.keys import ranges, transactions
-from raftudp.client.keys.failures import LeaseExists, error_of
+from raftudp.client.keys.failures import error_of
 from raftudp.client.keys.transactions import RangeReads
 from raftudp.client.keys.types import (
     LeaseInfo,
@@ -75,6 +75,7 @@ from raftudp.errors import (
     Compacted,
     FutureRevision,
     InvalidRequest,
+    LeaseExists,
     NoAnswer,
     NotDone,
     RestoreInProgress,

@@ -51,8 +51,8 @@ SPREAD_SHARE: Final = 10
 """
 KNOWS_QUEUES: Final = 1
 """The value that tells the leader that this client supports the queue of lock waiters. It is sent
-as the minimum fencing token of the write that takes a lock; version 0.3.0 lacks that support, and
-sends 0. In either case, the leader raises the token to its time of day.
+as the minimum fencing token of the write that takes a lock. After such a write with 0, a leader of
+0.11 stops using the lock's queue. In either case, the leader raises the token to its time of day.
 """
 
 LockRequest: TypeAlias = PutWithTtl | Get | ReadChanges | RenewTtl

@@ -27,7 +27,7 @@ class JobState(NotCopied, Generic[LeaseT, T]):
     """One attempt to run a job."""
 
     def __init__(
-        self, queue: QueueKeys[T], claim: JobClaim, lease: LeaseT, group: WorkerGroup | None = None
+        self, queue: QueueKeys[T], claim: JobClaim, lease: LeaseT, group: WorkerGroup
     ) -> None:
         self.value: Final[T] = queue.values.decode(queue.running + claim.id, claim.data)
         """The job's value, as it was given to `put`."""
@@ -39,7 +39,7 @@ class JobState(NotCopied, Generic[LeaseT, T]):
         self._queue = queue
         self._claim = claim
         self._lease: LeaseT = lease
-        self._group = group or WorkerGroup()  # the released signature has no group
+        self._group = group
 
         self._was_finish_called = False
         self._is_finished = False

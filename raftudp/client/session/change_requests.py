@@ -590,7 +590,7 @@ class PendingChanges(PendingRequest):
 
         held = self._held
         if held and not (changes and changes[0].revision == held[0].revision):
-            # The replica was restarted, or the feature level has changed the number.
+            # The page does not continue the held revision, for example after a restart.
             self._begin_again()
             self.enqueue()
             return

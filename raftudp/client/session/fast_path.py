@@ -22,7 +22,6 @@ from raftudp.core.consensus.vocabulary import Cluster, ServerId
 from raftudp.core.store.commands import CallStatus, Command, Outcome, Put
 from raftudp.core.store.keys.commands import Increment, PlainPut
 from raftudp.errors import DecodeError
-from raftudp.feature_level import COUNTERS
 from raftudp.formats.encoding.keyspace import decode_result
 from raftudp.formats.encoding.records import encode_command, encode_put
 from raftudp.formats.wire import client_messages as messages
@@ -172,8 +171,7 @@ class FastPathSession(Session):
             key, value = operation
             return 0 < len(key) <= SMALL_BYTES - len(value) and path.writes.opened_at > 0
         if type(operation) is Increment:
-            is_enabled = path.writes.opened_at > 0 and self._writes.level >= COUNTERS
-            return is_enabled and 0 < len(operation.key) <= SMALL_BYTES
+            return 0 < len(operation.key) <= SMALL_BYTES and path.writes.opened_at > 0
         return (
             isinstance(operation, Get)
             and not operation.stale

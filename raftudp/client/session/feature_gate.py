@@ -7,33 +7,20 @@ later leader of the recovery epoch.
 
 The leader reports both conditions when it opens a session. So an extra request is needed only for
 the cluster's first use of a state machine, or after an upgrade.
-
-An `Increment` never raises the level, because a cluster that runs 0.10.0 could then not be
-downgraded to 0.9.0. The client only queries the level, and the write fails if the level is too low.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, TypeAlias
 
-from raftudp.client.requests import Question
 from raftudp.client.results import Value
 from raftudp.client.session.administrative_requests import FeatureChange
 from raftudp.client.session.pending import PendingRequests, Submission
-from raftudp.client.session.questions import PendingQuestion
-from raftudp.client.session.roster import AnswerSource
 from raftudp.core.store.commands import Call, Operation, RestoreMachine, level_of
-from raftudp.core.store.keys.commands import Increment
 from raftudp.core.store.restores.commands import BeginRestore
-from raftudp.errors import ClientError, NoAnswer, NotDone
+from raftudp.errors import ClientError
 from raftudp.formats.wire.admin_messages import RaiseLevel, StartMachine
-from raftudp.formats.wire.client_messages import Hello, HelloAnswer, SessionOpened
-
-LEVEL_TOO_LOW: Final = "not done: the feature level of the cluster is too low for this command"
-"""The error message for a write that needs a higher feature level and, unlike other writes, does
-not raise the level automatically (`Increment`).
-"""
+from raftudp.formats.wire.client_messages import SessionOpened
 
 
 class FeatureGate:
@@ -42,97 +29,51 @@ class FeatureGate:
     def __init__(
         self,
         requests: PendingRequests,
-        on_end: Callable[[FeatureRequest, Value | ClientError], None],
+        on_end: Callable[[FeatureChange, Value | ClientError], None],
     ) -> None:
         self._requests = requests
-        self.on_end = on_end
-        self.level = 0
-        self.has_machine = False
+        self._on_end = on_end
+        self._level = 0
+        self._has_machine = False
         self._asked: dict[int | None, FeatureChange] = {}
         """The latest request to raise the cluster to each feature level, by level; it may have
         ended. The key None is for the request that enables the user's state machine.
         """
-        self._questions: dict[int, LevelQuestion] = {}
 
     def learn(self, opened: SessionOpened) -> None:
         """Record the feature level and the use of a state machine that the leader reported when it
         opened a session.
         """
-        self.level = max(self.level, opened.level)
-        self.has_machine |= opened.machine_version is not None
+        self._level = max(self._level, opened.level)
+        self._has_machine |= opened.machine_version is not None
 
-    def request_for(self, operation: Operation, submitted_us: int) -> FeatureRequest | None:
+    def request_for(self, operation: Operation, submitted_us: int) -> FeatureChange | None:
         """Return the request for a feature that `operation` must wait for, starting that request if
         necessary. Returns None if the write can be sent now.
         """
-        if (level := level_of(operation)) > self.level:
-            if type(operation) is Increment:
-                return self._ask_level(level, submitted_us)
+        if (level := level_of(operation)) > self._level:
             return self._ask(level, submitted_us)
-        if not self.has_machine and (
+        if not self._has_machine and (
             isinstance(operation, Call | RestoreMachine)
             or (type(operation) is BeginRestore and operation.machine)
         ):
             return self._ask(None, submitted_us)
         return None
 
-    def _ask(self, level: int | None, submitted_us: int) -> FeatureRequest:
+    def _ask(self, level: int | None, submitted_us: int) -> FeatureChange:
         """Return the pending request to raise the feature level to `level`, starting one if
         necessary. If `level` is None, the request enables the user's state machine.
         """
 
         def on_end(request: FeatureChange, value: Value | ClientError) -> None:
             if not isinstance(value, ClientError):
-                self.level = max(self.level, level or 0)
-                self.has_machine |= level is None
-            self.on_end(request, value)
+                self._level = max(self._level, level or 0)
+                self._has_machine |= level is None
+            self._on_end(request, value)
 
         if level not in self._asked or self._asked[level].is_ended:
             action = StartMachine() if level is None else RaiseLevel(level)
-            self._asked[level] = FeatureChange(self._submission(submitted_us), action, on_end)
+            handle = -next(self._requests.numbers)  # callers have positive ones
+            submission = Submission(self._requests, handle, submitted_us)
+            self._asked[level] = FeatureChange(submission, action, on_end)
         return self._asked[level]
-
-    def _ask_level(self, level: int, submitted_us: int) -> FeatureRequest:
-        """Return the pending query of whether the cluster has reached feature level `level`,
-        starting one if necessary.
-        """
-        if level not in self._questions or self._questions[level].is_ended:
-            self._questions[level] = LevelQuestion(self._submission(submitted_us), level, self)
-        return self._questions[level]
-
-    def _submission(self, submitted_us: int) -> Submission:
-        handle = -next(self._requests.numbers)  # callers have positive ones
-        return Submission(self._requests, handle, submitted_us)
-
-
-class LevelQuestion(PendingQuestion):
-    """Asks the leader for the feature level, and changes nothing."""
-
-    def __init__(self, submission: Submission, level: int, gate: FeatureGate) -> None:
-        super().__init__(submission, Question(Hello(0)))
-        self.is_for_leader = True
-        self._level = level
-        self._gate = gate
-
-    def _note_answer(self, source: AnswerSource, now_us: int) -> None:
-        """Do nothing. Any server answers a Hello, so the answer does not confirm the leader."""
-
-    def explain(self) -> NoAnswer:
-        """Build the error that tells the waiting writes why the query of the feature level is
-        unanswered.
-        """
-        return self.why_unanswered()
-
-    def finish(self, value: Value | ClientError) -> None:
-        """End the request, record the reported feature level, and notify the waiting writes. They
-        get NotDone if the level is still too low.
-        """
-        self.drop()
-        if isinstance(value, HelloAnswer):
-            self._gate.level = max(self._gate.level, value.level)
-            if self._gate.level < self._level:
-                value = NotDone(LEVEL_TOO_LOW)
-        self._gate.on_end(self, value)
-
-
-FeatureRequest: TypeAlias = "FeatureChange | LevelQuestion"

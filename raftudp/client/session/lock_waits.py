@@ -1,12 +1,11 @@
 """Waits at the leader until this client may try to take a lock.
 
-The leader is found as for a read, and usually keeps a queue of the waiting clients. If clients of
-version 0.3.0 use the lock too, there is no queue, and the leader answers with the changes of the
-lock's key, as for a watch.
+The leader is found as for a read, and keeps a queue of the waiting clients. A replica that knows no
+leader, such as a former leader that is cut off, answers with the changes of the lock's key, as for
+a watch. Each follower of 0.11.0 does so too.
 
-Followers up to version 0.11.0 also answer with changes. Acting on those would cost the client its
-position in the queue. So an answer with changes is used only after its sender has confirmed that it
-is the leader.
+Acting on those changes would cost the client its position in the queue. So an answer with changes
+is used only after its sender has confirmed that it is the leader.
 """
 
 from __future__ import annotations
@@ -137,7 +136,7 @@ class PendingLockWait(PendingRequest):
         elif reason is RefusalReason.OVERLOADED:
             self.stop_waiting()
             self.repeat_later(now_us)
-        else:  # also NOT_READY, which an old follower says if it is cut off
+        else:  # also NOT_READY, which a follower says if it is cut off
             self.requests.search.refused(server, reason, answer.leader, now_us)
             self._begin_again()
             self.enqueue()

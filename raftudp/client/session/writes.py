@@ -32,8 +32,9 @@ from raftudp.client.results import (
     Value,
     Written,
 )
+from raftudp.client.session.administrative_requests import FeatureChange
 from raftudp.client.session.early_requests import PROBE_OFFSET
-from raftudp.client.session.feature_gate import FeatureGate, FeatureRequest
+from raftudp.client.session.feature_gate import FeatureGate
 from raftudp.client.session.pending import PendingOperation, PendingRequests
 from raftudp.client.session.refusals import (
     PERMANENT,
@@ -350,7 +351,7 @@ class Writes:
         self._random = random
 
         self._gate = FeatureGate(requests, self._feature_answered)
-        self._held: dict[PendingWrite, FeatureRequest] = {}
+        self._held: dict[PendingWrite, FeatureChange] = {}
         """Writes that wait for a feature level or for the user's state machine, each mapped to the
         request that enables or checks that feature.
         """
@@ -407,11 +408,6 @@ class Writes:
         """
         waiting_count = self.renewals.waiting_count + self.others.waiting_count
         return self._current.room() - waiting_count < SESSION_OUTSTANDING_MAXIMUM // 2
-
-    @property
-    def level(self) -> int:
-        """The feature level that the log is known to have."""
-        return self._gate.level
 
     def has_session(self, client_id: bytes) -> bool:
         """Whether `client_id` identifies the current session, or an earlier session with pending
@@ -563,7 +559,7 @@ class Writes:
             if not window.has_work:
                 return
 
-    def _feature_answered(self, request: FeatureRequest, answer: Value | ClientError) -> None:
+    def _feature_answered(self, request: FeatureChange, answer: Value | ClientError) -> None:
         """Send the writes that waited for this request, or end them with its error."""
         for write in [write for write, awaited in self._held.items() if awaited is request]:
             del self._held[write]

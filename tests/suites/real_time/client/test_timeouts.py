@@ -79,9 +79,3 @@ def test_a_wrong_timeout_is_refused(timeout: Any, silent_server: str) -> None:
             with pytest.raises(InvalidRequest, match="timeout is a number of seconds above 0"):
                 getattr(client, name)(*arguments_of(name, silent_server), timeout=timeout)
     asyncio.run(work())
-
-
-def test_a_low_level_method_has_a_timeout(silent_server: str) -> None:
-    """It raises the same error as the other reads."""
-    with Client(silent_server) as client, pytest.raises(NoAnswer):
-        client.list_page(None, 1, timeout=0.01)
