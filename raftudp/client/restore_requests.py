@@ -14,11 +14,9 @@ from raftudp.client.coroutines import run_blocking
 from raftudp.client.requests import Administer, Question
 from raftudp.client.results import Administered, RestoreResult, Value
 from raftudp.core.consensus.vocabulary import Cluster
-from raftudp.core.store.commands import level_of
-from raftudp.core.store.restores.commands import BeginRestore, RestoreBlock, RestoreOperation
+from raftudp.core.store.restores.commands import RestoreBlock, RestoreOperation
 from raftudp.errors import ClientError
 from raftudp.formats.wire.admin_messages import (
-    ForceLevel,
     OpenForRestore,
     RestoreAnswer,
     RestoreRequest,
@@ -52,12 +50,7 @@ class RestoreRequests:
         return run_blocking(run, self._client, question, RestoreAnswer, timeout)
 
     def execute(self, command: RestoreOperation, *, timeout: float) -> RestoreResult:
-        """Send one command of a restore, and return its result. Before a `BeginRestore`, raise the
-        cluster's feature level to the level that the command needs.
-        """
-        if isinstance(command, BeginRestore):  # the session would wait for members that are down
-            force = Administer(None, ForceLevel(level_of(command)))
-            run_blocking(run, self._client, force, Administered, timeout)
+        """Send one command of a restore, and return its result."""
         return run_blocking(run, self._client, command, RestoreResult, timeout)
 
     def send_blocks(

@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from raftudp import AsyncClient, Client, Item
+from raftudp.client.steps import AdminSteps
 from raftudp.formats.wire.admin_messages import ForceSkip, SkipCommand
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
@@ -117,8 +118,8 @@ def test_each_read_starts_a_mirror_again_after_a_fork(
 def test_a_skip_is_forced_only_on_request() -> None:
     """A forced skip may lose writes."""
     with ScriptedServers() as servers, Client(servers.addresses, key=KEY) as client:
-        client.skip_command(7, timeout=60)
-        client.skip_command(8, timeout=60, force=True)
+        AdminSteps(client).skip_command(7, timeout=60)
+        AdminSteps(client).skip_command(8, timeout=60, force=True)
         sent = {(type(each.action), *each.action) for each in servers.replicas["ss-0"].actions}
     assert sent == {(SkipCommand, 7), (ForceSkip, 8)}
 

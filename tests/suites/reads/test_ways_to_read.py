@@ -157,7 +157,6 @@ OF_BOTH_CLIENTS = [
 ]
 
 OF_THE_BLOCKING_CLIENT = [
-    calling("list_page", lambda it: it.client.list_page(None, 10, timeout=60)),
     calling(
         "lifetimes",
         lambda it: list(it.client.lifetimes([NEW_KEY.encode()])),
@@ -267,20 +266,18 @@ WITHOUT_ROWS = {
     "client": {
         "they write": """
             put delete delete_prefix compare_and_set increment call renew present lock
-            run_as_leader lease grant_lease grant_leases keep_lease_alive renew_lease revoke_lease
-            change_all create_all TypedView.put TypedView.delete TypedView.update JobQueue.put
+            run_as_leader lease grant_lease keep_lease_alive renew_lease revoke_lease
+            TypedView.put TypedView.delete TypedView.update JobQueue.put
             JobQueue.retry JobQueue.work
         """,
         "they administer": """
-            add_member remove_member stop transfer raise_feature_level create_cluster found_cluster
-            open_cluster recover_epoch skip_command advance_revision raise_token restore_machine
-            finish_restore report_backup
+            add_member remove_member stop transfer raise_feature_level advance_revision
         """,
         "they report on each replica": """
             status ask_status ask_diagnosis ask_history compare explain feature_level
         """,
         "they send nothing": "begin_anew close cluster cluster_id epoch view queue JobQueue.stop",
-        "the rows of etcd's API and of `backup` use them": "keys fetch_backup ask_for_block",
+        "the rows of etcd's API use it": "keys",
     },
     "HTTP": {
         "they write": "/v1/call /v1/transaction /v1/codes /v1/locks/{name:rest}",
