@@ -45,7 +45,9 @@ def test_what_was_backed_up_is_read_back(tmp_path: Path) -> None:
     assert list(tmp_path.iterdir()) == [path]
     assert path.stat().st_mode & 0o777 == 0o600
     numbers = [(number, server) for _, number, server in source.asked]
-    assert numbers[:4] == [(0, None), (1, "host:1"), (1, "host:1"), (2, "host:1")]
+    assert numbers[0] == (0, None)
+    assert {server for _, server in numbers[1:]} == {"host:1"}
+    assert numbers.count((1, "host:1")) == 2  # it was not ready the first time
 
 
 @pytest.mark.parametrize(
@@ -55,10 +57,15 @@ def test_an_interrupted_backup_starts_again(tmp_path: Path, error: ClientError |
     """It uses another token, and asks the current leader."""
     path = tmp_path / "backup"
     told: list[str] = []
-    source = Source(None, error)
+    # A block that was asked for ahead is asked for once more before the backup gives up.
+    errors = [error] * (2 if isinstance(error, NoAnswer) else 1)
+    source = Source(None, *errors)
+
     assert backed_up(source, path, told.append) == verify(path)
-    assert source.asked[2][1:] == (0, None)
-    assert source.asked[2][0] != source.asked[1][0]
+
+    token, *place = source.asked[1 + len(errors)]
+    assert place == [0, None]
+    assert token != source.asked[0][0]
     assert told[0].startswith("The backup could not be made yet, and is tried again. ")
 
 
@@ -309,8 +316,8 @@ def test_a_backup_on_standard_input_has_a_maximum_size(monkeypatch: pytest.Monke
         verify(source_at(Path("-"), lambda: Pipe(stream.getvalue())))
 
 
-class SourceWithoutWaiting(Source):
-    """May be asked for several blocks at a time. The script answers when the caller waits."""
+class MeasuringSource(Source):
+    """Records how far ahead each block is asked for."""
 
     def __init__(self, *script: ClientError | bytes | None) -> None:
         super().__init__(*script)
@@ -320,13 +327,13 @@ class SourceWithoutWaiting(Source):
         self, token: bytes, number: int, server: str, *, timeout: float
     ) -> Callable[[], Fetched]:
         self.ahead.append(number - self.asked[-1][1])
-        return lambda: self.fetch_backup(token, number, server, timeout=timeout)
+        return super().ask_for_block(token, number, server, timeout=timeout)
 
 
 @pytest.mark.parametrize("third", [None, b"", NoAnswer("late", "slow")], ids=repr)
 def test_blocks_are_asked_for_ahead(tmp_path: Path, third: ClientError | bytes | None) -> None:
     """One that is late or not ready is asked for again, in the same backup."""
-    source = SourceWithoutWaiting(None, None, third)
+    source = MeasuringSource(None, None, third)
     backed_up(source, tmp_path / "backup")
     assert (tmp_path / "backup").read_bytes().endswith(source.data)
     assert max(source.ahead) >= 3
