@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from typing import Final
 
-FLOOR: Final = 9
+FLOOR: Final = 10
 """The highest feature level of the previous release. A new leader raises its log to at least this
 level.
 """

@@ -275,21 +275,6 @@ STOP_DELAYED = Case(
     "{servers} {servers:was|were} told to stop, and {servers:waits|wait} until the others can"
     " continue without {servers:it|them}, at most {left}.",
 )
-ROLLOUT_STOPPED = Case(
-    "peers-too-old",
-    "The upgrade has stopped: {servers} can't join, because other members run a version before"
-    " {previous}.",
-    "Don't restart the others now. Install {previous} first: on {servers}, and then on the others,"
-    " one at a time. See raftudp/docs/guides/operate/upgrade.md#from-an-older-release.",
-    is_urgent=True,
-)
-MEMBER_IGNORED = Case(
-    "member-apart",
-    "The leader {leader} ignores {servers}, because {servers:it runs|they run} a version before"
-    " {previous}.",
-    "Start {servers} with the leader's version.",
-    is_urgent=True,
-)
 LEFT_BEHIND = Case(
     "member-outdated",
     "{servers} {servers:gets|get} no data, and {servers:counts|count} as down: {servers:its|their}"
@@ -299,16 +284,11 @@ LEFT_BEHIND = Case(
     is_urgent=True,
 )
 CLUSTER_OUTDATED = Case(
-    "",
-    "This version of raftudp can't read or write keys, because {servers} {servers:runs|run} a"
-    " version before {previous}.",
-    "Install {previous} on all replicas first. See"
-    " raftudp/docs/guides/operate/upgrade.md#from-an-older-release.",
-)
-MEMBER_OUTDATED = Case(
-    "catching-up",
-    "{servers} runs version {version}, and the leader {newer}.",
-    "If {servers} does not become ready, it is too old for the data of this cluster: update it.",
+    "member-outdated",
+    "{servers} {servers:runs|run} a version before 0.11.0, which can't work with this version of"
+    " raftudp.",
+    "Install 0.11.13 on all replicas first, one at a time, and begin with any that is not ready."
+    " See raftudp/docs/guides/operate/upgrade.md#from-an-older-release.",
     is_urgent=True,
 )
 MACHINE_DIFFERS = Case(
@@ -855,8 +835,8 @@ OPEN_TIMEOUT = Case(
 )
 EPOCH_NEEDS_FLOOR = Case(
     "",
-    "Nothing was changed: {servers} {servers:runs|run} a version before {previous}.",
-    "Run this command with raftudp {previous}, or with the version of {servers}.",
+    "Nothing was changed: {servers} {servers:runs|run} a version before 0.11.0.",
+    "Run this command with the version of {servers}.",
 )
 
 # -- why `recover` refuses -------------------------------------------------------------------------

@@ -24,7 +24,7 @@ from raftudp.system.marker.content import MarkerContent, MarkerState
 def find_objection(evidence: Evidence, plan: plans.RepairPlan) -> Finding | None:
     """Return the reason not to carry out `plan`, or None if there is none."""
     if isinstance(plan, plans.InitAfterLoss | plans.Recover | plans.FinishRecovery):
-        if found := versions.objection_to_new_epoch(evidence.answers.values()):
+        if found := versions.objection_to_new_epoch(evidence):
             return found
 
     match plan:

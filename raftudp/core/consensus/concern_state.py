@@ -203,16 +203,8 @@ class ShutdownState:
 
 @dataclass(slots=True)
 class LevelState:
-    """Which servers are too old for a feature level."""
+    """Whether this server is too old for the feature level of its cluster."""
 
-    too_old_peers: frozenset[str] = frozenset()
-    """The names of the running servers whose version is too old. They come from the latest
-    `TooOldPeersChanged`; a member is removed when a message from it is accepted.
-    """
-    too_old_reported: frozenset[str] = frozenset()
-    """The names in `too_old_peers` for which this server, as a leader, has already added an
-    `OUTDATED` trace event.
-    """
     left_behind_in: Cluster | None = None
     """The cluster and recovery epoch in which a leader has reported a committed feature level that
     this version does not support. None if that has not happened.

@@ -224,14 +224,6 @@ class PathMeasured(NamedTuple):
     """The largest encoded message that fits into one datagram."""
 
 
-class TooOldPeersChanged(NamedTuple):
-    """Reports the names of the running servers whose version is too old to work with this server's.
-    The runtime drops their messages.
-    """
-
-    names: frozenset[str]
-
-
 AdministrativeRequest: TypeAlias = (
     OpenRequested
     | CreateRequested
@@ -261,7 +253,6 @@ RuntimeInput: TypeAlias = (
     | VoteSaving
     | ProcessPaused
     | PathMeasured
-    | TooOldPeersChanged
 )
 """Inputs that come from the server's own runtime."""
 Input: TypeAlias = AddressedMessage | RuntimeInput

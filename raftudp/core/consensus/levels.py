@@ -11,7 +11,7 @@ from raftudp.core.consensus.outputs import Refusal
 from raftudp.core.consensus.quorum import quorum_size
 from raftudp.core.consensus.state import State
 from raftudp.core.consensus.trace import Action
-from raftudp.core.consensus.vocabulary import ANY_INSTANCE, ServerId
+from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.core.state_machines.numbers import can_replace
 
 FIRST_WAIT_US: Final = 2_000_000
@@ -23,32 +23,6 @@ feature levels that they support.
 def is_committed(state: State, level: int) -> bool:
     """Whether the committed part of the log has at least this feature level."""
     return state.log.level_at(state.commit_index) >= level
-
-
-def too_old_members(state: State) -> tuple[str, ...]:
-    """Return the names of the running members whose version is too old. While the result is not
-    empty, this server starts no election and is not ready.
-
-    The result is empty if the log has reached the minimum feature level (`state.floor`) and the
-    remaining members form a quorum. The outdated members are then treated as if they were down.
-    """
-    names = state.levels.too_old_peers
-    if not names:
-        return ()
-
-    members = state.membership.members
-    old = tuple(member.name for member in members if member.name in names)
-    if state.log.level >= state.floor:
-        # A release that is too old can have this level too, so the level does not show a skip.
-        return old if len(members) - len(old) < quorum_size(state.membership) else ()
-    if members:
-        return old
-
-    # This server does not know the members yet. Another leader may still send it the log.
-    leader_seen = state.discovery.leader_seen
-    is_led_by_one = leader_seen is not None and leader_seen[0] in names
-    knows_no_other = state.cluster is None and state.discovery.cluster_seen is None
-    return tuple(sorted(names)) if is_led_by_one or knows_no_other else ()
 
 
 def first_level(state: State, wanted: int, now_us: int) -> int | None:
@@ -128,24 +102,10 @@ def machine_obstacle(state: State, now_us: int) -> tuple[Refusal, str] | None:
     return None
 
 
-def forget_levels_of_too_old(state: State, now_us: int) -> None:
-    """Forget the feature level of each follower that has restarted with a version that is too old.
-
-    A follower that has answered recently keeps its level, because the outdated process may be a
-    different server with the same name.
-    """
-    for follower, progress in state.as_leader.progress.items():
-        if follower.name in state.levels.too_old_peers and not state.is_answering(progress, now_us):
-            progress.level = None
-
-
 def note_outdated(state: State) -> None:
-    """Add one `OUTDATED` trace event for each server whose version is too old or does not support
-    the log's feature level. Such a server gets no data.
+    """Add one `OUTDATED` trace event for each follower that does not support the log's feature
+    level. Such a follower gets no data.
     """
-    for name in sorted(state.levels.too_old_peers - state.levels.too_old_reported):
-        state.note(Action.OUTDATED, ServerId(name, ANY_INSTANCE))
-    state.levels.too_old_reported = state.levels.too_old_peers
     level = state.log.level
     if not level:
         return

@@ -263,8 +263,6 @@ class ServerStatus(NamedTuple):
     """
     level: int = 0
     """The feature level of the log, with the entries that are not committed yet."""
-    too_old_members: tuple[str, ...] = ()
-    """The names of the running members whose version is too old (`levels.too_old_members`)."""
     opened_at: Index = 0
     """The index of the committed entry that opened this epoch for clients; 0 if there is none, or
     if it came in a snapshot. The store may not have applied it yet.

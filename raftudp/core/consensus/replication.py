@@ -560,16 +560,11 @@ def _without_entries(
     state: State, follower: ServerId, progress: Progress, is_heartbeat: bool, now_us: int
 ) -> list[ToFollower]:
     """Build the message for a follower that gets no entries in the next round. It is usually an
-    empty AppendEntries. A member that does not support the feature level gets `LeftBehind` or
-    nothing.
+    empty AppendEntries. A member that does not support the feature level gets `LeftBehind`.
     """
     round_ = state.replication.round + 1
     previous = progress.next_index - 1
     if not progress.can_read(state.log.level) and _is_member_left_behind(state, follower):
-        # A follower that is too old has said no level, and gets nothing. If it supports this level,
-        # it would take the message for a heartbeat, and be ready.
-        if progress.level is None:
-            return []
         return [LeftBehind(state.current_term, round_, state.log.level_at(state.commit_index))]
 
     if is_heartbeat:

@@ -53,7 +53,6 @@ from raftudp.core.consensus.inputs import (
     SnapshotArrived,
     SnapshotDamaged,
     SnapshotProduced,
-    TooOldPeersChanged,
     TransferRequested,
     VoteSaving,
 )
@@ -297,7 +296,6 @@ class Server:
             leader_seen=state.discovery.leader_seen,
             long_round_trip=timeouts.long_round_trip(state),
             level=state.log.level,
-            too_old_members=levels.too_old_members(state),
             opened_at=state.opened_at,
             is_left_behind=is_left_behind,
         )
@@ -431,10 +429,6 @@ class Server:
             and state.membership.is_filled_by(sender)
         ):
             state.joined_members.add(sender)
-        if sender.name in state.levels.too_old_peers and state.membership.is_filled_by(sender):
-            # The messages of a process that is too old are dropped. So this member is another
-            # process, which only has the same name.
-            state.levels.too_old_peers -= {sender.name}
 
         if isinstance(message, (AppendEntries, EntryPiece)):
             self._on_append_entries(addressed, message, now_us)
@@ -750,7 +744,7 @@ class Server:
         state = self._state
         if (
             state.role is Role.LEARNER
-            or not self._may_campaign(now_us)
+            or not rollback_detection.may_take_part(state, now_us)
             # While its vote is being saved, the last election is still open. That does not matter
             # to a server that is the only member.
             or (state.election.is_saving_vote and state.others())
@@ -846,7 +840,7 @@ class Server:
         if (
             self._check_term(leader, message.term, now_us)
             and self._state.role is Role.FOLLOWER
-            and self._may_campaign(now_us)
+            and rollback_detection.may_take_part(self._state, now_us)
         ):
             self._start_election(now_us, asked_by=leader)
 
@@ -859,10 +853,6 @@ class Server:
             return  # the first request still waits for the disk
         for other in silent:
             self._send(other, request)
-
-    def _may_campaign(self, now_us: int) -> bool:
-        state = self._state
-        return rollback_detection.may_take_part(state, now_us) and not levels.too_old_members(state)
 
     def _withholds_vote(self, candidate: ServerId, now_us: int) -> bool:
         """Whether this server must withhold its vote, because it has not yet learned whether its
@@ -878,13 +868,6 @@ class Server:
         any_instance = ServerId(candidate.name, ANY_INSTANCE)
         self._send(any_instance, discovery.message_of(state))
         return True
-
-    def _note_too_old(self, names: frozenset[str], now_us: int) -> None:
-        state = self._state
-        state.levels.too_old_peers = names
-        # An election that has begun must not be won: a leader raises the level at once.
-        if state.candidacy is not None and levels.too_old_members(state):
-            transitions.become_follower(state, now_us)
 
     # ---- requests from the runtime: commands and reads of clients, administration, and news about
     # disk and snapshots
@@ -903,8 +886,6 @@ class Server:
                 timeouts.discount_pause(self._state, duration_us, now_us)
             case PathMeasured(name, body_bytes):
                 replication.resize(self._state, name, body_bytes)
-            case TooOldPeersChanged(names):
-                self._note_too_old(names, now_us)
             case EntriesApplied(index, has_failed):
                 self._state.skipping.applied_index = index
                 self._state.skipping.failed_index = index + 1 if has_failed else 0
@@ -1096,7 +1077,6 @@ class Server:
     def _update_membership(self, now_us: int) -> None:
         """Advance the pending joins and removals, and append at most one membership change."""
         state = self._state
-        levels.forget_levels_of_too_old(state, now_us)
         levels.note_outdated(state)
 
         for receiver, challenge in newcomers.update(state, now_us):

@@ -252,8 +252,6 @@ class State:
     def is_left_behind(self, follower: ServerId) -> bool:
         """Whether this follower is known not to support the committed feature level."""
         supported = self.as_leader.progress[follower].level
-        if supported is None and follower.name in self.levels.too_old_peers:
-            supported = self.floor - 1  # its messages are dropped, so it never says its level
         return supported is not None and supported < self.log.level_at(self.commit_index)
 
     def is_answering(self, progress: Progress, now_us: int) -> bool:

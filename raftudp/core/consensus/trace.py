@@ -49,9 +49,7 @@ class Action(StrEnum):
     READDRESS = "Readdress"
     """The leader appended a membership with a member's new address."""
     OUTDATED = "OutdatedVersion"
-    """The server `other` runs a version that is too old, or that does not support the log's feature
-    level. It gets no data.
-    """
+    """The server `other` does not support the log's feature level. It gets no data."""
     EVICT = "Evict"
     """A follower lost entries that it had acknowledged."""
     OVER = "Over"

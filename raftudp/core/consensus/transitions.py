@@ -206,7 +206,6 @@ def give_up_leader(state: State, now_us: int) -> None:
         state.role is Role.LEARNER
         or state.rollback.check is not None
         or state.election.is_saving_vote
-        or state.levels.too_old_peers
     )
     state.leader = None
     _reset_election_timer(state, now_us)

@@ -22,12 +22,8 @@ from raftudp.diagnosis.voters import Voters
 
 def diagnose_cluster(evidence: Evidence) -> Finding:
     """Return a finding with the most likely cause of a cluster's problem, and what to do."""
-    # A replica that waits for its peers to be upgraded looks as if it were cut off or empty.
-    found = versions.stopped_rollout(evidence.answers.values())
-    if found is None:
-        found = split_brain(evidence) or _one_cluster(evidence)
-        found = versions.add_version_problems(found, evidence)
-
+    found = split_brain(evidence) or _one_cluster(evidence)
+    found = versions.add_version_problems(found, evidence)
     return add_side_notes(found, evidence)
 
 

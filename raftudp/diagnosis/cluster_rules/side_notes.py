@@ -29,7 +29,7 @@ def side_notes(evidence: Evidence) -> list[Finding]:
     """Return the notes that are not failures: message loss, an unfinished upgrade, and clocks that
     differ.
     """
-    lossy = evidence.followers_in(FOLLOWERS_LOSSY)  # an older leader does not name these followers
+    lossy = evidence.followers_in(FOLLOWERS_LOSSY)
     notes = []
     for leader, percent in evidence.figure(LASTING_LOSS).items():
         note = advice.LOSSY_PATH.found(percent=percent)

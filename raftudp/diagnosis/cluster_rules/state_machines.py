@@ -59,7 +59,7 @@ def pending_restore(report: RestoreReport, site: Site, cluster_id: bytes | None)
 
 def full_store(evidence: Evidence, leader: str) -> Finding | None:
     """Return a finding if the leader's store counts as full, or else None."""
-    # Only the leader refuses writes. A new or older leader reports no refusal, but the sizes.
+    # Only the leader refuses writes. A new leader reports no refusal, but the sizes.
     used = evidence.figure("data_memory_bytes").get(leader, 0)
     maximum = evidence.figure("data_bytes_maximum").get(leader, 0)
     has_refused = evidence.figure("data_full").get(leader, 0)

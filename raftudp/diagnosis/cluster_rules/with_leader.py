@@ -6,11 +6,10 @@ from collections.abc import Iterator, Sequence
 from functools import reduce
 from itertools import groupby
 
-from raftudp.common.compat.releases import is_later
 from raftudp.common.durations import duration_text
 from raftudp.common.sentences import Names
 from raftudp.core.consensus.vocabulary import FIRST_EPOCH, ServerId
-from raftudp.diagnosis import advice, versions
+from raftudp.diagnosis import advice
 from raftudp.diagnosis.certificate_reports import CertificateReport
 from raftudp.diagnosis.cluster_rules.delays import (
     all_followers_slow,
@@ -36,7 +35,6 @@ from raftudp.diagnosis.wait_figures import DISK_WAIT, STOP_LEFT
 from raftudp.formats.wire import replica_states
 from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.system.marker.content import MarkerState
-from raftudp.version import parse_reported_version
 
 
 def diagnose(evidence: Evidence, leader: StatusAnswer) -> Finding:
@@ -52,7 +50,6 @@ def _findings(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding | No
     yield _former_members(evidence, leader)
     yield reported_restore(evidence)
     yield differing_machines(evidence)
-    yield from _outdated_members(evidence, leader)
     yield full_store(evidence, leader.name)
     yield waiting_writes(evidence, leader.name)
     yield from _silent_members(evidence)
@@ -115,14 +112,6 @@ def _former_members(evidence: Evidence, leader: StatusAnswer) -> Finding | None:
     )
 
 
-def _outdated_members(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding]:
-    newer, _ = parse_reported_version(leader.version)
-    for name, answer in evidence.answers.items():
-        version, _ = parse_reported_version(answer.version)
-        if answer.state == replica_states.CATCHING_UP and is_later(newer, version):
-            yield advice.MEMBER_OUTDATED.found(servers=[name], version=version, newer=newer)
-
-
 def _silent_members(evidence: Evidence) -> Iterator[Finding]:
     """Yield the findings about members that are silent, which means that they don't answer this
     client. Those that still answer the leader are only unreached. The others count as down.
@@ -166,8 +155,6 @@ def _followers_apart(evidence: Evidence, leader: StatusAnswer) -> Iterator[Findi
     apart = [name for name in evidence.heard_us if name in answers and not evidence.is_heard(name)]
     if not apart:
         return
-
-    yield versions.ignored_members(leader, [answers[name] for name in apart])
 
     disk_waits = evidence.figure(DISK_WAIT)
     if all(name in disk_waits for name in apart):

@@ -96,6 +96,7 @@ class Loop:
         # With a data directory, the cluster is known from the start. Without this, clients would
         # take the first answers for those of an empty server.
         transport.cluster = replica.latest_status.cluster
+        transport.old_senders.feature_level = replica.latest_status.level
         self._status: ServerStatus | None = None
         """The latest status of the server that `_update_status` has seen."""
         self._membership = replica.latest_status.membership
@@ -222,7 +223,6 @@ class Loop:
             publisher.wakeups += 1
             publisher.datagrams_received += count_datagrams(datagrams)
             arrivals = transport.open_batch(datagrams, now_us)
-            replica.note_too_old(transport.versions.too_old)
             replica.handle(arrivals.addressed_messages, arrivals.requests, now_us)
             if replica.latest_status is not self._status:
                 self._update_status(now_us)
@@ -253,7 +253,6 @@ class Loop:
 
         if fault := self._transport.take_fault():
             self._telemetry.handle_format_fault(fault, now_us)
-        self._transport.versions.watch(now_us)
 
         # Kubernetes does not update the mounted files of a pod that is stopping. The periodic tasks
         # would take them for wrong.
@@ -287,6 +286,7 @@ class Loop:
         """
         latest_status = self._status = self._replica.latest_status
         self._transport.cluster = latest_status.cluster
+        self._transport.old_senders.feature_level = latest_status.level
         self._transport.figures |= level_figure(latest_status.level)
         if latest_status.leader_seen is not None:
             self._addresses.learn([latest_status.leader_seen], now_us)

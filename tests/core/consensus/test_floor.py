@@ -1,4 +1,4 @@
-"""A leader raises its log to the floor, but no server leads beside members that are too old."""
+"""A leader raises its log to the floor."""
 
 from __future__ import annotations
 
@@ -10,30 +10,18 @@ from raftudp.core.consensus.inputs import (
     OpenRequested,
     ReadRequested,
     RecoverRequested,
-    TooOldPeersChanged,
 )
 from raftudp.core.consensus.membership import vacated
-from raftudp.core.consensus.messages import (
-    DiscoveryResponse,
-    LeftBehind,
-    RequestVoteResponse,
-    TimeoutNow,
-)
 from raftudp.core.consensus.outputs import ReadGrant, Refusal
 from raftudp.core.consensus.replication_messages import AppendEntries
-from raftudp.core.consensus.trace import Action
-from raftudp.core.consensus.vocabulary import Entry, EntryKind, Role
+from raftudp.core.consensus.vocabulary import Entry, EntryKind
 from raftudp.feature_level import FLOOR
-from tests.core.consensus.one_server import NO_POSITION, SECOND_C, OneServer, command, identity
+from tests.core.consensus.one_server import OneServer, command, identity
 
 
 @pytest.fixture
 def one() -> OneServer:
     return OneServer(level=FLOOR, floor=FLOOR)
-
-
-def too_old(names: str) -> TooOldPeersChanged:
-    return TooOldPeersChanged(frozenset(names))
 
 
 def open_earlier(one: OneServer) -> None:
@@ -125,98 +113,3 @@ def test_parts_of_an_earlier_leader_are_forwarded_as_they_are(one: OneServer) ->
     first = one.win().entries
     one.acknowledge("c", level=FLOOR, match_index=1)
     assert one.sent(AppendEntries, to="c")[0].entries == (part, command(2), part, *first)
-
-
-def test_no_election_begins_while_a_member_is_too_old(one: OneServer) -> None:
-    """Nor does a transfer begin one. It does when that member has stopped."""
-    one.follow()
-    one.give(too_old("cx"))
-    one.receive("b", TimeoutNow(2))
-    for _ in range(20):
-        assert one.state.role is Role.FOLLOWER
-        one.time_out()
-    assert one.status().too_old_members == ("c",)
-    one.give(too_old("x"))
-    one.win()
-
-
-def test_an_election_that_has_begun_is_given_up(one: OneServer) -> None:
-    """So the log stays readable for the version of the others."""
-    one.campaign()
-    one.give(too_old("c"))
-    one.receive("b", RequestVoteResponse(one.state.current_term, True))
-    assert one.state.role is Role.FOLLOWER and not one.state.log.level
-
-
-def test_at_the_floor_such_a_member_is_only_reported(one: OneServer) -> None:
-    """The leader does so once."""
-    one.receive("b", AppendEntries(2, 1, 1, 1, 2, (Entry(2, EntryKind.LEVEL, FLOOR),)))
-    one.give(too_old("c"))
-    assert not one.status().too_old_members
-    assert Action.OUTDATED in [event.action for event in one.win().trace]
-    assert not one.time_out().trace
-
-
-def test_at_the_floor_they_stop_a_server_that_has_no_quorum_without_them(one: OneServer) -> None:
-    """A release that is too old may have the floor too."""
-    one.receive("b", AppendEntries(2, 1, 1, 1, 2, (Entry(2, EntryKind.LEVEL, FLOOR),)))
-    one.give(too_old("bcx"))
-    assert one.status().too_old_members == ("b", "c")
-    one.give(too_old("cx"))
-    one.win()
-
-
-def heartbeats_for_c(one: OneServer, answering: str) -> int:
-    """How many heartbeats c gets in the second half of four seconds."""
-    counts = []
-    for _ in range(40):
-        one.wait(100)
-        counts.append(len(one.sent(AppendEntries, to="c") + one.sent(LeftBehind, to="c")))
-        one.replicate(answering, level=FLOOR)
-    assert one.state.role is Role.LEADER
-    return sum(counts[20:])
-
-
-def test_a_member_that_goes_back_too_far_gets_no_heartbeat(one: OneServer) -> None:
-    """The level that the leader knows is that of an earlier process."""
-    open_earlier(one)
-    one.win()
-    one.replicate("bc", level=FLOOR)
-    one.give(too_old("c"))
-    assert not heartbeats_for_c(one, answering="b")
-    assert [each.is_left_behind for each in one.status().followers] == [False, True]
-    one.give(too_old(""))
-    assert heartbeats_for_c(one, answering="c")
-
-
-def test_an_old_process_with_the_name_of_a_member_does_not_shut_it_out(one: OneServer) -> None:
-    """Only a message from the member's own instance shows that the old process is another one."""
-    open_earlier(one)
-    one.win()
-    one.replicate("b", level=FLOOR)
-    one.give(too_old("c"))
-    one.greet(SECOND_C)
-    assert not one.sent(AppendEntries, to="c") and one.status().followers[1].is_left_behind
-    one.greet(identity("c"), NO_POSITION)
-    one.wait(100)
-    assert one.sent(AppendEntries, to="c")
-    assert heartbeats_for_c(one, answering="c")
-
-
-def test_old_processes_with_the_names_of_members_prevent_no_election(one: OneServer) -> None:
-    """A member without a leader sends discovery messages."""
-    one.receive("b", AppendEntries(2, 1, 1, 1, 2, (Entry(2, EntryKind.LEVEL, FLOOR),)))
-    one.give(too_old("bc"))
-    one.greet(identity("b"), NO_POSITION)
-    assert not one.status().too_old_members
-    one.win()
-
-
-@pytest.mark.parametrize(("leader", "expected"), [("b", ()), ("c", ("c",))])
-def test_an_empty_server_judges_by_the_leader(leader: str, expected: tuple[str, ...]) -> None:
-    """It does not know the members or their level."""
-    one = OneServer(has_cluster=False, level=FLOOR, floor=FLOOR)
-    one.give(too_old("c"))
-    assert one.status().too_old_members == ("c",)
-    one.receive("b", DiscoveryResponse(identity(leader), f"{leader}:6000", False, False))
-    assert one.status().too_old_members == expected

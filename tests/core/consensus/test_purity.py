@@ -99,8 +99,6 @@ GUARDED = {
     "instance_ended",
 }
 SET_ATTRIBUTES = {
-    "too_old_peers",
-    "too_old_reported",
     "votes_granted",
     "votes_answered",
     "votes_of_term",

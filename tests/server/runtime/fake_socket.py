@@ -61,8 +61,6 @@ class Place:
         self.transport = DatagramTransport(self.process, keys, udp_socket, book)
         self.transport.take_identity(identity)
         self.transport.cluster = CLUSTER
-        for known in (ME, PEER, STRANGER):  # the meeting has tests of its own
-            self.transport.versions.accepted.add(known.instance_id[:15] + b"!")
 
     def send(self, receiver: ServerId) -> Datagram:
         """Send any message, and take its datagram from the socket."""

@@ -23,7 +23,7 @@ from raftudp.formats.wire.admin_messages import (
 )
 from raftudp.formats.wire.client_messages import Answer, Request, Status, StatusAnswer
 from raftudp.formats.wire.codec import decode_answer, encode_request
-from raftudp.formats.wire.envelope import (
+from raftudp.formats.wire.envelope import CLIENT_NAME, (
     DatagramDecryptor,
     DatagramEncryptor,
     DecryptedDatagram,
@@ -139,7 +139,7 @@ class Running:
         """The answer with its envelope."""
         body = encode_request(request)
         whom = ServerId("", ANY_INSTANCE)
-        me = ServerId("", self.process)
+        me = ServerId(CLIENT_NAME, self.process)
         self.client.sendto(
             self._encryptor.encrypt(Kind.REQUEST, me, whom, None, body), self.address
         )

@@ -18,6 +18,7 @@ from raftudp.core.consensus.messages import (
 )
 from raftudp.core.consensus.replication_messages import EntryPiece
 from raftudp.core.consensus.vocabulary import ANY_INSTANCE, Cluster, MembershipPosition, ServerId
+from raftudp.feature_level import FLOOR
 from raftudp.formats.wire.admin_messages import (
     AdminAnswer,
     DiagnosisAnswer,
@@ -37,11 +38,18 @@ from raftudp.formats.wire.client_messages import (
     PartsArrived,
     ReadAnswer,
     Request,
+    Status,
 )
 from raftudp.formats.wire.codec import decode_answer, encode_message, encode_request
-from raftudp.formats.wire.compat.parts import PartsReceived
-from raftudp.formats.wire.envelope import DatagramDecryptor, DatagramEncryptor, KeyRing, Kind
+from raftudp.formats.wire.envelope import (
+    CLIENT_NAME,
+    DatagramDecryptor,
+    DatagramEncryptor,
+    KeyRing,
+    Kind,
+)
 from raftudp.server.replica.received import AnswerTo, Origin, ReceivedRequest
+from raftudp.server.runtime.transport.old_senders import PROCESSES_MAXIMUM, REPORTS_MAXIMUM
 from raftudp.system.network.udp import Datagram, SocketAddress
 from tests.in_memory_cluster import CLUSTER
 from tests.server.runtime.fake_socket import (
@@ -77,7 +85,7 @@ def from_client(
     keys: KeyRing = KEYS,
 ) -> list[Datagram]:
     """The first request of a client process."""
-    me = ServerId("", b"client-process-1")
+    me = ServerId(CLIENT_NAME, b"client-process-1")
     encryptor = DatagramEncryptor(keys, me.instance_id)
     body = encode_request(request)
     return [(encryptor.encrypt(Kind.REQUEST, me, receiver, cluster, body), CLIENT)]
@@ -290,11 +298,11 @@ def test_a_probe_of_a_client_stays_in_the_transport(me: Place) -> None:
     assert me.transport.open_batch(asked, 1) == ([], [])
     ((answer, _),) = me.wire.sent
     body = DatagramDecryptor(KEYS).decrypt(answer).body
-    assert decode_answer(body) == PartsReceived(PROBE + 7, 1, ())
+    assert decode_answer(body) == PartsArrived((ArrivedParts(PROBE + 7, b"\1"),))
 
 
 def test_only_a_client_with_large_answers_gets_probes(me: Place) -> None:
-    """A client of version 0.5.0 acknowledges a probe together with other parts."""
+    """The client may acknowledge a probe together with other parts."""
     (request,) = me.transport.open_batch(from_client(Hello(1)), 1).requests
     origin = request.origin
     first_bytes = me.transport.client_body_bytes(origin)
@@ -310,7 +318,7 @@ def test_only_a_client_with_large_answers_gets_probes(me: Place) -> None:
     arrived = PartsArrived((ArrivedParts(probe.transfer, b"\1"), ArrivedParts(5, b"\1")))
     encryptor = DatagramEncryptor(KEYS, origin.process)
     encryptor.take_counters(1)
-    sender = ServerId("", origin.process)
+    sender = ServerId(CLIENT_NAME, origin.process)
     body = encode_request(arrived)
     datagram = encryptor.encrypt(Kind.REQUEST, sender, ANYBODY, None, body)
     (passed_on,) = me.transport.open_batch([(datagram, origin.address)], 3).requests
@@ -326,7 +334,9 @@ def application_hello(keys: KeyRing, process: bytes, counter: int = 0) -> list[D
     encryptor = DatagramEncryptor(application_keys(keys), process)
     encryptor.take_counters(counter)
     body = encode_request(Hello(1))
-    return [(encryptor.encrypt(Kind.REQUEST, ServerId("", process), ME, None, body), CLIENT)]
+    return [
+        (encryptor.encrypt(Kind.REQUEST, ServerId(CLIENT_NAME, process), ME, None, body), CLIENT)
+    ]
 
 
 def test_an_application_is_no_replica(me: Place, peer: Place) -> None:
@@ -364,7 +374,7 @@ def test_a_running_client_accepts_answers_after_each_change_of_its_key(me: Place
     new = application_keys(OTHER_KEYS)
     encryptor = DatagramEncryptor(old, b"a" * 16)
     decryptor = DatagramDecryptor(old)
-    client = ServerId("", b"a" * 16)
+    client = ServerId(CLIENT_NAME, b"a" * 16)
     counters = []
     for keys in (old, new, OTHER_KEYS, old):
         encryptor.replace_keys(keys)
@@ -415,7 +425,7 @@ def test_a_run_counts_as_its_datagrams(me: Place, peer: Place) -> None:
 def test_runs_of_an_application(me: Place) -> None:
     """Its segments are joined, stay those of an application, and are answered with its key."""
     keys = KeyRing(KEYS.application_keys())
-    client = ServerId("", b"client-process-1")
+    client = ServerId(CLIENT_NAME, b"client-process-1")
     encryptor = DatagramEncryptor(keys, client.instance_id)
     run = Run(Part(1, 0, 3, 3, b"abc"), 1)
     for _ in range(2):  # the second time, the sender is known
@@ -432,17 +442,56 @@ def test_runs_of_an_application(me: Place) -> None:
     assert me.transport.sent == {Part: 3}
 
 
-def test_an_old_client_gets_packed_figures(me: Place) -> None:
-    """It accepts only 16."""
-    figures = {"level": 3, "level_supported": 6, "loss:0": 0, "loss:1": 1_000}
-    me.transport.figures = figures | {f"other{number}": 0 for number in range(18)}
-    old = ServerId("", b"client-process-1")
-    body = encode_request(DiagnosisRequest(1))
-    data = DatagramEncryptor(KEYS, old.instance_id).encrypt(Kind.REQUEST, old, ANYBODY, None, body)
-    me.transport.open_batch([(data, CLIENT)], 0)
-    told = decode_answer(DatagramDecryptor(KEYS).decrypt(me.wire.sent[0][0]).body)
-    assert isinstance(told, DiagnosisAnswer) and len(told.figures) == 16
-    assert dict(told.figures[:2]) == {"levels": 6_003, "follower_losses": 1 + (1_001 << 10)}
+def request_in(protocol: str, request: Request, process: bytes, counter: int) -> list[Datagram]:
+    """A request as a client or replica of that protocol sends it."""
+    encryptor = DatagramEncryptor(KEYS, process)
+    encryptor.take_counters(counter)
+    sender = ServerId(protocol, process)
+    body = encode_request(request)
+    return [(encryptor.encrypt(Kind.REQUEST, sender, ANYBODY, None, body), CLIENT)]
+
+
+@pytest.mark.parametrize("level", [FLOOR - 1, FLOOR])
+@pytest.mark.parametrize("protocol", ["", "p1", "p2", "p3", "p4", "p5", "p6"])
+def test_requests_before_protocol_5_are_dropped(me: Place, protocol: str, level: int) -> None:
+    """Except `Status` at the floor, which an old replica needs before it reports its level."""
+    me.transport.old_senders.feature_level = level
+    process = b"client-process-1"
+    is_old = protocol < "p5"
+
+    passed_on = []
+    for counter, request in enumerate([Hello(1), DiagnosisRequest(2), Status(3)]):
+        arrivals = me.transport.open_batch(request_in(protocol, request, process, counter), 0)
+        passed_on += [one.request for one in arrivals.requests]
+
+    assert (Hello(1) in passed_on, bool(me.wire.sent)) == (not is_old, not is_old)
+    assert (Status(3) in passed_on) == (not is_old or level == FLOOR)
+    assert me.transport.old_senders.take_dropped() == [(process, CLIENT, "")] * is_old
+    assert not me.transport.old_senders.take_dropped()
+
+
+def test_an_old_replica_is_ignored_until_the_log_has_the_floor(me: Place, peer: Place) -> None:
+    """Another process of the same member is heard at once."""
+
+    def is_heard(sender: Place) -> bool:
+        data, _ = sender.send(ME)
+        return bool(me.transport.open_batch([(data, HOME)], 0).addressed_messages)
+
+    me.transport.open_batch(request_in("p4", Status(1), peer.process, 10), 0)
+    assert not is_heard(peer)
+    assert me.transport.old_senders.take_dropped() == [(peer.process, HOME, PEER.name)]
+    assert is_heard(Place(PEER, ME, process=b"upgraded-process"))
+
+    me.transport.old_senders.feature_level = FLOOR
+    assert is_heard(peer)
+
+
+def test_a_flood_of_old_clients_takes_little_memory(me: Place) -> None:
+    for number in range(PROCESSES_MAXIMUM + 1):
+        me.transport.open_batch(request_in("p4", Hello(1), b"%16d" % number, 0), number)
+
+    assert len(me.transport.old_senders.names) <= PROCESSES_MAXIMUM
+    assert len(me.transport.old_senders.take_dropped()) == REPORTS_MAXIMUM
 
 
 def test_a_new_address_of_a_peer_is_used_at_once(me: Place, peer: Place) -> None:

@@ -15,7 +15,6 @@ from raftudp.server.runtime.stopping.graceful_shutdown import (
 from raftudp.server.runtime.stopping.stop_intent import RETURNS, intent_by
 from raftudp.server.runtime.stopping.wait_reasons import what_it_waits_for
 from tests.in_memory_cluster import ELECTION_US, InMemoryCluster
-from tests.server.runtime import server_statuses
 
 TIMEOUT_US = 5_000_000
 LAST_COPY_TIMEOUT_US = 10 * TIMEOUT_US
@@ -334,17 +333,3 @@ def test_a_pod_waits_long_if_the_cluster_needs_it_because_members_have_no_pods(
     assert end_us_of(pod_with_volume(4), five) == TIMEOUT_US
     assert end_us_of(pod_with_volume(3), following) == TIMEOUT_US
     assert end_us_of(settings.shutdown_for(RETURNS, 0, has_disk=True), five) == TIMEOUT_US
-
-
-@pytest.mark.parametrize("keeps_data", [False, True])
-def test_beside_members_that_are_too_old_a_replica_ends_at_once(keeps_data: bool) -> None:
-    """Unless it has data that is only in its memory."""
-    me = server_statuses.LEADER.identity
-    status = server_statuses.LEADER._replace(
-        role=Role.FOLLOWER,
-        membership=Membership((Member(me.name, "host:1", me.instance_id),)),
-        too_old_members=("ss-1",),
-    )
-    shutdown = GracefulShutdown(0, 5, leaves=False, peers=["ss-1"], keeps_data=keeps_data)
-
-    assert shutdown.may_end(status, 0) == keeps_data

@@ -24,7 +24,7 @@ EVENTS: Final[Mapping[Action, str]] = {
     Action.MOVED: "{other} has a new address: {detail}.",
     Action.READDRESS: "The membership gets the new address of {other}.",
     Action.OUTDATED: "{other} runs a version that can't read the data of this cluster."
-    " It gets no data until you update it.",
+    " It gets no data until you install the leader's version there.",
     Action.EVICT: "{other} lost data that it had acknowledged: its disk holds an old copy."
     " It must start empty.",
     Action.OVER: "This instance of {server} ended: {detail}. It starts empty.",
@@ -82,7 +82,6 @@ STATES: Final[Mapping[ReplicaState, str]] = {
     " Reads and writes are refused.",
     "total-loss": "Total loss: all servers are empty, and the data of the cluster is lost.",
     replica_states.OUTDATED: "{server} is too old for the data of its cluster.",
-    replica_states.PEERS_TOO_OLD: "{server} can't run beside the version of other members.",
 }
 
 REFUSED: Final[Mapping[str, str]] = {

@@ -20,7 +20,7 @@ from raftudp.diagnosis.election_timeouts import advised_timeouts
 from raftudp.formats.wire.replica_states import NO_QUORUM, Durability, ReplicaState
 from raftudp.limits import CLIENT_ID_BYTES_SHOWN, DATAGRAM_BYTES_MINIMUM, IDENTIFIER_BYTES
 from raftudp.server.replica.guards.data_limit import DataLimit
-from raftudp.server.replica.received import FormatFault, Origin, RequestReport
+from raftudp.server.replica.received import FormatFault, RequestReport
 from raftudp.server.runtime.log.data_warnings import DataWarnings, Fullness
 from raftudp.server.runtime.log.log_messages import (
     message_of,
@@ -33,6 +33,7 @@ from raftudp.server.runtime.log.member_news import MemberNews
 from raftudp.server.runtime.log.plain_structlog import structlog
 from raftudp.server.runtime.log.recent_trouble import RecentTrouble
 from raftudp.server.runtime.log.silent_members import SILENT_US, SilentMembers
+from raftudp.server.runtime.transport.old_senders import OldSender
 from raftudp.system.disk.writer import RECENT_WRITE_US
 from raftudp.system.network.paths import PathChange
 from raftudp.system.network.udp import GsoRefusal
@@ -106,9 +107,7 @@ DATA_EVENTS: Final = {
 }
 """For each fullness: the log level, the event, what it means, and what to do."""
 COMMIT_INTERVAL_US: Final = 1_000_000
-ERROR_STATES: Final[frozenset[ReplicaState]] = frozenset(
-    {"quorum-lost", "total-loss", "peers-too-old", "outdated"}
-)
+ERROR_STATES: Final[frozenset[ReplicaState]] = frozenset({"quorum-lost", "total-loss", "outdated"})
 ROUTINE_REFUSALS: Final = frozenset({"not_leader", "transferring", "other_process", "not_ready"})
 """The refusals of client requests that are logged only at the level `debug`. They are normal during
 planned stops and handovers, and the client asks again. If a fault causes them, that fault has its
@@ -487,19 +486,33 @@ class Telemetry:
             request_id=request_id(report),
         )
 
-    def handle_old_client(self, origin: Origin) -> None:
-        """Log that the requests of a client are dropped because its version is too old."""
-        host = origin.address[0].removeprefix("::ffff:")
-        self.log_event(
-            logging.ERROR,
-            "client_too_old",
-            message=f"Requests from {host} are dropped, because their sender runs a version of"
-            " raftudp before 0.11.0.",
-            address=host,
-            port=origin.address[1],
-            client=origin.process[:IDENTIFIER_BYTES].hex(),
-            what_to_do="install raftudp 0.11.0 or later for that program",
-        )
+    def handle_old_sender(self, sender: OldSender) -> None:
+        """Log that datagrams of a client or replica are dropped because its version is too old."""
+        host = sender.address[0].removeprefix("::ffff:")
+        port = sender.address[1]
+
+        if sender.name:
+            self.log_event(
+                logging.ERROR,
+                "replica_too_old",
+                message=f"{sender.name} runs a version before 0.11.0, which can't work with"
+                f" {self.subject}.",
+                other=sender.name,
+                address=host,
+                what_to_do="install 0.11.13 first on each replica that runs such a version, and"
+                " don't stop another replica while this one is not ready; see"
+                " raftudp/docs/guides/operate/upgrade.md#from-an-older-release",
+            )
+        else:
+            self.log_event(
+                logging.ERROR,
+                "client_too_old",
+                message=f"Requests from {host}, port {port}, are dropped, because their sender runs"
+                " a version before 0.11.0.",
+                client=sender.process[:IDENTIFIER_BYTES].hex(),
+                address=host,
+                what_to_do="install raftudp 0.11.0 or later for that program",
+            )
 
     def handle_duplicate_process(self, identity: ServerId) -> None:
         """Log an error because two processes send messages with the same instance ID."""

@@ -32,7 +32,6 @@ include the command that shows how to end the wait safely, and the one that ends
 REASONS_OF_STATES: Final[dict[ReplicaState, str]] = {
     "quorum-lost": "QuorumLost",
     "total-loss": "TotalLoss",
-    "peers-too-old": "PeersTooOld",
     "outdated": "Outdated",
 }
 """The `reason` of the Kubernetes Event for each replica state that only an administrator can

@@ -47,7 +47,6 @@ from raftudp.server.runtime.status.pod_events import (
 from raftudp.server.runtime.stopping.graceful_shutdown import GracefulShutdown
 from raftudp.server.runtime.stopping.wait_reasons import what_it_waits_for
 from raftudp.server.runtime.transport.datagram_transport import DatagramTransport
-from raftudp.server.runtime.transport.peer_versions import too_old_finding
 from raftudp.system.network.udp import UdpSocket
 
 QUIET_WAIT_US: Final = 5_000_000
@@ -116,7 +115,7 @@ class StatusPublisher:
         self._report_event = report_event
         self._refused_logged: Counter[str] = Counter()
         self._refusals_logged_us = now_us - REFUSALS_INTERVAL_US
-        self._old_clients_logged_us = now_us - REFUSALS_INTERVAL_US
+        self._old_senders_logged_us = now_us - REFUSALS_INTERVAL_US
 
         self._longest_delay = RecentMaximum(now_us)
         self._longest_iteration = RecentMaximum(now_us)
@@ -187,7 +186,7 @@ class StatusPublisher:
         )
 
         self._log_refusals(refused, now_us)
-        self._log_old_clients(now_us)
+        self._log_old_senders(now_us)
         for identity in self._transport.duplicate_processes.take_found():
             self._telemetry.handle_duplicate_process(identity)
 
@@ -204,10 +203,7 @@ class StatusPublisher:
         """Log the state if it has changed. If only an administrator can help, create a Kubernetes
         Event. Returns the advice for the state.
         """
-        if state == replica_states.PEERS_TOO_OLD:
-            found = too_old_finding(status.too_old_members)
-        else:
-            found = self._advise(state, status)
+        found = self._advise(state, status)
         stopped = self._stopped_machine()
         if stopped is not None and state == replica_states.CATCHING_UP:
             found = stopped.finding(["this replica"], self._site)
@@ -438,14 +434,14 @@ class StatusPublisher:
             self._refusals_logged_us = now_us
             self._telemetry.handle_refusals(news, now_us)
 
-    def _log_old_clients(self, now_us: int) -> None:
-        """Log the clients that are too old, at most once per `REFUSALS_INTERVAL_US`."""
-        if now_us - self._old_clients_logged_us < REFUSALS_INTERVAL_US:
+    def _log_old_senders(self, now_us: int) -> None:
+        """Log the clients and replicas that are too old, at most once per `REFUSALS_INTERVAL_US`."""
+        if now_us - self._old_senders_logged_us < REFUSALS_INTERVAL_US:
             return
 
-        for origin in self._transport.take_old_clients():
-            self._old_clients_logged_us = now_us
-            self._telemetry.handle_old_client(origin)
+        for sender in self._transport.old_senders.take_dropped():
+            self._old_senders_logged_us = now_us
+            self._telemetry.handle_old_sender(sender)
 
 
 def _by_name(counts: Counter[type]) -> dict[str, int]:

@@ -150,10 +150,6 @@ class GracefulShutdown:
 
     def is_safe_to_end(self, status: ServerStatus) -> bool:
         """Whether the other replicas can continue without this one."""
-        loses_no_data = self._keeps_data or status.cluster is None
-        if status.too_old_members and status.leader is None and loses_no_data:
-            return True  # the others run without it already, and can't permit the stop
-
         membership = status.membership
         if status.cluster is None or not membership.is_filled_by(status.identity):
             return not self._may_be_listed(status)

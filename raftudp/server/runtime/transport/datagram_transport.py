@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from raftudp.core.congestion.path import NEVER
 from raftudp.core.congestion.runs import count_by_class, datagram_count, split_segments
-from raftudp.core.consensus.messages import AddressedMessage, DiscoveryMessage, EpochNotice, Message
+from raftudp.core.consensus.messages import AddressedMessage, DiscoveryMessage, Message
 from raftudp.core.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
 from raftudp.diagnosis.path_figures import DATAGRAM_BYTES
 from raftudp.errors import EncodeError
@@ -51,7 +51,7 @@ from raftudp.server.replica.failed_answers import fault_of, substitute_for
 from raftudp.server.replica.received import AnswerTo, FormatFault, Origin, ReceivedRequest
 from raftudp.server.runtime.transport.application_datagrams import ApplicationDatagrams
 from raftudp.server.runtime.transport.duplicate_process import DuplicateProcessWatch
-from raftudp.server.runtime.transport.peer_versions import PeerVersions
+from raftudp.server.runtime.transport.old_senders import OLD_PROTOCOLS, OldSenders
 from raftudp.system.network.addresses import NAMES_MET_MAXIMUM, AddressBook
 from raftudp.system.network.paths import WORTHWHILE_BYTES, PathChange, Paths
 from raftudp.system.network.udp import Datagram, Datagrams, SocketAddress, UdpSocket
@@ -64,12 +64,6 @@ NOTE_INTERVAL_US: Final = 10_000
 """The interval at which contact with a peer is recorded: only the peer's first message in each
 interval updates the record. Discovery messages, and messages from a new process or address, always
 update it.
-"""
-OLD_CLIENTS_MAXIMUM: Final = 16
-"""The most hosts with clients that are too old that are remembered for the log at one time."""
-_OLD_CLIENT_NAMES: Final = frozenset({"", "p1", "p2", "p3", "p4"})
-"""The sender's names in the requests of releases before 0.11.0. Such a request is dropped, because
-its sender could misread the answer.
 """
 _RECEIVER_NAME: Final = attrgetter("receiver.name")
 _ABOUT_TRANSPORT: Final = frozenset({AddressRequest, DiagnosisRequest, Part, PartsArrived})
@@ -101,7 +95,7 @@ class DatagramTransport:
         self._client_paths = Paths(
             socket, datagram_bytes_maximum, self._probe_for_client, self._probe_at
         )
-        self.versions: Final = PeerVersions(self._send_request)
+        self.old_senders: Final = OldSenders()
         self._noted: dict[str, object] = {}
         """The latest recorded contact with each peer, by name: its identity, process ID, address
         and cluster, and the time in units of `NOTE_INTERVAL_US`."""
@@ -147,8 +141,6 @@ class DatagramTransport:
         """The number of messages from other servers that do not know yet that this replica
         restarted empty. They are also counted in `refused["misaddressed"]`.
         """
-        self._old_clients: dict[str, Origin] = {}
-        """The latest sender of a request that was too old, by host."""
         self._fault: FormatFault | None = None
         self.without_address = 0
         """The number of messages not sent because the address of the receiver is unknown."""
@@ -187,7 +179,7 @@ class DatagramTransport:
                 requests.append((opened, address))
             elif opened.receiver.instance_id == self._process:
                 # The remaining kind is an answer, to a request that this process has sent.
-                messages += self._take_answer(opened, now_us)
+                self._take_answer(opened, now_us)
             else:
                 _, count = datagram_count(opened.message)
                 self.refused["misaddressed"] += count
@@ -200,7 +192,7 @@ class DatagramTransport:
         self, opened: DecryptedDatagram, address: SocketAddress, now_us: int
     ) -> AddressedMessage | None:
         """Check a message from another server, and return it for the core. Returns None if it is
-        misaddressed or malformed, or if its sender's version is not accepted yet.
+        misaddressed or malformed, or if its sender is ignored as too old.
         """
         _, sender, receiver, cluster, process, _, _, _, message = opened
         message_class, count = datagram_count(message)
@@ -213,15 +205,9 @@ class DatagramTransport:
             return None
         if message is None:
             self.refused["malformed"] += 1
-            if process not in self.versions.accepted and cluster == self.cluster:
-                self.versions.hold(process, sender.name, [], address, now_us)  # it may be too old
             return None
 
         self.received[message_class] += count
-        addressed = AddressedMessage(sender, receiver, cluster, message)
-        is_accepted = process in self.versions.accepted or self._is_of_earlier_epoch(opened)
-        if not is_accepted and not self._hold(opened, addressed, address, now_us):
-            self.refused["misaddressed"] += count
 
         source = (sender, process, address, cluster, now_us // NOTE_INTERVAL_US)
         if source != self._noted.get(sender.name) or type(message) is DiscoveryMessage:
@@ -229,7 +215,11 @@ class DatagramTransport:
                 self._noted.clear()
             self._noted[sender.name] = source
             self._note_heard(opened, address, now_us)
-        return addressed if is_accepted else None
+
+        old_senders = self.old_senders
+        if process in old_senders.names and not old_senders.admits_message(opened, address):
+            return None
+        return AddressedMessage(sender, receiver, cluster, message)
 
     def _note_heard(self, opened: DecryptedDatagram, address: SocketAddress, now_us: int) -> None:
         sender = opened.sender
@@ -250,11 +240,11 @@ class DatagramTransport:
         for_replica = []
         for opened, address in requests:
             _, sender, receiver, cluster, process, _, _, _, message = opened
+            is_old = sender.name in OLD_PROTOCOLS
             if (receiver != ANY_SERVER or cluster != self.cluster) and not self._is_for_me(opened):
                 self.refused["misaddressed"] += datagram_count(message)[1]
-            elif sender.name in _OLD_CLIENT_NAMES:
-                if len(self._old_clients) < OLD_CLIENTS_MAXIMUM:
-                    self._old_clients[address[0]] = Origin(address, process)
+            elif is_old and not self.old_senders.admits_request(opened, address):
+                continue
             elif message is None:
                 self.refused["malformed"] += 1
             else:
@@ -266,14 +256,6 @@ class DatagramTransport:
 
         count_by_class(valid, self.received)
         return for_replica
-
-    def take_old_clients(self) -> list[Origin]:
-        """Return the clients whose requests were dropped since the last call because they are too
-        old, one for each host.
-        """
-        clients = list(self._old_clients.values())
-        self._old_clients.clear()
-        return clients
 
     def _handle_here(self, origin: Origin, request: Request, now_us: int) -> bool:
         """Answer a request that is for the transport. Returns False if the request is for the
@@ -299,30 +281,6 @@ class DatagramTransport:
             if (substitute := substitute_for(answer, error)) is not None:
                 self.send_answers([AnswerTo(origin, substitute)])
         return True
-
-    def _hold(
-        self,
-        opened: DecryptedDatagram,
-        addressed: AddressedMessage,
-        address: SocketAddress,
-        now_us: int,
-    ) -> bool:
-        """Hold a message back until its sender's version is known, and ask for that version.
-        Returns False if the message is refused whatever the version.
-
-        A sender in another recovery epoch is asked for its version even if this message is refused,
-        because the Raft core may need its later messages, such as an `EpochNotice`.
-        """
-        if not self._is_of_my_cluster(opened):
-            return False
-        if opened.cluster is None:
-            may_count = isinstance(addressed.message, DiscoveryMessage)
-        else:
-            is_notice = isinstance(addressed.message, EpochNotice)
-            may_count = is_notice or self.cluster in (None, opened.cluster)
-        waiting = [addressed] if may_count else []
-        self.versions.hold(opened.process, opened.sender.name, waiting, address, now_us)
-        return may_count
 
     def _diagnose(self, request: int, now_us: int) -> DiagnosisAnswer:
         """Build the answer to a diagnosis request: when each peer was last heard, the names that
@@ -356,11 +314,6 @@ class DatagramTransport:
             and instance_id in (self._identity.instance_id, ANY_INSTANCE)
             and self._is_of_my_cluster(opened)
         )
-
-    def _is_of_earlier_epoch(self, opened: DecryptedDatagram) -> bool:
-        named = opened.cluster
-        mine = self.cluster
-        return bool(named and mine and named.epoch < mine.epoch and self._is_of_my_cluster(opened))
 
     def _is_of_my_cluster(self, opened: DecryptedDatagram) -> bool:
         named = opened.cluster
@@ -478,30 +431,21 @@ class DatagramTransport:
         """Build the datagram that tests the maximum datagram size on the path to the replica
         `name`. Returns None if that replica's address is unknown.
         """
-        # The probe is a client's request, because every version of a replica acknowledges that.
         address = self._addresses.address_of(ServerId(name, ANY_INSTANCE))
-        return None if address is None else (self._encrypt_request(name, probe), address)
+        if address is None:
+            return None
 
-    # ---- this replica as a client of its peers
-
-    def _send_request(self, name: str, address: SocketAddress, request: Request) -> None:
-        self._socket.send_batch([(self._encrypt_request(name, request), address)])
-
-    def _encrypt_request(self, name: str, request: Request) -> bytes:
+        # The probe is a client's request, so the peer acknowledges it as it does for a client.
         me = ServerId(CLIENT_NAME, self._process)
         receiver = ServerId(name, ANY_INSTANCE)
-        return self._encryptor.encrypt(Kind.REQUEST, me, receiver, None, encode_request(request))
+        body = encode_request(probe)
+        return self._encryptor.encrypt(Kind.REQUEST, me, receiver, None, body), address
 
-    def _take_answer(self, opened: DecryptedDatagram, now_us: int) -> Sequence[AddressedMessage]:
-        """Handle a peer's answer to a probe or to the question for its version. Returns the peer's
-        messages that have waited for this answer.
-        """
+    def _take_answer(self, opened: DecryptedDatagram, now_us: int) -> None:
+        """Handle a peer's answer to a probe."""
         answer = opened.message
         if answer is None:
             self.refused["malformed"] += 1
         elif isinstance(answer, PartsArrived):
             self._peer_paths.acknowledge(opened.sender.name, answer, now_us)
             self.paths_deadline_us = 0  # the path's datagram size may have changed
-        else:
-            return self.versions.handle_answer(opened.process, answer, now_us)
-        return ()
