@@ -6,12 +6,10 @@ from collections.abc import Callable, Sequence
 from random import Random
 from typing import Final
 
-from raftudp.client.requests import Administer
 from raftudp.core.consensus.vocabulary import Cluster, EntryKind, Role
 from raftudp.core.store.restores.commands import LeaseRule, Source
-from raftudp.feature_level import COUNTERS, LASTING_TIMES
+from raftudp.feature_level import LASTING_TIMES
 from raftudp.formats.encoding.records import decode_command
-from raftudp.formats.wire.admin_messages import RaiseLevel
 from raftudp.server.replica.snapshots.compaction import Compaction
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.environment.simulated_clock import MILLION
@@ -19,7 +17,6 @@ from raftudp.simulation.long_times.bounds import ExpiryBounds
 from raftudp.simulation.long_times.timer_user import KEPT_PREFIX, TimerUser
 from raftudp.simulation.models.old_logs import level_needed
 from raftudp.simulation.restores.commands import BackupCommand
-from raftudp.simulation.schedules.renewal_schedules import ScriptedCaller
 from raftudp.simulation.schedules.world_schedules import ScriptedWorld
 from raftudp.simulation.servers.process import Process
 from raftudp.simulation.settings import DrawnFaults
@@ -69,8 +66,11 @@ class LongWorld(ScriptedWorld):
         self._bounds = ExpiryBounds(self.schedule, has_drift="clocks" in conditions)
         self._leadership: tuple[Cluster | None, int] | None = None
         self._isolated = ""
+        self._has_lasting_times = False
+        """Whether the leader's store had the level `LASTING_TIMES` at the latest sample."""
         if "updates" in conditions:
-            self.pods.outdated.add(self._random.choice(self.names))
+            # All of them, because a leader of this release raises the level.
+            self.pods.outdated.update(self.names)
 
     def _draw_faults(self, random: Random) -> DrawnFaults:
         conditions = self._conditions
@@ -89,7 +89,6 @@ class LongWorld(ScriptedWorld):
         self.pods.start_all()
         self.start_operator(creation(self.names))
         self._wait_for(self._is_healthy)
-        self._raise_level(COUNTERS if self.pods.outdated else LASTING_TIMES)
 
         began_us = self.schedule.now_us
         bounds = self._bounds
@@ -148,8 +147,12 @@ class LongWorld(ScriptedWorld):
         is_change = leadership != self._leadership
         self._leadership = leadership
         bounds.pass_time(SAMPLE_US, is_change=is_change)
-        if is_change and leader.state_machine.level < LASTING_TIMES:
+
+        had_lasting_times = self._has_lasting_times
+        self._has_lasting_times = leader.state_machine.level >= LASTING_TIMES
+        if not had_lasting_times and (is_change or self._has_lasting_times):
             bounds.allow_restart(*bounds.timers)
+
         if leader.replica.last_applied == self.checks.moment().committed:
             bounds.observe(leader.state_machine.store)
 
@@ -171,12 +174,6 @@ class LongWorld(ScriptedWorld):
             if is_so():
                 return
         raise Stuck(self._describe_unsettled())
-
-    def _raise_level(self, level: int) -> None:
-        caller = ScriptedCaller(self._new_environment(self.names))
-        self._callers[caller.name] = caller
-        caller.send(Administer(None, RaiseLevel(level)))
-        self._wait_for(lambda: self.leader.state_machine.level >= level)
 
     # ---- events
 
@@ -219,16 +216,15 @@ class LongWorld(ScriptedWorld):
                 process.crash()
 
     def _do_upgrade(self) -> None:
-        # Simulated old replicas run the present code, so they would ignore a newer command.
+        # The store ignores a command above the log's level, so only the log shows one.
         for _, kind, data in self.checks.committed:
             if kind is EntryKind.COMMAND and isinstance(data, bytes):
                 if level_needed(operation := decode_command(data).operation) >= LASTING_TIMES:
-                    raise Violation("feature level", f"old replicas can't read {operation}")
+                    raise Violation("feature level", f"the log's level is too low for {operation}")
+
         self.pods.outdated.clear()
         self._do_restart()
-        self._wait_for(self._is_healthy)
-        self._raise_level(LASTING_TIMES)
-        self._bounds.allow_restart(*self._bounds.timers)
+        self._wait_for(lambda: self._has_lasting_times)
 
     def _do_restore(self) -> None:
         bounds = self._bounds
