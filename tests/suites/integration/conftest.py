@@ -22,7 +22,7 @@ from tests.suites.integration.recipes import RECIPES, Program, Start
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster
 
 LONGEST = {
-    *("test_released_tests.py", "test_soak.py", "test_histories.py", "test_long_times.py"),
+    *("test_soak.py", "test_histories.py", "test_long_times.py"),
     *("test_patroni.py", "test_rolling_updates.py", "test_host_guides.py"),
     *("test_buttons.py", "test_keys.py", "test_manual_scripts.py"),
 }

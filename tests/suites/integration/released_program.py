@@ -1,4 +1,4 @@
-"""A user's program. It runs with any release, and uses what that release offers.
+"""A user's program. Any release can leave data with it, and a compatible one can use all calls.
 
 Run by `released_version.run_program`: FUNCTION SERVER... It prints the result as JSON.
 """
@@ -78,6 +78,12 @@ def items(client: Client) -> list[tuple[str, str, int]]:
     return [(one.key.hex(), one.value.hex(), one.revision) for one in client.list()]
 
 
+def instances(client: Client) -> dict[str, str]:
+    """The instance ID of each replica."""
+    answers = [one.answer for one in client.status(timeout=30)]
+    return {answer.name: answer.incarnation.hex() for answer in answers}
+
+
 def leave_data(client: Client) -> list[tuple[str, str, int]]:
     """Some of each kind. Returns all items."""
     for key, value in ((b"a", b"1"), (b"large", LARGE), (b"\x01\xff", b"\xff\0"), (b"gone", b"")):
@@ -89,7 +95,10 @@ def leave_data(client: Client) -> list[tuple[str, str, int]]:
         client.put("expiring", "1", ttl=HOUR_S)
     if VERSION >= (0, 5):
         client.delete_prefix("x/")
+    if (0, 5) <= VERSION < (0, 7):
         client.grant_leases({7: 1_000 * HOUR_S}, timeout=60)
+    if VERSION >= (0, 7):
+        client.grant_lease(HOUR_S, lease_id=7)
     if VERSION >= (0, 6):
         client.put("leased" * 500, "1", lease=7)
     if VERSION >= (0, 9):
@@ -238,7 +247,7 @@ def use_leases_and_revisions(client: Client) -> None:
         client.put("leased", "", lease=lease.id)
     with raises(raftudp.FutureRevision):
         client.list(revision=first + 10**6)
-    assert client.raise_feature_level() and not client.feature_level(timeout=30).outdated
+    assert client.feature_level(timeout=30).level
 
 
 def use_existing_keys(client: Client) -> None:
@@ -294,9 +303,8 @@ def use_expiring_counters(client: Client) -> None:
 def renew_long_leases(client: Client) -> None:
     """The leases 1 and 2 have an hour. Each way to renew gets its own."""
     assert client.renew_lease(1).ttl == HOUR_S
-    if VERSION >= (0, 7):
-        with client.keep_lease_alive(2) as lease:
-            assert lease.ttl == HOUR_S
+    with client.keep_lease_alive(2) as lease:
+        assert lease.ttl == HOUR_S
 
 
 def use_concurrent_jobs(client: Client) -> None:
@@ -333,9 +341,8 @@ def begin_restore(client: Client) -> None:
 
 
 def fill_the_store(client: Client) -> None:
-    error = raftudp.StoreFull if VERSION >= (0, 3) else raftudp.NotDone
     for size in (300_000, 15_000, 500):
-        with raises(error):
+        with raises(raftudp.StoreFull):
             for number in range(100):
                 key = f"fill/{size}/{number}"
                 client.put(key, LARGE[:size])
@@ -345,25 +352,24 @@ def fill_the_store(client: Client) -> None:
 
 def use_all(client: Client) -> str:
     """Needs the state machine `Sum`, and a low data limit. Returns the client's version."""
-    for since, use in (
-        ((0, 1), use_keys),
-        ((0, 2), use_watches),
-        ((0, 3), use_locks),
-        ((0, 3), use_expiry_and_machine),
-        ((0, 3), use_concurrent_calls),
-        ((0, 4), use_recipes),
-        ((0, 5), use_prefixes),
-        ((0, 6), use_leases_and_revisions),
-        ((0, 7), use_existing_keys),
-        ((0, 9), use_views),
-        ((0, 9), use_queues),
-        ((0, 10), use_expiring_counters),
-        ((0, 10), use_concurrent_jobs),
-        ((0, 11), use_explicit_deletion),
-        ((0, 1), fill_the_store),
+    for use in (
+        use_keys,
+        use_watches,
+        use_locks,
+        use_expiry_and_machine,
+        use_concurrent_calls,
+        use_recipes,
+        use_prefixes,
+        use_leases_and_revisions,
+        use_existing_keys,
+        use_views,
+        use_queues,
+        use_expiring_counters,
+        use_concurrent_jobs,
+        use_explicit_deletion,
+        fill_the_store,
     ):
-        if since <= VERSION:
-            use(client)
+        use(client)
     return raftudp.__version__
 
 

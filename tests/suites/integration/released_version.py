@@ -12,7 +12,8 @@ import re
 import shutil
 import subprocess
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -20,14 +21,29 @@ from typing import Any
 import pytest
 
 from raftudp import Client, native
+from raftudp.feature_level import COUNTERS, LASTING_TIMES
 from tests.suites.integration.cluster_status import wait_for_voters
 from tests.suites.integration.http_gateway.callers import Http
-from tests.suites.integration.replicas import ROOT, TIMEOUT_S, RealCluster, clean_environment
+from tests.suites.integration.replicas import (
+    ROOT,
+    TIMEOUT_S,
+    RealCluster,
+    clean_environment,
+    wait_until,
+)
 from tests.suites.integration.writers import Told, Writers
-from tests.suites.released.sources import COMMITS, COMPATIBLE, build_native_module, unpack_package
+from tests.suites.released.sources import (
+    COMMITS,
+    COMPATIBLE,
+    TOO_OLD,
+    build_native_module,
+    unpack_package,
+)
 
 NEW = "new"
 """Stands for this checkout in place of a release."""
+LEVELS = (COUNTERS, LASTING_TIMES)
+"""The feature levels that a cluster of a compatible release can have."""
 SOURCES = ROOT / ".pytest_cache" / "releases"
 
 
@@ -77,7 +93,33 @@ def cluster_of(
         directory, count, disks=disks if durability == "disk" else None, **options
     )
     cluster.sources = dict.fromkeys(cluster.names, released_source(release))
+    # For a state machine among the tests. The working directory, with the release, comes first.
+    cluster.environment = {"PYTHONPATH": os.fspath(ROOT)}
     return cluster
+
+
+@contextmanager
+def running_at(
+    level: int, release: str, durability: str, directory: Path, count: int = 3, **options: Any
+) -> Iterator[RealCluster]:
+    """A ready cluster of a compatible release, with one of `LEVELS`.
+
+    Only a cluster that comes from the release before has the lower one.
+    """
+    creator = TOO_OLD if level == LEVELS[0] else release
+
+    with cluster_of(creator, durability, directory, count, **options) as cluster:
+        if creator != release:
+            for name in cluster.names:
+                stop(cluster, name)
+                start(cluster, release, name)
+                cluster.wait_until_ready()
+
+        with cluster.client(timeout=TIMEOUT_S) as client:
+            wait_for_voters(client, *cluster.names)
+            wait_until(lambda: client.feature_level().level == level)
+
+        yield cluster
 
 
 def start(cluster: RealCluster, release: str, *names: str) -> None:

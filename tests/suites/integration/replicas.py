@@ -15,10 +15,12 @@ import tempfile
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager, suppress
 from dataclasses import asdict
 from datetime import datetime
 from functools import cache
+from http import HTTPStatus
+from http.client import HTTPConnection
 from itertools import cycle, islice
 from pathlib import Path
 from typing import Any
@@ -171,13 +173,16 @@ class RealCluster:
         if self._on_host is not None:
             self._run_init()
             return
+
+        if self.sources.get(self.names[0]) is not None:
+            self._run_init()
+            self.wait_until_ready()
+            return
+
         with self.client() as client:
-            if self.sources.get(self.names[0]) is not None:
-                self._run_init()
-            else:
-                servers = list(self.addresses.items())
-                settings = CommandSettings(CREATION_S)
-                create_cluster(servers, self.marker, AdminSteps(client), settings)
+            servers = list(self.addresses.items())
+            settings = CommandSettings(CREATION_S)
+            create_cluster(servers, self.marker, AdminSteps(client), settings)
             if self._relay is None:  # the creation needs only a majority
                 wait_until(
                     lambda: all(
@@ -185,6 +190,18 @@ class RealCluster:
                         for report in client.status()
                     )
                 )
+
+    def wait_until_ready(self) -> None:
+        """Wait for all replicas. It asks over HTTP, which works with every release."""
+
+        def is_ready(name: str) -> bool:
+            connection = HTTPConnection("127.0.0.1", self.http[name], timeout=TIMEOUT_S)
+            with closing(connection), suppress(ConnectionError):
+                connection.request("GET", "/readyz")
+                return connection.getresponse().status == HTTPStatus.OK
+            return False
+
+        wait_until(lambda: all(map(is_ready, self.names)))
 
     def _command(self, name: str, *words: str) -> list[str]:
         """`raftudp WORDS` on the host of this replica."""

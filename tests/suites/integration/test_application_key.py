@@ -12,6 +12,7 @@ import pytest
 from raftudp import Client, LocalCluster, NotDone
 from tests.suites.integration.released_version import released_source
 from tests.suites.integration.replicas import TIMEOUT_S, clean_environment
+from tests.suites.released.sources import PREVIOUS
 
 REFUSED = "application key does not allow"
 
@@ -122,7 +123,7 @@ for key_file in sys.argv[2:]:
         client.put("old", raftudp.__file__)
         print(client.get("old").value.decode())
 """
-    source = released_source("0.3.0")
+    source = released_source(PREVIOUS)
     servers = ",".join(cluster.addresses.values())
     ended = python("-c", program, servers, cluster.key_file, key_file, cwd=source)
     assert ended.stdout.split() == [str(source / "raftudp" / "__init__.py")] * 2, ended.stderr

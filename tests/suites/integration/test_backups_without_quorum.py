@@ -19,7 +19,6 @@ from raftudp.operations.administration.backup_file import OwnBackup, items, veri
 from tests.command_runner import CommandRunner
 from tests.suites.integration.backup_commands import backup, where
 from tests.suites.integration.commands import call
-from tests.suites.integration.released_version import cluster_of
 from tests.suites.integration.replicas import TIMEOUT_S
 
 pytestmark = pytest.mark.timeout(180)
@@ -136,11 +135,3 @@ def test_a_pending_restore(tmp_path: Path) -> None:
         for way in both_ways(cluster):
             assert backup(file, *way).exit_code == 0
             assert [item.key for item in items(file)] == [b"earlier"]
-
-
-def test_a_member_of_an_earlier_release(tmp_path: Path) -> None:
-    """The error names the way that works."""
-    with cluster_of("0.7.0", "disk", tmp_path, 1) as old:
-        options = ("--servers", old.servers, "--key-file", old.key_file)
-        error = backup(tmp_path / "rescued", "--from", "ss-0", *options).stderr
-    assert "ss-0 runs raftudp 0.7.0" in error and "--from-directory" in error

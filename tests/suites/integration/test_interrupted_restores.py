@@ -113,8 +113,8 @@ def test_the_first_restore_needs_only_a_majority(tmp_path: Path, file: Path) -> 
 
 
 def test_a_restore_is_cancelled_or_finished(tmp_path: Path, file: Path) -> None:
-    """In a cluster in use. The commands of 0.6.0 work during a restore, and after it."""
-    old = tmp_path / "by-0.6.0"
+    """In a cluster in use. The previous release's commands work during a restore, and after it."""
+    old = tmp_path / "by-previous"
     saved = ("--save-current", str(tmp_path / "saved"))
     with RealCluster(tmp_path, 1) as cluster, cluster.client(timeout=TIMEOUT_S) as client:
         yes = ("--yes", id_of(cluster))
@@ -123,7 +123,7 @@ def test_a_restore_is_cancelled_or_finished(tmp_path: Path, file: Path) -> None:
         assert ended.returncode == 1 and b"--cancel" in ended.stderr and b"earlier" in ended.stdout
         with pytest.raises(RestoreInProgress):
             client.put("key-1", "refused")
-        python_of("0.6.0", cluster, "-m", "raftudp", "backup", old)
+        python_of(PREVIOUS, cluster, "-m", "raftudp", "backup", old)
         assert json.loads(raftudp(cluster, "restore", "--cancel", "--json").stdout)["is_cancelled"]
         client.put("key-1", "later")
 
@@ -136,7 +136,7 @@ def test_a_restore_is_cancelled_or_finished(tmp_path: Path, file: Path) -> None:
             terminal.expect(pexpect.EOF)
         assert data_of(client) == DATA
 
-        python_of("0.6.0", cluster, "-m", "raftudp", "restore", old, *places(cluster), *yes)
+        python_of(PREVIOUS, cluster, "-m", "raftudp", "restore", old, *places(cluster), *yes)
         assert data_of(client) == {b"key-0": b"earlier"}
 
 

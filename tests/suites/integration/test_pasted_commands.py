@@ -19,7 +19,7 @@ from raftudp.diagnosis.cluster_rules.order import diagnose_cluster
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.places import Places
 from raftudp.diagnosis.scaled_down import with_missing_pods
-from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED
 from tests.suites.integration.backup_commands import on
 from tests.suites.integration.bank_example import BANK
 from tests.suites.integration.blocked_restores import LARGE, blocked
@@ -275,6 +275,7 @@ def test_a_member_without_a_pod_is_removed(tmp_path: Path) -> None:
 
 
 @pytest.mark.release
+@pytest.mark.skipif(LEVEL_SUPPORTED == FLOOR, reason="this version has no level above the floor")
 def test_the_level_is_raised_after_an_upgrade(tmp_path: Path) -> None:
     """The advice names no servers, so the command runs where the settings have them."""
     cluster = RealCluster(tmp_path, 1, disks={"ss-0": tmp_path / "data"})

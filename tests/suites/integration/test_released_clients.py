@@ -1,56 +1,40 @@
-"""Clients and servers of each release at new replicas, and new ones at compatible releases."""
+"""Clients and gateways of the previous release at new replicas, and new ones at its replicas."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
+from raftudp import __version__
 from tests.suites.integration.etcd.clients import Grpc
 from tests.suites.integration.released_servers import servers_of
 from tests.suites.integration.released_version import (
+    LEVELS,
     NEW,
     check_all_understood,
     cluster_of,
     in_tiers,
     run_program,
+    running_at,
 )
 from tests.suites.integration.replicas import (
-    ROOT,
     STABLE_LEADER,
     TIMEOUT_S,
     RealCluster,
     wait_until,
 )
-from tests.suites.released.sources import COMPATIBLE, PREVIOUS, RELEASES
+from tests.suites.released.sources import COMPATIBLE, PREVIOUS
 
 pytestmark = pytest.mark.timeout(300)
 
 
-@contextmanager
-def small_store(release: str, directory: Path, count: int) -> Iterator[RealCluster]:
-    options = ["--data-bytes-maximum", "3MB", *(STABLE_LEADER if count > 1 else ())]
-    options += ["--machine", "tests.suites.integration.released_program:Sum"]
-    cluster = cluster_of(release, "memory", directory, count, options=options)
-    cluster.environment = {"PYTHONPATH": str(ROOT)}
-    with cluster:
-        yield cluster
-        check_all_understood(cluster)
-
-
-@pytest.fixture(scope="module")
-def new_replicas(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealCluster]:
-    with small_store(NEW, tmp_path_factory.mktemp("new"), 3) as cluster:
-        yield cluster
-
-
-@pytest.fixture
-def cluster(new_replicas: RealCluster) -> RealCluster:
-    with new_replicas.client(timeout=TIMEOUT_S) as client:
-        client.delete_prefix("")
-    return new_replicas
+SMALL_STORE = (
+    "--data-bytes-maximum",
+    "3MB",
+    "--machine",
+    "tests.suites.integration.released_program:Sum",
+)
 
 
 def use_servers(release: str, cluster: RealCluster) -> None:
@@ -73,8 +57,7 @@ def use_servers(release: str, cluster: RealCluster) -> None:
                 assert renewals.ask(ID=lease).TTL == 600
             assert etcd("LeaseTimeToLive", ID=lease, keys=True).keys == [b"s/b"]
             assert [one.ID for one in etcd("LeaseLeases").leases] == [lease]
-            if release != "0.5.0":
-                etcd("Unlock", key=etcd("Lock", name=b"lock", lease=lease).key)
+            etcd("Unlock", key=etcd("Lock", name=b"lock", lease=lease).key)
             last = etcd("LeaseRevoke", ID=lease).header.revision
             assert [one.kv.value for one in watch.events(3)] == [b"1", large, b""]
         etcd("Compact", revision=last)
@@ -85,21 +68,25 @@ def use_servers(release: str, cluster: RealCluster) -> None:
         assert http("GET /v1/status")["servers"] and etcd("Status").leader
 
 
-@pytest.mark.parametrize("release", in_tiers(RELEASES, RELEASES[0], *COMPATIBLE))
-def test_programs_keep_working(release: str, cluster: RealCluster) -> None:
-    """With all that the client of their release offers."""
-    assert run_program(release, cluster, "use_all") == release
+@pytest.mark.parametrize("release", in_tiers([COMPATIBLE[0], PREVIOUS], PREVIOUS))
+def test_clients_and_gateways_can_be_upgraded_last(release: str, tmp_path: Path) -> None:
+    """They use all that their release offers."""
+    with cluster_of(NEW, "memory", tmp_path, options=[*SMALL_STORE, *STABLE_LEADER]) as cluster:
+        use_servers(release, cluster)
+        assert run_program(release, cluster, "use_all") == release
+        check_all_understood(cluster)
 
 
-@pytest.mark.parametrize("release", in_tiers(RELEASES[RELEASES.index("0.5.0") :], PREVIOUS))
-def test_servers_keep_working(release: str, cluster: RealCluster) -> None:
-    """They are clients too, and may be upgraded last."""
-    use_servers(release, cluster)
-
-
-@pytest.mark.parametrize("release", in_tiers(COMPATIBLE, PREVIOUS))
-def test_clients_and_servers_can_be_upgraded_first(release: str, tmp_path: Path) -> None:
-    """The release understands all that they send."""
-    with small_store(release, tmp_path, 1) as cluster:
+@pytest.mark.parametrize("level", LEVELS)
+@pytest.mark.parametrize("release", in_tiers([COMPATIBLE[0], PREVIOUS], PREVIOUS))
+def test_clients_and_gateways_can_be_upgraded_first(
+    release: str, level: int, tmp_path: Path
+) -> None:
+    """The release understands all that they send, and its level stays."""
+    with running_at(level, release, "disk", tmp_path, 1, options=SMALL_STORE) as cluster:
         use_servers(NEW, cluster)
-        run_program(NEW, cluster, "use_all")
+        assert run_program(NEW, cluster, "use_all") == __version__
+        check_all_understood(cluster)
+
+        with cluster.client(timeout=TIMEOUT_S) as client:
+            assert client.feature_level().level == level

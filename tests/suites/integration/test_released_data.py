@@ -10,7 +10,7 @@ import pytest
 from raftudp import Client, RestoreInProgress
 from raftudp.client.restore_requests import RestoreRequests
 from raftudp.core.store.restores.commands import SwitchRestore
-from raftudp.feature_level import FLOOR, LASTING_TIMES
+from raftudp.feature_level import FLOOR
 from raftudp.operations.administration.member_backup import MachineChoice, back_up_directory
 from tests.suites.integration.cluster_status import wait_for_tick, wait_for_voters
 from tests.suites.integration.commands import call
@@ -30,7 +30,7 @@ from tests.suites.integration.released_version import (
     start,
 )
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
-from tests.suites.released.sources import COMPATIBLE, RELEASES
+from tests.suites.released.sources import COMPATIBLE, PREVIOUS, RELEASES, TOO_OLD
 
 pytestmark = pytest.mark.timeout(300)
 RAFTUDP = ("-m", "raftudp")
@@ -59,11 +59,11 @@ def loaded(cluster: RealCluster, subcommand: str, *words: object) -> list[tuple[
         return [item[:2] for item in items(client)]
 
 
-@pytest.mark.parametrize("release", in_tiers(RELEASES, RELEASES[0], *COMPATIBLE))
+@pytest.mark.parametrize("release", in_tiers(RELEASES, RELEASES[0], TOO_OLD, PREVIOUS))
 def test_a_stopped_cluster_starts(release: str, other: RealCluster, tmp_path: Path) -> None:
     """A majority is enough, and the last replica follows. All keep their data and identity."""
     since = RELEASES[: RELEASES.index(release) + 1]
-    level = LASTING_TIMES if "0.11.0" in since else FLOOR
+    has_lasting_times = "0.11.0" in since
     backup = tmp_path / "backup"
     export = tmp_path / "export.jsonl"
     with cluster_of(release, "disk", tmp_path) as cluster:
@@ -71,12 +71,12 @@ def test_a_stopped_cluster_starts(release: str, other: RealCluster, tmp_path: Pa
         python_of(release, cluster, *RAFTUDP, "backup", backup)
         if "0.4.0" in since:
             export.write_text(python_of(release, cluster, *RAFTUDP, "export"))
+        before = run_program(release, cluster, "instances")
         with cluster.client(timeout=TIMEOUT_S) as client:
-            before = wait_for_voters(client, *cluster.names)
-            if level >= LASTING_TIMES:
+            if has_lasting_times:
                 wait_for_tick(client)
                 client.renew_lease(7)  # after a tick, this is an entry of the log
-            leader = cluster.leader(client)
+            leader = cluster.last_elected()
             cluster.end()
             back_up_directory(tmp_path / f"data-{leader}", tmp_path / "rescued", MachineChoice())
             start(cluster, NEW, "ss-0", "ss-1")
@@ -84,14 +84,14 @@ def test_a_stopped_cluster_starts(release: str, other: RealCluster, tmp_path: Pa
             assert client.put("new", "").revision > max(item[2] for item in written)
             assert "0.3.0" not in since or (client.lifetime("expiring") or 0) > HOUR_S / 2
             if "0.10.0" in since:
-                use_failure_and_expiring_counter(client, has_lease=level < LASTING_TIMES)
+                use_failure_and_expiring_counter(client, has_lease=not has_lasting_times)
             assert client.leases() == ([7] if "0.5.0" in since else [])
             start(cluster, NEW, "ss-2")
             for name, now in wait_for_voters(client, *cluster.names).items():
-                assert now.instance_id == before[name].instance_id
-                assert now.cluster == before[name].cluster == cluster.marker.read().cluster
+                assert now.instance_id.hex() == before[name]
+                assert now.cluster == cluster.marker.read().cluster
             assert client.compare().equal
-            wait_until(lambda: client.feature_level().level == level)
+            wait_until(lambda: client.feature_level().level == FLOOR)
             if "0.9.0" in since:
                 use_typed_data(client)
     pairs = [item[:2] for item in written]
@@ -103,10 +103,10 @@ def test_a_stopped_cluster_starts(release: str, other: RealCluster, tmp_path: Pa
 
 
 @pytest.mark.release
-@pytest.mark.parametrize("release", RELEASES[RELEASES.index("0.6.0") :])
-def test_old_clients_work_with_long_times(release: str, other: RealCluster, tmp_path: Path) -> None:
-    """After a tick, the leader does not confirm a renewal at once, and its store has records that
-    no old client could read in a backup.
+@pytest.mark.parametrize("release", [COMPATIBLE[0], PREVIOUS])
+def test_released_clients_keep_long_times(release: str, other: RealCluster, tmp_path: Path) -> None:
+    """After a tick, the leader does not confirm a renewal at once. The release's commands
+    back up and restore the times.
     """
     with other.client(timeout=TIMEOUT_S) as client:
         empty(client)
@@ -122,9 +122,7 @@ def test_old_clients_work_with_long_times(release: str, other: RealCluster, tmp_
         options = ("--marker", other.marker_file, "--yes", client.cluster_id.hex())
         python_of(release, other, *RAFTUDP, "restore", file, *options)
         assert client.increment("counter") == 2 and client.lifetime("key") > HOUR_S / 2
-        # 0.6.0 restores a counter as a key of `put`, which has a margin of 20%.
-        most_s = 1.2 * HOUR_S if release == "0.6.0" else HOUR_S + 1
-        assert HOUR_S / 2 < client.lifetime("counter") <= most_s
+        assert HOUR_S / 2 < client.lifetime("counter") <= HOUR_S + 1
 
 
 def test_a_snapshot_with_a_pending_restore_opens(tmp_path: Path) -> None:

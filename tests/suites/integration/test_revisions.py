@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,28 +11,23 @@ from raftudp import ChangesLost, Client
 from tests.suites.integration.backup_commands import on
 from tests.suites.integration.cluster_status import wait_for_voters
 from tests.suites.integration.commands import raftudp
-from tests.suites.integration.released_version import NEW, cluster_of, released_source, roll
+from tests.suites.integration.released_version import NEW, cluster_of, python_of, start
 from tests.suites.integration.replicas import (
     TIMEOUT_S,
     RealCluster,
-    clean_environment,
     cluster_id,
     wait_until,
 )
 
 pytestmark = pytest.mark.timeout(300)
 HIGH = 10**13
-OLD_PROGRAM = """
-import sys
+OLD_PROGRAM = f"""
+import os
 from raftudp import Client
-with Client(sys.argv[1].split(","), key_file=sys.argv[2], timeout=60) as client:
-    client.advance_revision(int(sys.argv[3]), timeout=60)  # as its restore does
-    held = client.put("a", "1").revision
-    with client.present("p", "", ttl=600), client.lock("l", ttl=600), client.watch("a") as watch:
-        print(held, next(watch).revision, flush=True)
-        input()
-        written = client.transact(expect={"a": held}, put={"a": "2"})
-        print(written.done, written.revision, next(watch).revision, client.get("a").revision)
+servers = [one.partition("=")[2] for one in os.environ["RAFTUDP_SERVERS"].split(",")]
+with Client(servers, key_file=os.environ["RAFTUDP_KEY_FILE"], timeout=60) as client:
+    client.advance_revision({HIGH}, timeout=60)  # as its restore does
+    print(client.put("a", "1").revision)
 """
 
 
@@ -78,32 +71,18 @@ def test_a_put_after_a_recovery_gets_no_revision_of_a_lost_write(
         assert not fresh.transact(expect={"a": lost[-1]}, put={"a": "overwritten"})
 
 
-def test_an_old_program_continues_when_its_revisions_jump(tmp_path: Path) -> None:
-    """It holds log indexes in an expectation, a watch, a lock and a key that it keeps present."""
-    with (
-        cluster_of("0.5.0", "disk", tmp_path, 1) as cluster,
-        cluster.client(timeout=TIMEOUT_S) as client,
-        subprocess.Popen(
-            [sys.executable, "-c", OLD_PROGRAM, cluster.servers, str(cluster.key_file), str(HIGH)],
-            cwd=released_source("0.5.0"),
-            env=clean_environment(),
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            text=True,
-        ) as program,
-    ):
-        try:
-            assert program.stdout is not None
-            held, watched = map(int, program.stdout.readline().split())
-            assert held == watched < 1_000
-            roll(cluster, client, NEW)
-            done, *revisions = program.communicate("\n", TIMEOUT_S)[0].split()
-        finally:
-            program.kill()
-        item = client.get("a")
-        assert item is not None and item.revision > item.create_revision > HIGH
-        assert (done, revisions) == ("True", [str(item.revision)] * 3)
-        assert client.list() == [item]
+def test_the_revisions_of_version_0_5_jump_to_its_offset(tmp_path: Path) -> None:
+    """That version has shown log indexes to its clients."""
+    with cluster_of("0.5.0", "disk", tmp_path, 1) as cluster:
+        index = int(python_of("0.5.0", cluster, "-c", OLD_PROGRAM))
+        cluster.end()
+        start(cluster, NEW, "ss-0")
+
+        with cluster.client(timeout=TIMEOUT_S) as client:
+            written = client.put("a", "2")
+            item = client.get("a")
+
+    assert written.revision == item.revision > item.create_revision > HIGH > index
 
 
 def test_a_restore_ends_a_watch_and_a_mirror_follows_it(tmp_path: Path) -> None:

@@ -12,7 +12,7 @@ from raftudp.operations.local import replica_processes
 from tests.suites.integration.failing_disk import FailingCalls, why_no_library
 from tests.suites.integration.released_version import NEW, cluster_of, roll
 from tests.suites.integration.replicas import until_timeout, wait_until
-from tests.suites.released.sources import LATEST, PREVIOUS
+from tests.suites.released.sources import PREVIOUS
 
 pytestmark = [
     pytest.mark.timeout(240),
@@ -84,11 +84,11 @@ def test_a_leader_with_a_hung_disk_hands_over_and_a_stop_waits(
 
 
 @pytest.mark.release
-@pytest.mark.parametrize("followers", [NEW, LATEST, PREVIOUS])
+@pytest.mark.parametrize("followers", [NEW, PREVIOUS])
 def test_a_leader_with_a_hung_disk_serves_until_a_second_disk_is_back(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, followers: str
 ) -> None:
-    """Followers of earlier releases accept the entry that tests their disks."""
+    """Followers of the previous release accept the entry that tests their disks."""
     disk = FailingCalls(tmp_path)
     for name, value in disk.environment.items():
         monkeypatch.setenv(name, value)

@@ -21,7 +21,7 @@ from tests.suites.kubernetes.gateway import forwarded
 from tests.suites.kubernetes.load import Load
 from tests.suites.kubernetes.release import WAIT, Release, needs_helm
 from tests.suites.manual import CodeBlock, block
-from tests.suites.released.sources import LATEST, PREVIOUS
+from tests.suites.released.sources import PREVIOUS
 
 pytestmark = [pytest.mark.timeout(1200), needs_helm]
 UPGRADE = block("guides/operate/upgrade.md", "helm upgrade")
@@ -67,15 +67,12 @@ def change_version(release: Release, commands: CodeBlock, version: str) -> None:
 
 
 @pytest.mark.release
-@pytest.mark.parametrize("version", [LATEST, PREVIOUS])
-def test_an_upgrade_and_a_rollback_change_the_version(
-    images: None, tmp_path: Path, version: str
-) -> None:
+def test_an_upgrade_and_a_rollback_change_the_version(images: None, tmp_path: Path) -> None:
     """A write of the new version survives the way back."""
-    with installed(version, tmp_path) as own:
+    with installed(PREVIOUS, tmp_path) as own:
         change_version(own, UPGRADE, __version__)
         own.shell("put upgraded yes")
-        change_version(own, ROLLBACK, version)
+        change_version(own, ROLLBACK, PREVIOUS)
         assert own.shell("get upgraded")[0]["value"] == "yes"
 
 

@@ -1,4 +1,4 @@
-"""The latest release, from the history of this repository, for comparisons in one run."""
+"""The previous release, from the history of this repository, for comparisons in one run."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from raftudp import native
 from tests.suites.performance.comparison.group import Pair, pair_of
 from tests.suites.performance.measuring import AbsentError, write_bytecode
 from tests.suites.performance.sides import Raftudp
-from tests.suites.released.sources import LATEST, build_native_module, unpack_package
+from tests.suites.released.sources import PREVIOUS, build_native_module, unpack_package
 
-RELEASE = LATEST
+RELEASE = PREVIOUS
 
 
 def build_release(directory: Path) -> Path:

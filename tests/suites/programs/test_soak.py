@@ -34,7 +34,7 @@ from tests.suites.programs.soak.program import Program
 from tests.suites.programs.soak.python_lock import PythonLease, PythonLock
 from tests.suites.programs.soak.python_queue import PythonQueue
 from tests.suites.programs.soak.schedule import Schedule
-from tests.suites.released.sources import COMPATIBLE, PREVIOUS
+from tests.suites.released.sources import PREVIOUS
 
 pytestmark = [pytest.mark.release, pytest.mark.usefixtures("real_commands")]
 
@@ -64,7 +64,7 @@ def programs_on(installation: Installation) -> list[Program]:
     return [
         Patroni(installation),
         ReleasedLock(installation),
-        *([PythonQueue(installation, SEED)] if RELEASE in (NEW, *COMPATIBLE) else []),
+        PythonQueue(installation, SEED),
         *(ContendedLock(installation, name, each, SEED) for name, each in locks.items()),
         *(ExpiringLock(installation, name, each, SEED) for name, each in expiring.items()),
     ]

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import io
 import subprocess
 import sysconfig
-import tarfile
 from pathlib import Path
 
 COMMITS = {
@@ -32,33 +30,24 @@ COMMITS = {
     "0.11.10": "76f9e72c",
     "0.11.11": "2e8995e5",
     "0.11.12": "927152fe",
+    "0.11.13": "c7d79f3f",
 }
 RELEASES = tuple(COMMITS)
-PREVIOUS = "0.10.0"
-"""The release whose highest level is the floor. A patch release does not change it."""
-COMPATIBLE = RELEASES[RELEASES.index(PREVIOUS) :]
-"""The releases whose replicas run beside those of this version."""
-LATEST = RELEASES[-1]
-TOO_OLD = RELEASES[RELEASES.index(PREVIOUS) - 1]
+"""What any of them has stored opens with this version."""
+PREVIOUS = RELEASES[-1]
+"""The release from which a running cluster is upgraded."""
+TOO_OLD = "0.10.0"
+"""The last release whose replicas and clients don't work with this version."""
+COMPATIBLE = RELEASES[RELEASES.index(TOO_OLD) + 1 :]
 COMPILER = ("cc", "-std=c11", "-fPIC", "-shared", "-fvisibility=hidden")
 FILES = Path(__file__).parent / "files"
 
 
 def unpack(release: str, directory: Path, *paths: str) -> None:
     """Write these files of a release, or all of them."""
-    subprocess.run(["tar", "-x", "-C", directory], input=_archive(release, *paths), check=True)
-
-
-def texts_of(release: str, *patterns: str) -> dict[str, str]:
-    """The text of these files of a release, by path."""
-    with tarfile.open(fileobj=io.BytesIO(_archive(release, *patterns))) as archive:
-        files = (member for member in archive if member.isfile())
-        return {file.name: archive.extractfile(file).read().decode() for file in files}
-
-
-def _archive(release: str, *paths: str) -> bytes:
     command = ["git", "-C", str(Path(__file__).parents[3]), "archive", COMMITS[release], *paths]
-    return subprocess.run(command, capture_output=True, check=True).stdout
+    archive = subprocess.run(command, capture_output=True, check=True).stdout
+    subprocess.run(["tar", "-x", "-C", directory], input=archive, check=True)
 
 
 def unpack_package(release: str, directory: Path) -> None:

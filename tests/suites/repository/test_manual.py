@@ -10,7 +10,6 @@ from raftudp.cli.main import COMMANDS
 from raftudp.core.consensus.trace import Action
 from raftudp.server.runtime.log.telemetry import snake_case
 from tests.suites.manual import DOCS
-from tests.suites.released.sources import COMMITS, RELEASES
 from tests.suites.repository.markdown import LINK, without_code
 from tests.suites.repository.source_code import GROUPS
 
@@ -49,15 +48,6 @@ def test_the_index_links_to_each_page() -> None:
     assert PAGES.keys() - linked == {"README.md"}
 
 
-def test_the_release_notes_have_the_commit_of_each_release() -> None:
-    """No upgrade leads through a release before 0.6.0."""
-    page = PAGES["reference/older-releases.md"]
-    listed = dict(re.findall(r"^\| ([\d.]+) \| `(\w+)` \|$", page, re.MULTILINE))
-
-    needed = RELEASES[RELEASES.index("0.6.0") :]
-    assert listed == {release: COMMITS[release] for release in needed}
-
-
 def test_each_log_event_is_described() -> None:
     """Events of the core and of the process."""
     core = {snake_case(action) for action in Action if action not in FOR_DEBUGGING}
@@ -73,7 +63,7 @@ def test_each_log_event_of_the_other_programs_is_described() -> None:
     found = {
         name for path in ROOT.glob("raftudp/**/*.py") for name in call.findall(path.read_text())
     }
-    assert "replicas_too_old" in found
+    assert "started" in found
     missing = sorted(found - set(re.findall(r"\w+", MANUAL)))
     assert not missing
 

@@ -15,7 +15,7 @@ from tests.suites.integration.etcd.administering import restore, without_cluster
 from tests.suites.integration.etcd.clients import Grpc
 from tests.suites.integration.etcd.servers import OPEN, server
 from tests.suites.integration.http_gateway.callers import until
-from tests.suites.integration.released_version import released_source, run_program
+from tests.suites.integration.released_version import python_of, released_source, run_program
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster
 from tests.suites.released.sources import FILES
 
@@ -44,7 +44,7 @@ def test_one_write_has_one_revision_above_those_of_version_0_5(tmp_path: Path) -
     old.sources["ss-0"] = released_source("0.5.0")
     with old:
         run_program("0.5.0", old, "count")
-        assert on(old, "backup", str(file)).returncode == 0
+        python_of("0.5.0", old, "-m", "raftudp", "backup", file)
         last = run_program("0.5.0", old, "count")
     with without_cluster(tmp_path / "new") as new:
         restore(new, file)

@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 import pytest
 
+from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED
 from tests.suites.integration.commands import call
 from tests.suites.integration.procedures.programs import Programs
 from tests.suites.integration.procedures.site import ETCD_GATEWAY, HTTP_GATEWAY, Site
@@ -95,7 +96,7 @@ def upgrade(site: Site, _: Programs) -> Iterator[Step]:
     site.operate(save)
 
     yield from roll(site, NEW, *blocks(UPGRADE, section="With systemd"))
-    assert "raftudp level raise" in why(site)
+    assert ("raftudp level raise" in why(site)) == (LEVEL_SUPPORTED > FLOOR)
 
 
 def go_back(site: Site, _: Programs) -> Iterator[Step]:

@@ -119,7 +119,7 @@ class Schedule:
             installation.replicas.sources[name] = released_source(release)
             installation.start(name)
         installation.wait_until_ready()
-        # Servers never go back: Patroni would refuse the lower term that those of 0.7.0 report.
+        # Gateways stay upgraded when the replicas go back.
         installation.release = self._release
         for server in installation.servers:
             server.stop()
