@@ -11,10 +11,15 @@ from pathlib import Path
 
 import pytest
 
+from raftudp.client.calls import run
+from raftudp.client.coroutines import run_blocking
+from raftudp.client.locks.lock_progress import key_of
+from raftudp.client.many_keys import change_all
 from raftudp.client.requests import ConditionalChange
-from raftudp.core.store.keys.items import Item
+from raftudp.client.results import Swapped
+from raftudp.core.store.commands import PutWithTtl
 from raftudp.core.store.keys.visibility import RESTORE_LOCK
-from raftudp.limits import TOKEN_MINIMUM_MAXIMUM
+from raftudp.limits import TOKEN_MINIMUM_MAXIMUM, TTL_MS_MINIMUM
 from raftudp.operations.administration import backup_file
 from raftudp.operations.administration.restore_lock import LATEST_COMMAND
 from raftudp.system.marker.file_marker import FileMarker
@@ -115,7 +120,8 @@ def test_an_older_state_comes_back_into_the_same_cluster(tmp_path: Path) -> None
     file = tmp_path / "backup"
     with RealCluster(tmp_path, 3) as cluster, cluster.client(timeout=TIMEOUT_S) as client:
         older = {b"key-%05d" % number: b"older" * 100 for number in range(5_000)}
-        for _ in client.create_all((Item(*pair, 0) for pair in older.items()), timeout=TIMEOUT_S):
+        creations = (ConditionalChange(key, None, value) for key, value in older.items())
+        for _ in change_all(client, creations, timeout=TIMEOUT_S):
             pass
         backed_up_to_stdout(cluster, file)
         inspected = subprocess.run(
@@ -128,7 +134,7 @@ def test_an_older_state_comes_back_into_the_same_cluster(tmp_path: Path) -> None
         )
         cluster_id = json.loads(inspected.stdout)["cluster_id"]
         changes = [ConditionalChange(key, value, None) for key, value in older.items()]
-        for _ in client.change_all(changes[1:], timeout=TIMEOUT_S):
+        for _ in change_all(client, changes[1:], timeout=TIMEOUT_S):
             pass
         client.put("new", "1")
         later = {b"key-00000": b"older" * 100, b"new": b"1"}
@@ -200,7 +206,8 @@ def test_fencing_tokens_grow_after_a_restore(tmp_path: Path) -> None:
     for name in ("old", "new"):
         (tmp_path / name).mkdir()
     with RealCluster(tmp_path / "old", 1) as old, old.client(timeout=TIMEOUT_S) as client:
-        client.raise_token(ahead, timeout=TIMEOUT_S)
+        raising = PutWithTtl(key_of("other"), b"", TTL_MS_MINIMUM, 0, ahead + 1)
+        run_blocking(run, client, raising, Swapped, TIMEOUT_S)
         with client.lock("job", ttl=600) as held:
             token = held.token
         assert on(old, "backup", file).returncode == 0

@@ -22,13 +22,13 @@ from raftudp import (
     ClientError,
     ConfigurationError,
     InvalidRequest,
-    Item,
     NoAnswer,
     NotDone,
     OutcomeUnknown,
     StoreFull,
 )
 from raftudp.client.connection.session_thread import ResultQueue
+from raftudp.client.many_keys import change_all
 from raftudp.client.requests import ClientOperation, ConditionalChange, Get
 from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.core.store.commands import Delete
@@ -96,8 +96,9 @@ def test_a_key_that_is_free_again_is_restored(servers: ScriptedServers, client: 
     """
     client.put("a", "another")
     with OvertakenClient(client, servers.addresses) as restoring:
-        created = list(restoring.create_all([Item(b"a", b"restored", 0)], timeout=5))
-    assert created == [(Item(b"a", b"restored", 0), None)]
+        creation = ConditionalChange(b"a", None, b"restored")
+        made = list(change_all(restoring, [creation], timeout=5))
+    assert made == [(creation, None)]
     item = client.get("a")
     assert item is not None
     assert item.value == b"restored"
@@ -114,7 +115,7 @@ def test_a_restore_deletes_what_it_expects(servers: ScriptedServers) -> None:
             ConditionalChange(b"c", b"3", None),
         ]
         client.kinds.clear()
-        made = {change.key: instead for change, instead in client.change_all(changes, timeout=9)}
+        made = {change.key: instead for change, instead in change_all(client, changes, timeout=9)}
         assert Delete not in client.kinds
         assert made[b"a"] is None and made[b"c"] is None
         assert made[b"b"] is not None and made[b"b"].item is not None
@@ -593,4 +594,4 @@ def test_many_changes_end_with_the_first_error(servers: ScriptedServers, client:
     client.put("a", "1")
     servers.replicas["ss-0"].script = refuses(RefusalReason.STORE_FULL, Write)
     with pytest.raises(StoreFull):
-        next(client.change_all([ConditionalChange(b"a", b"1", b"2")], timeout=30))
+        next(change_all(client, [ConditionalChange(b"a", b"1", b"2")], timeout=30))

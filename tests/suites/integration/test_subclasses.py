@@ -10,7 +10,7 @@ from unittest.mock import patch
 
 import pytest
 
-from raftudp import AsyncClient, Client, Item
+from raftudp import AsyncClient, Client
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster
 
 Done = Callable[[Any], Any]
@@ -104,9 +104,3 @@ def test_a_subclass_gives_a_name_another_meaning(
     setattr(type(own), name, meaning)
     assert done(own.store("ss-0")) and done(own.compare()).equal and done(own.explain()).text
     assert done(own.feature_level()).newest and done(own.raise_feature_level())
-
-
-def test_create_all_uses_an_overridden_change_all(cluster: RealCluster) -> None:
-    """Only `Client` has them."""
-    with cluster.client() as client, patch.object(client, "change_all", return_value=[]):
-        assert not list(client.create_all([Item(b"new", b"", 0)], timeout=TIMEOUT_S))

@@ -44,6 +44,10 @@ def test_an_upgrade_and_a_rollback_under_load(
         release.shell("put kept yes")
         release.chart = Release.chart
 
+        # The load runs in the shell's pod, which must outlast both rollouts.
+        release.client = f"deploy/{release.name}-shell"
+        release.kubectl("rollout", "pause", release.client)
+
         with Load(release, tmp_path / "load") as load:
             release.follow(block(UPGRADE, "helm upgrade"), tag=TAG)
             check_runs(release, __version__)

@@ -20,8 +20,6 @@ MODULES = {
 LOADED_BY_NAME = {
     "raftudp": "the exported names, which it also imports for type checkers",
     "raftudp.cli.main": "a subcommand",
-    "raftudp.client.connection.compat.named_plugin": "the plugin that a user's test names",
-    "raftudp.common.compat.moved_modules": "a module that a user names by its old path",
     "raftudp.common.sqlite": "sqlite3",
     "raftudp.common.start": "the program that its caller names",
     "raftudp.core.state_machines.loading": "a user's state machine",
