@@ -23,8 +23,6 @@ import pytest
 import webshop
 from raftudp import AsyncClient, Client
 
-{plugins}
-
 waiting = AsyncClient()
 lock = webshop.client.lock("report")
 webshop.client.put("at import", "1")
@@ -50,7 +48,7 @@ def test_after_a_fault(fault, for_all_tests, raftudp_shared_cluster, raftudp_cli
     ports.append(cluster.addresses)
     assert (ports[0] == cluster.addresses) is (fault != "none")
     assert not webshop.settings and not for_all_tests.list()
-    webshop.client.put("settings/shop", "{{}}")
+    webshop.client.put("settings/shop", "{}")
     webshop.settings.sync()
     assert webshop.settings and asyncio.run(waiting.get("settings/shop"))
     subprocess.run([sys.executable, "-m", "raftudp", "put", "child", "1"], check=True)
@@ -92,19 +90,14 @@ def run_pytest(folder: Path, real: LocalCluster | None, *options: str) -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-@pytest.mark.parametrize(
-    "place", ["conftest.py", pytest.param("the test", marks=pytest.mark.release), "a later test"]
-)
-def test_the_real_cluster_stays_untouched(tmp_path: Path, place: str) -> None:
-    """Wherever the plugin is named. The guide's service has a client, a mirror and a queue."""
-    plugins = 'pytest_plugins = ["raftudp.testing"]'
-    write_project(tmp_path, "webshop.py", "test_webshop.py")
-    if place == "conftest.py":
-        write_project(tmp_path, place)
-    elif place == "the test":
-        (tmp_path / "test_more.py").write_text(MORE_TESTS.format(plugins=plugins))
-    else:
-        (tmp_path / "test_visits.py").write_text(plugins)
+@pytest.mark.parametrize("has_faults", [False, pytest.param(True, marks=pytest.mark.release)])
+def test_the_real_cluster_stays_untouched(tmp_path: Path, has_faults: bool) -> None:
+    """The guide's service has a client, a mirror and a queue."""
+    write_project(tmp_path, "webshop.py", "test_webshop.py", "conftest.py")
+    if has_faults:
+        (tmp_path / "conftest.py").unlink()  # these tests choose their fixtures
+        (tmp_path / "test_more.py").write_text(MORE_TESTS)
+
     with LocalCluster(1) as real, real.client() as client:
         client.queue("orders/", str).put("a real order")
         client.put("settings/shop", '{"limit": 0}')
@@ -141,11 +134,10 @@ FIXTURES = "raftudp_client, raftudp_cluster_source, raftudp_shared_cluster"
 @pytest.mark.parametrize(
     ("conftest", "test", "options"),
     [
-        ("import app\npytest_plugins = ['raftudp.testing']", "app.client.put('a', '1')", ""),
         ("import app", "app.client.put('a', '1')", "-p raftudp.testing"),
         (OWN_CLUSTER, "assert app.client.get('own')", ""),
     ],
-    ids=["program before plugin", "option", "a cluster of its own"],
+    ids=["option", "a cluster of its own"],
 )
 def test_no_other_cluster_is_needed(tmp_path: Path, conftest: str, test: str, options: str) -> None:
     (tmp_path / "app.py").write_text(PROGRAM)

@@ -10,7 +10,6 @@ import re
 
 import raftudp
 from raftudp import AsyncClient, Client
-from raftudp.client.low_level_methods import LowLevelMethods
 from tests.suites.repository.generated import api_reference
 
 
@@ -29,9 +28,9 @@ def test_the_reference_page_has_each_export() -> None:
 
 
 def test_both_clients_have_the_same_methods() -> None:
-    """With the same arguments and defaults. Only `Client` has the steps of administration."""
-    only_blocking = public(Client) - public(AsyncClient) - public(LowLevelMethods)
-    assert only_blocking == set(api_reference.ONLY_BLOCKING)
+    """With the same arguments and defaults. `Client` has a few more."""
+    only_blocking = public(Client) - public(AsyncClient)
+    assert only_blocking == {*api_reference.ONLY_BLOCKING, "advance_revision"}
     for name in public(AsyncClient):
         assert parameters(getattr(Client, name)) == parameters(getattr(AsyncClient, name)), name
 

@@ -69,7 +69,7 @@ INTERNAL = {
     *("progress", "is_released", "client_closed", "ask_to_stop", "check_time"),  # of Held
     *("take", "is_client_closed", "may_be_taken"),  # of Lock
     *("processes", "create", "close_clients", "wait_until_answering"),  # of LocalCluster
-    *("Client.keys", "AsyncClient.keys", "with_numbers"),
+    *("Client.keys", "AsyncClient.keys", "with_numbers", "advance_revision"),
     *("of_setting", "because", "without_advice", "setting", "outcome"),  # of errors
 }
 """Members that only other modules of raftudp use."""
@@ -159,8 +159,7 @@ def members(kind: type) -> dict[str, tuple[str, str]]:
     found: dict[str, tuple[str, str]] = {}
     for base in reversed(kind.__mro__):
         is_elsewhere = base is not kind and base.__name__ in raftudp.__all__
-        is_for_old_programs = base.__name__ == "LowLevelMethods"
-        if is_elsewhere or is_for_old_programs or not base.__module__.startswith("raftudp."):
+        if is_elsewhere or not base.__module__.startswith("raftudp."):
             continue
         body = definition(base).body
         found |= {name: (text, docstring) for name, text, docstring in attributes(body)}
