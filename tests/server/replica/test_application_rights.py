@@ -86,7 +86,7 @@ def test_forbidden_commands_do_not_reach_the_log(
         w.Backup(1, bytes(16), 0),
         w.MemberBackup(1, bytes(16), 0),
         admin_wire.DigestRequest(1, 1),
-        admin_wire.HistoryRequest(1, 9, 9),
+        admin_wire.HistoryRequest(1, 9, 9, with_summaries=False),
         admin_wire.HistoryRequest(1, 9, 9, with_summaries=True),
         admin_wire.RestoreRequest(1),
         admin_wire.DiagnosisRequest(1),

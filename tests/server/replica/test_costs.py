@@ -179,7 +179,9 @@ def test_small_questions(start: Start) -> None:
     cluster.execute([commands.PutWithTtl(b"a", b"", HOUR_MS, None, None)] * CROWD)
     assert all(one.is_open for one in each(cluster, wire.Hello(0)))
     assert {len(one.followers) for one in each(cluster, wire.Status(0))} == {6}
-    history = admin_wire.HistoryRequest(0, limits.INTEGER_MAXIMUM, limits.LOG_ENTRIES_MAXIMUM)
+    history = admin_wire.HistoryRequest(
+        0, limits.INTEGER_MAXIMUM, limits.LOG_ENTRIES_MAXIMUM, False
+    )
     assert {len(one.entries) for one in each(cluster, history)} == {limits.LOG_ENTRIES_MAXIMUM}
     summaries = each(cluster, history._replace(with_summaries=True), most=40)
     assert {one.entries[-1].summary for one in summaries} == {"put with ttl a"}

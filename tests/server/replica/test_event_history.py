@@ -13,7 +13,9 @@ OTHER = ServerId("ss-1", bytes(16))
 
 
 def ask(client: InMemoryClient, node: Node, last_index: int, count: int) -> HistoryAnswer:
-    return client.ask(node, HistoryRequest(client.request(), last_index, count), HistoryAnswer)
+    return client.ask(
+        node, HistoryRequest(client.request(), last_index, count, False), HistoryAnswer
+    )
 
 
 def test_the_end_of_the_log(cluster: InMemoryCluster) -> None:
