@@ -311,7 +311,7 @@ def _with_pending_options(own: RestoreOptions, client: Client, timeout_s: float)
         raise BackupError(f"Nothing was changed. {_NOT_PENDING}")
 
     earlier = RestoreRequests(client).pending(timeout=timeout_s)
-    if earlier is None or earlier.restore_id == PLACEHOLDER.restore_id:
+    if earlier.restore_id == PLACEHOLDER.restore_id:
         return own
     if not earlier.restore_id:
         raise BackupError(
@@ -541,8 +541,8 @@ class _Run:
                 "An earlier restore was interrupted. The cluster refuses writes until a restore is"
                 " finished, or cancelled with --cancel."
             )
-            if pending := self._requests.pending(timeout=self._settings.timeout_s):
-                self._interrupted = _options_of(pending)
+            pending = self._requests.pending(timeout=self._settings.timeout_s)
+            self._interrupted = _options_of(pending)
         elif self._options.resumes:
             raise BackupError(_NOT_PENDING)
 

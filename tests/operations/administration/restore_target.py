@@ -25,7 +25,7 @@ from raftudp.errors import BackupError, ClientError, LockHeld, LockLost, NoAnswe
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.formats.encoding.records import decode_command, encode_command
 from raftudp.formats.encoding.snapshots import SnapshotDecoder, SnapshotEncoder
-from raftudp.formats.wire.admin_messages import Figure
+from raftudp.formats.wire.admin_messages import Figure, RestoreAnswer
 from raftudp.formats.wire.client_messages import BackupBlock
 from raftudp.limits import CODE_PREFIX, LOCK_PREFIX, REQUEST_RECORD_PREFIX, TOKEN_RECORD_PREFIX
 from raftudp.operations.administration.administrative_command import CommandSettings
@@ -152,8 +152,13 @@ class Target:
     def get(self, key: bytes, *, timeout: float) -> Item:
         return self.latest_command
 
-    def pending(self, *, timeout: float) -> None:
-        """Like a leader that does not know the question."""
+    def pending(self, *, timeout: float) -> RestoreAnswer:
+        if self.state.restore is None:
+            return RestoreAnswer(1, 0, False, 0, ())
+
+        begin = self.state.restore.begin
+        keys_only = self.state.own_machine.latest is not None and not begin.machine
+        return RestoreAnswer(1, begin.restore_id, keys_only, *begin.keeping)
 
     def transact(self, *_: object, **__: object) -> None:
         if self.state.restore is not None:
