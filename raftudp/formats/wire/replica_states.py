@@ -1,8 +1,8 @@
 """The values of a replica's state, role and durability, as `StatusAnswer` and the logs have them.
 
 Some values differ from the manual's terms. They can't change, because scripts and dashboards
-compare them. The types only let mypy check this code: the decoder also accepts a value that a newer
-replica has added.
+compare them. The types only let mypy check this code: the decoder also accepts a value that only a
+replica of another release has.
 """
 
 from typing import Final, Literal, TypeAlias
@@ -14,7 +14,6 @@ ReplicaState: TypeAlias = Literal[
     "no-quorum",  # It has data, but knows no leader.
     "quorum-lost",  # A majority of the members lost their data.
     "total-loss",  # All servers are empty, but a cluster existed.
-    "peers-too-old",  # It refuses to work with members that are more than one release older.
     "outdated",  # It gets no data, because its version lacks the cluster's feature level.
 ]
 ReplicaRole: TypeAlias = Literal[
@@ -37,5 +36,4 @@ CATCHING_UP: Final[ReplicaState] = "returning"
 NO_QUORUM: Final[ReplicaState] = "no-quorum"
 QUORUM_LOST: Final[ReplicaState] = "quorum-lost"
 TOTAL_LOSS: Final[ReplicaState] = "total-loss"
-PEERS_TOO_OLD: Final[ReplicaState] = "peers-too-old"
 OUTDATED: Final[ReplicaState] = "outdated"

@@ -260,9 +260,6 @@ class Replica:
         """
         self._facts.note_path(name, body_bytes)
 
-    def note_too_old(self, names: frozenset[str]) -> None:
-        """Ignore the names: the core recognises old members by their level."""
-
     def limit_data(self, bytes_maximum: int) -> None:
         """Change the data limit, also for later instances."""
         self._settings = self._settings._replace(data_bytes_maximum=bytes_maximum)
