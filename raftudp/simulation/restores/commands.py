@@ -12,10 +12,10 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from raftudp.client.locks.lock_progress import LockProgress
-from raftudp.client.requests import Administer, ClientOperation, Question
+from raftudp.client.requests import ClientOperation, Question
 from raftudp.client.results import Fetched, RestoreResult, Value
 from raftudp.core.consensus.vocabulary import Cluster
-from raftudp.core.store.commands import Outcome, RenewTtl, level_of
+from raftudp.core.store.commands import Outcome, RenewTtl
 from raftudp.core.store.keys.visibility import RESTORE_LOCK
 from raftudp.core.store.restores.commands import (
     CancelRestore,
@@ -25,7 +25,6 @@ from raftudp.core.store.restores.commands import (
     SwitchRestore,
 )
 from raftudp.errors import BackupError, ClientError, NotDone, RestoreInProgress
-from raftudp.formats.wire.admin_messages import ForceLevel
 from raftudp.formats.wire.client_messages import Backup
 from raftudp.limits import TTL_MS_MINIMUM
 from raftudp.operations.administration import restore_steps
@@ -339,7 +338,6 @@ class RestoreCommand(SimulatedCommand):
                 return await self._execute(step)
             case _:
                 await self._hold_lock()
-                await self._call(Administer(None, ForceLevel(level_of(step))))
                 return await self._execute(step)
         return None
 
