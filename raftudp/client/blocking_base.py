@@ -23,10 +23,9 @@ if TYPE_CHECKING:
 
 
 class BlockingBase(ClientBase):
-    """The part of `Client` on which `steps`, `many_keys` and `low_level_methods` build."""
+    """The part of `Client` on which `steps` and `many_keys` build."""
 
     ask_status: Callable[..., Mapping[str, Reported | ClientError]]
-    read_page: Callable[..., Listing]
 
     def _start(self) -> Link:
         self._raftudp_starting: dict[int, threading.RLock] = {}
