@@ -5,8 +5,8 @@ not know. See raftudp/core/consensus/README.md#feature-levels.
 
 To add a level, add its constant, raise `LEVEL_SUPPORTED`, and name the level in the `Declaration`
 of each new command. An existing cluster moves to the new level when a client requests that level.
-`client.session.feature_gate` makes the request before the first command that needs the level,
-except for an `Increment`. A new cluster starts at the highest level that all its members support.
+`client.session.feature_gate` makes the request before the first command that needs the level.
+A new cluster starts at the highest level that all its members support.
 """
 
 from __future__ import annotations
@@ -33,9 +33,7 @@ KEPT_LEASES: Final = 8
 the keys under chosen prefixes.
 """
 COUNTERS: Final = 9
-"""The feature level that adds the command `Increment`. A client never raises the level for this
-command, because it can increment a counter with older commands too.
-"""
+"""The feature level that adds the command `Increment`."""
 LASTING_TIMES: Final = 10
 """The feature level from which a change of leader does not restart long times to live, and a
 counter can expire without a lease. No command of a client needs this level.

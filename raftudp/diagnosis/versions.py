@@ -5,7 +5,7 @@ from __future__ import annotations
 from raftudp.diagnosis import advice
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding
-from raftudp.diagnosis.level_figure import LOG_LEVEL, SUPPORTED_LEVEL, outdated
+from raftudp.diagnosis.level_figure import LOG_LEVEL, SUPPORTED_LEVEL
 from raftudp.feature_level import FLOOR
 from raftudp.formats.wire.replica_states import OUTDATED
 
@@ -36,8 +36,8 @@ def open_upgrade(evidence: Evidence) -> Finding | None:
 
 
 def _below_floor(evidence: Evidence) -> list[str]:
-    """Return the servers that don't support the feature level `FLOOR`, except removed ones."""
-    old = {evidence.names[address] for address in outdated(evidence.diagnoses, FLOOR)}
+    """Return the servers that report a supported level below `FLOOR`, except removed ones."""
+    old = {name for name, level in evidence.figure(SUPPORTED_LEVEL).items() if level < FLOOR}
     removed = {name for name, answer in evidence.answers.items() if answer.is_dismissed}
     return sorted(old - removed)
 

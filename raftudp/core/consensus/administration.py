@@ -38,7 +38,7 @@ from raftudp.core.consensus.inputs import (
 from raftudp.core.consensus.membership_change import ChangeDecision, NextMembership
 from raftudp.core.consensus.outputs import Outputs, Proposal, Refusal
 from raftudp.core.consensus.state import State
-from raftudp.core.consensus.vocabulary import FIRST_EPOCH, Entry, EntryKind, Member, Role, Skip
+from raftudp.core.consensus.vocabulary import Entry, EntryKind, Member, Role, Skip
 
 
 def handle_request(state: State, request: AdministrativeRequest, now_us: int) -> Proposal | None:
@@ -203,12 +203,9 @@ def append_membership(state: State, change: NextMembership) -> None:
 def _raise_level(state: State, request: LevelRequested, now_us: int) -> Proposal:
     """Answer a request to raise the feature level. The request is accepted if the level is already
     committed. Otherwise it is refused, and a LEVEL entry is appended if needed and possible.
-
-    This also works before a recovered cluster is open for clients, because the previous release
-    sends the request that early.
     """
     token, level, is_forced = request
-    refusal = _level_refusal(state)
+    refusal = refusals.of_commands(state, [b""])  # an empty command is never too large
     if refusal is not None or levels.is_committed(state, level):
         return Proposal(token, refusal)
 
@@ -223,18 +220,6 @@ def _raise_level(state: State, request: LevelRequested, now_us: int) -> Proposal
         replication.append(state, [Entry(state.current_term, EntryKind.LEVEL, level)])
 
     return Proposal(token, Refusal.NOT_READY)  # the client asks until the entry is committed
-
-
-def _level_refusal(state: State) -> Refusal | None:
-    """The refusal that any command would get, but a recovered cluster need not be open."""
-    refusal = refusals.of_commands(state, [b""])  # an empty command is never too large
-    is_recovered = state.cluster is not None and state.cluster.epoch > FIRST_EPOCH
-    if refusal is not Refusal.NOT_OPEN or not is_recovered:
-        return refusal
-
-    if state.as_leader.transfer is not None:
-        return Refusal.TRANSFERRING
-    return None
 
 
 def _use_machine(state: State, request: MachineRequested, now_us: int) -> Proposal:

@@ -32,11 +32,6 @@ class ServerId(NamedTuple):
     def __str__(self) -> str:
         return f"{self.name} ({self.instance_id.hex()[:8]})"
 
-    @property
-    def incarnation(self) -> InstanceId:
-        """Another name for `instance_id`."""
-        return self.instance_id
-
 
 class Cluster(NamedTuple):
     """A cluster and its recovery epoch. A recovery after a lost quorum starts a new epoch."""
@@ -112,11 +107,6 @@ class Member(NamedTuple):
     that instance can make it a member again.
     """
 
-    @property
-    def incarnation(self) -> InstanceId | None:
-        """Another name for `instance_id`."""
-        return self.instance_id
-
 
 class Membership:
     """The members of the cluster, in order.
@@ -161,11 +151,6 @@ class Membership:
 
     def __repr__(self) -> str:
         return f"Membership(members={self.members!r}, dismissed={self.dismissed!r})"
-
-    @property
-    def slots(self) -> tuple[Member, ...]:
-        """An alias of `members`, kept for compatibility with earlier releases."""
-        return self.members
 
     def identities(self) -> tuple[ServerId, ...]:
         """The instances that are members, in order."""

@@ -315,15 +315,6 @@ def test_answers_to_a_snapshot_name_the_state_machine() -> None:
     assert (answered.success, answered.machine) == (True, machine)
 
 
-def test_a_recovery_of_the_previous_release_gets_its_level() -> None:
-    """It asks before the cluster is open."""
-    one = leader_at_level_1()
-    one.state.is_open = False
-    assert_answer(one, LevelRequested("token", 1), Refusal.NOT_OPEN)
-    one.state.cluster = CLUSTER._replace(epoch=2)
-    assert_answer(one, LevelRequested("token", 1), None)
-
-
 def test_a_member_that_is_left_behind_lets_no_other_one_stop() -> None:
     """It may stop itself. After its upgrade it gets entries again."""
     one = updated_leader()

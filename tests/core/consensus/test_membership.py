@@ -145,11 +145,3 @@ def test_larger_changes_would_not_be_safe() -> None:
     assert disjoint_quorums(three, Membership((*three.members[:2], member)))
     assert disjoint_quorums(membership_of("ab"), membership_of("abcd")) == []
     assert disjoint_quorums(membership_of("abc"), membership_of("abcde")) != []
-
-
-def test_the_released_names_of_fields_still_work() -> None:
-    """Programs read them in the status of a replica."""
-    members = membership_of("aB")
-    instance_id = identity("a").instance_id
-    assert [slot.incarnation for slot in members.slots] == [instance_id, None]
-    assert identity("a").incarnation == instance_id

@@ -23,7 +23,8 @@ from raftudp.formats.wire.admin_messages import (
 )
 from raftudp.formats.wire.client_messages import Answer, Request, Status, StatusAnswer
 from raftudp.formats.wire.codec import decode_answer, encode_request
-from raftudp.formats.wire.envelope import CLIENT_NAME, (
+from raftudp.formats.wire.envelope import (
+    CLIENT_NAME,
     DatagramDecryptor,
     DatagramEncryptor,
     DecryptedDatagram,

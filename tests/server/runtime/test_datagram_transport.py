@@ -484,6 +484,8 @@ def test_an_old_replica_is_ignored_until_the_log_has_the_floor(me: Place, peer: 
 
     me.transport.old_senders.feature_level = FLOOR
     assert is_heard(peer)
+    me.transport.open_batch(request_in("p4", Hello(2), peer.process, 20), 0)
+    assert not me.transport.old_senders.take_dropped()
 
 
 def test_a_flood_of_old_clients_takes_little_memory(me: Place) -> None:

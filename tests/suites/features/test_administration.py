@@ -73,7 +73,7 @@ def test_leader_and_members_change(client: Any, done: Any, tmp_path: Path) -> No
         def members() -> list[str]:
             answers = [report.answer for report in observer.status() if report.answer]
             leaders = [answer for answer in answers if answer.role == "leader"]
-            return sorted(slot.name for leader in leaders for slot in leader.membership.slots)
+            return sorted(one.name for leader in leaders for one in leader.membership.members)
 
         try:
             first = three.leader(observer)

@@ -1,4 +1,4 @@
-"""A member is down during an upgrade, and returns with a release that is too old."""
+"""Replicas and clients of a release before 0.11.0 meet this version."""
 
 from __future__ import annotations
 
@@ -9,12 +9,29 @@ import pytest
 
 from tests.suites.integration.cluster_status import wait_for_voters
 from tests.suites.integration.http_gateway.callers import Http
-from tests.suites.integration.released_version import NEW, cluster_of, python_of, start
+from tests.suites.integration.released_version import (
+    NEW,
+    cluster_of,
+    in_tiers,
+    python_of,
+    start,
+    stop,
+)
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
-from tests.suites.released.sources import TOO_OLD
 
 pytestmark = pytest.mark.timeout(300)
 OLD = "ss-0"
+TOO_OLD = "0.10.0"
+RELEASES = in_tiers(["0.7.0", "0.9.0", TOO_OLD], TOO_OLD)
+
+
+def is_ready(cluster: RealCluster, name: str) -> bool:
+    return Http(cluster.http[name])("GET /readyz").status == 200
+
+
+def wait_until_ready(cluster: RealCluster, *names: str) -> None:
+    cluster.wait_until_started()
+    wait_until(lambda: all(is_ready(cluster, name) for name in names))
 
 
 @pytest.fixture
@@ -22,7 +39,7 @@ def cluster(release: str, tmp_path: Path) -> Iterator[RealCluster]:
     """The old member lacks the key `late`."""
     cluster = cluster_of(release, "disk", tmp_path)
     with cluster, cluster.client(timeout=TIMEOUT_S) as client:
-        wait_for_voters(client, *cluster.names)
+        wait_until_ready(cluster, *cluster.names)
         cluster.end()
         start(cluster, NEW, "ss-1", "ss-2")
         client.put("late", "1")
@@ -30,7 +47,7 @@ def cluster(release: str, tmp_path: Path) -> Iterator[RealCluster]:
         yield cluster
 
 
-@pytest.mark.parametrize("release", [pytest.param("0.7.0", marks=pytest.mark.release), TOO_OLD])
+@pytest.mark.parametrize("release", RELEASES)
 def test_it_is_named_and_not_ready_until_it_is_upgraded(cluster: RealCluster) -> None:
     """Then it gets the data."""
     with cluster.client(timeout=TIMEOUT_S) as client:
@@ -40,7 +57,9 @@ def test_it_is_named_and_not_ready_until_it_is_upgraded(cluster: RealCluster) ->
 
         wait_until(lambda: f'raftudp_peer_outdated{{peer="{OLD}"}} 1' in metrics())
         wait_until(lambda: "raftudp_failures_tolerated 0" in metrics())
-        wait_until(lambda: Http(cluster.http[OLD])("GET /readyz").status == 503)
+        wait_until(lambda: not is_ready(cluster, OLD))
+        lines = [line for name in cluster.names for line in cluster.lines(name, "outdated_version")]
+        assert {line["other"] for line in lines} == {OLD}
 
         def shell(*words: str) -> str:
             return python_of(NEW, cluster, "-m", "raftudp", *words, status=None)
@@ -53,3 +72,51 @@ def test_it_is_named_and_not_ready_until_it_is_upgraded(cluster: RealCluster) ->
         start(cluster, NEW, OLD)
         wait_for_voters(client, *cluster.names)
         wait_until(lambda: client.get("late") in client.store(OLD).items)
+
+
+@pytest.mark.parametrize("durability", ["memory", "disk"])
+@pytest.mark.parametrize("release", RELEASES)
+def test_a_rollout_that_skips_0_11_stops_and_can_go_back(
+    release: str, durability: str, tmp_path: Path
+) -> None:
+    """The upgraded replica is not ready, and does not lead when the others lose their leader."""
+    cluster = cluster_of(release, durability, tmp_path)
+
+    def old_shell(*words: str) -> str:
+        return python_of(release, cluster, "-m", "raftudp", *words)
+
+    with cluster:
+        wait_until_ready(cluster, *cluster.names)
+        old_shell("put", "before", "1")
+        stop(cluster, "ss-2")
+        start(cluster, NEW, "ss-2")
+        wait_until(lambda: cluster.lines("ss-2", "replica_too_old"))
+        line = cluster.lines("ss-2", "replica_too_old")[0]
+        assert line["other"] in ("ss-0", "ss-1") and "0.11.13" in line["what_to_do"]
+        wait_until(lambda: not is_ready(cluster, "ss-2"))
+        assert "Install 0.11.13" in python_of(NEW, cluster, "-m", "raftudp", "why", status=None)
+
+        leader = cluster.last_elected()
+        (follower,) = {"ss-0", "ss-1"} - {leader}
+        cluster.pause(leader)
+        wait_until(lambda: not is_ready(cluster, follower))
+        cluster.resume(leader)
+        old_shell("put", "during", "2")
+        assert cluster.last_elected() != "ss-2" and not is_ready(cluster, "ss-2")
+
+        stop(cluster, "ss-2")
+        start(cluster, release, "ss-2")
+        wait_until_ready(cluster, *cluster.names)
+        assert "before = 1" in old_shell("get", "before")
+        assert "during = 2" in old_shell("get", "during")
+
+
+def test_an_old_client_changes_nothing_and_is_named(tmp_path: Path) -> None:
+    cluster = cluster_of(NEW, "memory", tmp_path, count=1)
+    with cluster, cluster.client(timeout=TIMEOUT_S) as client:
+        python_of(TOO_OLD, cluster, "-m", "raftudp", "put", "a", "1", "--timeout", "2", status=None)
+
+        wait_until(lambda: cluster.lines("ss-0", "client_too_old"))
+        line = cluster.lines("ss-0", "client_too_old")[0]
+        assert line["address"] == "127.0.0.1" and "0.11.0 or later" in line["what_to_do"]
+        assert client.get("a") is None

@@ -435,7 +435,7 @@ class StatusPublisher:
             self._telemetry.handle_refusals(news, now_us)
 
     def _log_old_senders(self, now_us: int) -> None:
-        """Log the clients and replicas that are too old, at most once per `REFUSALS_INTERVAL_US`."""
+        """Log clients and replicas that are too old, at most once per `REFUSALS_INTERVAL_US`."""
         if now_us - self._old_senders_logged_us < REFUSALS_INTERVAL_US:
             return
 
