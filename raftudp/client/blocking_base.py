@@ -14,7 +14,7 @@ from raftudp.client.client_base import ClientBase, follow_up
 from raftudp.client.connection.session_thread import ResultQueue, SessionThread
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.requests import ClientOperation, TimedQuestions
-from raftudp.client.results import Listing, Reported, Value
+from raftudp.client.results import Reported, Value
 from raftudp.errors import ClientError
 from raftudp.formats.wire.forks import fork_count
 

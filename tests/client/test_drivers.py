@@ -15,7 +15,7 @@ import raftudp
 from raftudp import DELETE, AsyncClient, Client, ClientError, Found, InvalidRequest, Item, Swapped
 from tests.suites.repository.generated import api_reference
 
-OWN_LOGIC = {"close"}
+OWN_LOGIC = {"close", "advance_revision"}
 RETURN_OBJECTS = {
     "watch",
     "mirror",
@@ -60,11 +60,11 @@ def test_update_passes_on_the_stop_iteration_of_its_function(silent_server: str)
 
 
 def test_mocks_have_the_methods_that_the_reference_leaves_out(silent_server: str) -> None:
-    """They are released, but not for applications."""
-    assert "create_cluster" not in api_reference.members(Client)
+    """They are documented elsewhere, and are not for applications."""
+    assert "advance_revision" not in api_reference.members(Client)
     with Client(silent_server) as client:
         for one in (Mock(spec=client), create_autospec(Client, instance=True)):
-            assert hasattr(one, "create_cluster")
+            assert hasattr(one, "advance_revision")
 
 
 @pytest.mark.parametrize("kind", [Client, AsyncClient])
