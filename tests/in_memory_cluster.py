@@ -21,7 +21,7 @@ from collections.abc import Callable, Sequence
 from functools import cached_property, partial
 from typing import TypeVar
 
-from raftudp.common.compat.levels import KEYSPACE
+from raftudp.common.old_data.levels import KEYSPACE
 from raftudp.core.congestion.runs import cut_runs
 from raftudp.core.consensus.messages import AddressedMessage
 from raftudp.core.consensus.server import Server, ServerConfiguration

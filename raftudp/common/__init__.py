@@ -1,1 +1,1 @@
-"""Small helpers that several folders use, and the numbers of earlier releases (`compat`)."""
+"""Small helpers that several folders use, and the formats of old data (`old_data`)."""

@@ -11,7 +11,7 @@ import pytest
 from raftudp.client.requests import ListKeys, ReadRange
 from raftudp.client.results import Listing, RangeKeys
 from raftudp.client.session.range_reads import STARTS_MAXIMUM, VERY_LONG_READS_MAXIMUM
-from raftudp.common.compat.levels import KEYSPACE, ONE_REVISION, TIMES_TO_LIVE
+from raftudp.common.old_data.levels import KEYSPACE, ONE_REVISION, TIMES_TO_LIVE
 from raftudp.core.store.commands import Command, Operation, Put, Transaction
 from raftudp.core.store.keys.commands import (
     AdvanceEpoch,

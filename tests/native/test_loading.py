@@ -14,7 +14,7 @@ from unittest.mock import Mock
 import pytest
 
 from raftudp import limits, native
-from raftudp.common.compat.limits import KEY_BYTES_OLD
+from raftudp.common.old_data.limits import KEY_BYTES_OLD
 from raftudp.core.congestion import runs
 from raftudp.core.store import sessions
 from raftudp.core.store.keys import records

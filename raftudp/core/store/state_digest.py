@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from itertools import chain
 from typing import Final, assert_never
 
-from raftudp.common.compat.formats import format_at
+from raftudp.common.old_data.formats import format_at
 from raftudp.core.store.keys.slices import RecordsSlice, TtlsSlice
 from raftudp.core.store.restores.commands import RestoreBlock
 from raftudp.core.store.slices import (

@@ -9,7 +9,7 @@ from itertools import chain
 from typing import Any, Final, TypeAlias, assert_never
 
 from raftudp import native
-from raftudp.common.compat.formats import format_at
+from raftudp.common.old_data.formats import format_at
 from raftudp.core.store import short_commands
 from raftudp.core.store.commands import (
     Call,
@@ -28,7 +28,6 @@ from raftudp.core.store.commands import (
     decoding_work,
     level_of,
 )
-from raftudp.core.store.compat.entries import CommandParts, raise_level
 from raftudp.core.store.during_restore import is_executed, is_release, revoked_token
 from raftudp.core.store.keys.commands import (
     AdvanceEpoch,
@@ -44,6 +43,7 @@ from raftudp.core.store.keys.key_value_store import KeyValueStore
 from raftudp.core.store.keys.slices import RecordsSlice, TtlsSlice
 from raftudp.core.store.keys.times_to_live import TimesToLive
 from raftudp.core.store.keys.visibility import RESTORE_LOCK
+from raftudp.core.store.old_data.entries import CommandParts, raise_level
 from raftudp.core.store.restores.commands import (
     RESTORE_OPERATIONS,
     BeginRestore,

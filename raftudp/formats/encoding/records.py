@@ -36,7 +36,7 @@ import struct
 from collections.abc import Sequence
 from typing import Any, Final
 
-from raftudp.common.compat.formats import COMMAND_PART_BYTES_MAXIMUM
+from raftudp.common.old_data.formats import COMMAND_PART_BYTES_MAXIMUM
 from raftudp.core.consensus.vocabulary import (
     Cluster,
     Entry,

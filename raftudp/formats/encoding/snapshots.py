@@ -22,7 +22,7 @@ The kinds come in this order:
     3  parts      term, size and data of an incomplete command in several entries; exactly once
     4  end        the SHA-256 of all bytes before this record; the last record
 
-A snapshot written at an old feature level lacks some of these records: see `common.compat.formats`.
+A snapshot written at an old feature level lacks some of these records: see `common.old_data.formats`.
 
 The decoder accepts bytes as they arrive and returns slices for a new state machine. It accepts only
 what a store can contain, in the store's order.
@@ -35,7 +35,7 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import pairwise
 from typing import Final
 
-from raftudp.common.compat.formats import StateFormat, format_at
+from raftudp.common.old_data.formats import StateFormat, format_at
 from raftudp.core.consensus.vocabulary import SnapshotHead
 from raftudp.core.store.commands import CallStatus, Outcome
 from raftudp.core.store.keys.records import LONG_HEAD_BYTES, head_bytes, long_start

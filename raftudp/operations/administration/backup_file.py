@@ -17,7 +17,7 @@ from hashlib import sha256
 from types import MappingProxyType
 from typing import BinaryIO, Final, NamedTuple, Protocol
 
-from raftudp.common.compat import backups
+from raftudp.common.old_data import backups
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.keys.items import Item
 from raftudp.core.store.keys.records import key_value_of, page_bytes

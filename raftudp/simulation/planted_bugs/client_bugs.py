@@ -20,8 +20,8 @@ from raftudp.core.store.commands import (
     Result,
     Transaction,
 )
-from raftudp.core.store.compat import entries as old_entries
 from raftudp.core.store.keys.executor import KeyspaceExecutor
+from raftudp.core.store.old_data import entries as old_entries
 from raftudp.core.store.sessions import Sessions, StoredSession
 from raftudp.core.store.short_commands import ShortCommand
 from raftudp.core.store.state_machine import ReplicatedState

@@ -8,9 +8,9 @@ from raftudp.core.consensus import levels
 from raftudp.core.consensus.inputs import LevelRequested, OpenRequested
 from raftudp.core.consensus.state import State
 from raftudp.core.store.commands import Command, OpenSession, Operation, Put
-from raftudp.core.store.compat import entries
 from raftudp.core.store.keys.commands import AdvanceRevision
 from raftudp.core.store.keys.revisions import Revisions
+from raftudp.core.store.old_data import entries
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.feature_level import FLOOR, SERVING_LEVEL
 from raftudp.formats.encoding.records import decode_command, encode_command

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from raftudp.common.compat.levels import WHOLE_COMMANDS
+from raftudp.common.old_data.levels import WHOLE_COMMANDS
 from raftudp.core.congestion.runs import cut_runs, run_of
 from raftudp.core.consensus.incoming_entries import IncomingEntries
 from raftudp.core.consensus.inputs import LevelRequested, LogCompacted, PathMeasured

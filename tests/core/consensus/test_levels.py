@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.common.compat.levels import MACHINES
+from raftudp.common.old_data.levels import MACHINES
 from raftudp.core.consensus.inputs import (
     Input,
     LevelRequested,

@@ -16,7 +16,7 @@ STORE = sorted((ROOT / "raftudp/core/store").rglob("*.py"))
 MACHINES = [ROOT / "raftudp/core/state_machines" / name for name in ("numbers.py", "protocol.py")]
 CONGESTION = sorted((ROOT / "raftudp/core/congestion").glob("*.py"))
 OLD_DATA = [
-    ROOT / "raftudp/common/compat" / f"{name}.py" for name in ("formats", "levels", "limits")
+    ROOT / "raftudp/common/old_data" / f"{name}.py" for name in ("formats", "levels", "limits")
 ]
 REPLICA = sorted((ROOT / "raftudp/server/replica").rglob("*.py"))
 HELPERS = [

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.common.compat.levels import SKIPS
+from raftudp.common.old_data.levels import SKIPS
 from raftudp.core.consensus.inputs import EntriesApplied, SkipRequested
 from raftudp.core.consensus.outputs import Proposal, Refusal
 from raftudp.core.consensus.replication_messages import AppendEntries

@@ -7,14 +7,14 @@ from unittest import mock
 
 from hypothesis import strategies as st
 
-from raftudp.common.compat.levels import KEYSPACE, SKIPS
+from raftudp.common.old_data.levels import KEYSPACE, SKIPS
 from raftudp.core.consensus.vocabulary import Entry, EntryKind
 from raftudp.core.store.commands import Delete, Operation, Put, PutWithTtl
-from raftudp.core.store.compat.commands import first_level_of
 from raftudp.core.store.keys import commands as k
 from raftudp.core.store.keys import ordered_records
 from raftudp.core.store.keys.history import HistoryLimits
 from raftudp.core.store.keys.records import KeyValue, key_value_of
+from raftudp.core.store.old_data.commands import first_level_of
 from raftudp.core.store.slices import Slice
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.formats.encoding.records import encode_command

@@ -21,8 +21,8 @@ from raftudp.core.store.commands import (
     Result,
     Transaction,
 )
-from raftudp.core.store.compat.commands import is_valid_at
 from raftudp.core.store.keys.times_to_live import TimeToLive
+from raftudp.core.store.old_data.commands import is_valid_at
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.formats.encoding.records import decode_command, encode_command
 from tests.core.store.model import Model

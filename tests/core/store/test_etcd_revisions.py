@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.common.compat.levels import KEYSPACE, ONE_REVISION
+from raftudp.common.old_data.levels import KEYSPACE, ONE_REVISION
 from raftudp.core.store.commands import Delete, Operation, Outcome, Put
 from raftudp.core.store.keys import commands as k
 from raftudp.core.store.keys.records import KeyValue, checksum_with
@@ -21,7 +21,6 @@ from raftudp.limits import LOCK_PREFIX
 from raftudp.simulation.models.keyspace_model import select
 from raftudp.simulation.models.witness import Model
 from tests.core.store.applying import apply, execute, read_all, write
-from tests.core.store.compat.old_machines import machine_at
 from tests.core.store.keyspace_programs import (
     ALL,
     apply_up_to,
@@ -31,6 +30,7 @@ from tests.core.store.keyspace_programs import (
     small_blocks,
     through_stream,
 )
+from tests.core.store.old_data.old_machines import machine_at
 
 KEY = k.RestoreKey(b"a", None, b"v", 20, 3, 0, mod_revision=50)
 CHECKSUM = checksum_with(0, KeyValue(b"a", b"v", 20, 50, 3, 0))

@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.common.compat.levels import KEYSPACE, SKIPS
-from raftudp.common.compat.limits import VALUE_BYTES_OLD
+from raftudp.common.old_data.levels import KEYSPACE, SKIPS
+from raftudp.common.old_data.limits import VALUE_BYTES_OLD
 from raftudp.core.store.commands import Delete, Operation, Outcome, Put, PutWithTtl
 from raftudp.core.store.keys import commands as k
 from raftudp.core.store.keys import executor as keyspace

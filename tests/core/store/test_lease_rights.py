@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.common.compat.levels import ONE_REVISION
+from raftudp.common.old_data.levels import ONE_REVISION
 from raftudp.core.consensus.vocabulary import Entry, EntryKind
 from raftudp.core.store.commands import Operation, Outcome
 from raftudp.core.store.keys import commands as k

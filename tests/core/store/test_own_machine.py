@@ -8,7 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from raftudp.common.compat.levels import MACHINES
+from raftudp.common.old_data.levels import MACHINES
 from raftudp.core.store import sessions as sessions_module
 from raftudp.core.store.commands import (
     CHANGED,

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.common.compat.levels import KEYSPACE, ONE_REVISION
+from raftudp.common.old_data.levels import KEYSPACE, ONE_REVISION
 from raftudp.core.store.commands import Outcome, Put, Transaction
 from raftudp.core.store.keys.commands import AdvanceRevision
 from raftudp.core.store.keys.records import next_record

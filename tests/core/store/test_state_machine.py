@@ -11,8 +11,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.common.compat.levels import ONE_REVISION
-from raftudp.common.compat.limits import COMMAND_BYTES_OLD
+from raftudp.common.old_data.levels import ONE_REVISION
+from raftudp.common.old_data.limits import COMMAND_BYTES_OLD
 from raftudp.core.store.commands import (
     Command,
     CompareAndSet,

@@ -6,7 +6,7 @@ import asyncio
 from typing import Any
 
 from raftudp import Rejected
-from raftudp.common.compat.levels import MACHINES
+from raftudp.common.old_data.levels import MACHINES
 from raftudp.core.store.commands import (
     Call,
     CallAnswer,

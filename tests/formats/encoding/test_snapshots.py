@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.common.compat.levels import KEYSPACE, MACHINES, ONE_REVISION, TIMES_TO_LIVE
-from raftudp.common.compat.limits import COMMAND_BYTES_OLD, KEY_BYTES_OLD, VALUE_BYTES_OLD
+from raftudp.common.old_data.levels import KEYSPACE, MACHINES, ONE_REVISION, TIMES_TO_LIVE
+from raftudp.common.old_data.limits import COMMAND_BYTES_OLD, KEY_BYTES_OLD, VALUE_BYTES_OLD
 from raftudp.core.consensus.vocabulary import Membership, SnapshotHead
 from raftudp.core.store.commands import CallStatus, Outcome
 from raftudp.core.store.keys.ordered_records import BLOCK_KEYS_MAXIMUM

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from hypothesis import strategies as st
 
-from raftudp.common.compat.limits import ENTRY_DATA_BYTES_MAXIMUM
+from raftudp.common.old_data.limits import ENTRY_DATA_BYTES_MAXIMUM
 from raftudp.core.consensus import messages as m
 from raftudp.core.consensus.replication_messages import (
     AppendEntries,

@@ -6,7 +6,7 @@ import os
 
 import pytest
 
-from raftudp.common.compat.limits import ENTRY_DATA_BYTES_MAXIMUM
+from raftudp.common.old_data.limits import ENTRY_DATA_BYTES_MAXIMUM
 from raftudp.core.consensus.log import entry_bytes
 from raftudp.core.consensus.messages import (
     ChallengeResponse,

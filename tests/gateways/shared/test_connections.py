@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 import uvloop
 
-from raftudp.common.compat.limits import VALUE_BYTES_OLD
+from raftudp.common.old_data.limits import VALUE_BYTES_OLD
 from raftudp.core.store.commands import Put
 from raftudp.gateways.shared import connections
 from raftudp.limits import (

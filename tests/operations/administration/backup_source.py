@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from raftudp.client.results import Fetched
-from raftudp.common.compat.levels import MACHINES
+from raftudp.common.old_data.levels import MACHINES
 from raftudp.core.consensus.vocabulary import Cluster, Member, Membership, SnapshotHead
 from raftudp.core.store.keys.items import Item
 from raftudp.core.store.keys.slices import RecordsSlice, TtlsSlice

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 from unittest.mock import patch
 
 from raftudp.client.results import Administered, Fetched, Reported, RestoreResult
-from raftudp.common.compat.levels import ONE_REVISION
+from raftudp.common.old_data.levels import ONE_REVISION
 from raftudp.core.consensus.vocabulary import Cluster, Member, Membership, SnapshotHead
 from raftudp.core.store.commands import Command, OpenSession, Operation, Outcome
 from raftudp.core.store.keys.items import Item

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from raftudp.common.compat.levels import ONE_REVISION
+from raftudp.common.old_data.levels import ONE_REVISION
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.commands import Delete, Operation, Outcome, Put, PutWithTtl
 from raftudp.core.store.keys.items import Item

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from raftudp.common.compat.levels import KEYSPACE
+from raftudp.common.old_data.levels import KEYSPACE
 from raftudp.core.store.commands import Operation, Transaction
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import UNAPPLIED_SHARES_MAXIMUM

@@ -7,7 +7,7 @@ from typing import get_args
 import pytest
 
 from raftudp.client.locks.lock_progress import LOCK_PREFIX
-from raftudp.common.compat.levels import KEYSPACE
+from raftudp.common.old_data.levels import KEYSPACE
 from raftudp.core.store import commands as c
 from raftudp.core.store.keys import commands as k
 from raftudp.core.store.keys.changes import Place

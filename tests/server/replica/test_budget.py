@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from raftudp.common.compat.levels import KEYSPACE
+from raftudp.common.old_data.levels import KEYSPACE
 from raftudp.core.consensus.vocabulary import Entry, EntryKind, Role
 from raftudp.core.store.commands import Put
 from raftudp.core.store.keys import commands as k

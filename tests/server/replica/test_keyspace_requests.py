@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.common.compat.levels import KEYSPACE, ONE_REVISION
+from raftudp.common.old_data.levels import KEYSPACE, ONE_REVISION
 from raftudp.core.store.commands import Put, Transaction
 from raftudp.core.store.keys import commands as k
 from raftudp.core.store.keys.changes import Place

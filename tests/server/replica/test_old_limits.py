@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.common.compat.levels import ONE_REVISION
-from raftudp.common.compat.limits import KEY_BYTES_OLD, VALUE_BYTES_OLD
+from raftudp.common.old_data.levels import ONE_REVISION
+from raftudp.common.old_data.limits import KEY_BYTES_OLD, VALUE_BYTES_OLD
 from raftudp.core.store.commands import Outcome, Put
 from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftudp.common.compat.levels import KEYSPACE
+from raftudp.common.old_data.levels import KEYSPACE
 from raftudp.core.consensus.outputs import ReadGrant
 from raftudp.core.consensus.reading import ROUND_WAIT_US
 from raftudp.core.store.commands import Put

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.common.compat.levels import KEYSPACE
+from raftudp.common.old_data.levels import KEYSPACE
 from raftudp.core.store.keys import commands as k
 from raftudp.core.store.keys.leases import lease_name
 from raftudp.errors import DecodeError

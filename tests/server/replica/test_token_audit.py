@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from structlog.testing import capture_logs
 
-from raftudp.common.compat.levels import KEYSPACE
+from raftudp.common.old_data.levels import KEYSPACE
 from raftudp.core.store.commands import CompareAndSet, Delete, Put, Transaction
 from raftudp.core.store.keys.commands import DeleteRange, PutKey, Txn
 from raftudp.formats.wire.admin_messages import RaiseLevel

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from unittest import mock
 
-from raftudp.common.compat.levels import TRANSACTIONS
+from raftudp.common.old_data.levels import TRANSACTIONS
 from raftudp.core.consensus.state import NEVER
 from raftudp.core.store.commands import Delete, Put, Transaction
 from raftudp.core.store.keys.changes import Loss, Place

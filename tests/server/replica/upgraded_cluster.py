@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftudp.common.compat.levels import ONE_REVISION
+from raftudp.common.old_data.levels import ONE_REVISION
 from raftudp.core.store.commands import Delete
 from raftudp.formats.wire import admin_messages as admin_wire
 from tests.in_memory_cluster import ELECTION_US, InMemoryClient, InMemoryCluster, Node

@@ -9,7 +9,7 @@ import pytest
 from click.testing import Result
 
 from raftudp.cli.inspect import inspect_command
-from raftudp.common.compat.levels import KEYSPACE, MACHINES
+from raftudp.common.old_data.levels import KEYSPACE, MACHINES
 from raftudp.core.consensus.outputs import Outputs
 from raftudp.core.consensus.vocabulary import Entry, EntryKind, HardState
 from raftudp.core.store.commands import Command, OpenSession, Put, Transaction, UseMachine

@@ -9,8 +9,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from raftudp.common.compat.levels import ONE_REVISION
-from raftudp.common.compat.limits import ENTRY_DATA_BYTES_MAXIMUM
+from raftudp.common.old_data.levels import ONE_REVISION
+from raftudp.common.old_data.limits import ENTRY_DATA_BYTES_MAXIMUM
 from raftudp.common.system import IS_LINUX
 from raftudp.core.consensus.outputs import Outputs
 from raftudp.core.consensus.vocabulary import Entry, EntryKind

@@ -4,7 +4,7 @@ Log indexes can fall: a recovery may lose the latest entries, and a new cluster 
 such an event the offset is raised, so that revisions don't fall.
 
 Below feature level 6, commands name log indexes, and clients were told log indexes. Programs may
-have stored these, so they stay valid. See raftudp/common/compat/README.md#revisions.
+have stored these, so they stay valid. See raftudp/common/old_data/README.md#revisions.
 """
 
 from __future__ import annotations

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from raftudp.common.compat.formats import format_at
-from raftudp.common.compat.levels import KEYSPACE, ONE_REVISION
+from raftudp.common.old_data.formats import format_at
+from raftudp.common.old_data.levels import KEYSPACE, ONE_REVISION
 from raftudp.core.store.commands import Command
-from raftudp.core.store.compat.commands import is_valid_at
 from raftudp.core.store.keys.key_value_store import KeyValueStore
+from raftudp.core.store.old_data.commands import is_valid_at
 from raftudp.core.store.slices import PartsSlice
 from raftudp.errors import DecodeError
 

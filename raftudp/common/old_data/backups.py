@@ -5,7 +5,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from typing import Final
 
-from raftudp.common.compat.levels import KEYSPACE, ONE_REVISION
+from raftudp.common.old_data.levels import KEYSPACE, ONE_REVISION
 
 _FORMAT_LEVELS: Final = (0, KEYSPACE, ONE_REVISION)
 """The lowest feature levels at which backups are written in the formats 1, 2 and 3. Because the

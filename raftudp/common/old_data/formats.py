@@ -2,8 +2,8 @@
 
 from typing import Final, NamedTuple
 
-from raftudp.common.compat.levels import KEYSPACE, ONE_REVISION, TIMES_TO_LIVE
-from raftudp.common.compat.limits import (
+from raftudp.common.old_data.levels import KEYSPACE, ONE_REVISION, TIMES_TO_LIVE
+from raftudp.common.old_data.limits import (
     COMMAND_BYTES_OLD,
     ENTRY_DATA_BYTES_MAXIMUM,
     KEY_BYTES_OLD,

@@ -8,14 +8,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.common.compat.levels import (
+from raftudp.common.old_data.levels import (
     KEYSPACE,
     MACHINES,
     ONE_REVISION,
     TIMES_TO_LIVE,
     TRANSACTIONS,
 )
-from raftudp.common.compat.limits import COMMAND_BYTES_OLD, KEY_BYTES_OLD, VALUE_BYTES_OLD
+from raftudp.common.old_data.limits import COMMAND_BYTES_OLD, KEY_BYTES_OLD, VALUE_BYTES_OLD
 from raftudp.core.store.commands import (
     MACHINE_OPERATIONS,
     TTL_OPERATIONS,

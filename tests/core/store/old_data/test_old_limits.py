@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 import pytest
 
-from raftudp.common.compat.levels import KEYSPACE, ONE_REVISION
-from raftudp.common.compat.limits import COMMAND_BYTES_OLD, KEY_BYTES_OLD, VALUE_BYTES_OLD
+from raftudp.common.old_data.levels import KEYSPACE, ONE_REVISION
+from raftudp.common.old_data.limits import COMMAND_BYTES_OLD, KEY_BYTES_OLD, VALUE_BYTES_OLD
 from raftudp.core.store import commands as c
 from raftudp.core.store.commands import Operation, Outcome
 from raftudp.core.store.keys import commands as k
@@ -15,7 +15,7 @@ from raftudp.core.store.keys.times_to_live import TimeToLive
 from raftudp.formats.encoding.records import encode_command
 from raftudp.limits import TOKEN_BYTES_MAXIMUM
 from tests.core.store.applying import apply, write
-from tests.core.store.compat.old_machines import machine_at
+from tests.core.store.old_data.old_machines import machine_at
 
 
 def nested(*compares: k.Compare, step: k.Step | None = None) -> k.Txn:

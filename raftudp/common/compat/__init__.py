@@ -1,3 +1,0 @@
-"""The versions, levels, limits and formats of earlier releases. See
-raftudp/common/compat/README.md.
-"""

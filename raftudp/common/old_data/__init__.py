@@ -1,0 +1,1 @@
+"""The levels, limits and formats of old data. See raftudp/common/old_data/README.md."""
