@@ -53,10 +53,9 @@ def test_a_rejected_heartbeat_is_not_taken_for_the_next_message() -> None:
     rejection = one.rejection(first.previous_log_index + 1, first.previous_log_index)
     one.propose(b"next")
     one.receive("b", rejection)
-    assert (
-        key_of(first.previous_log_index + 1)
-        in one.state.as_leader.progress[identity("b")].entries.flight
-    )
+
+    flight = one.state.as_leader.progress[identity("b")].entries.flight
+    assert any(key_of(first.previous_log_index + 1) in keys for keys in flight)
 
 
 def test_all_is_sent_again_to_a_follower_that_dropped_its_buffer() -> None:

@@ -136,6 +136,10 @@ class Running:
     def ask(self, request: Request) -> Answer:
         return decode_answer(self.opened(request).body)
 
+    def next_answer(self) -> Answer:
+        """Wait for a further answer to an earlier request."""
+        return decode_answer(self._decryptor.decrypt(self.client.recv(65_535)).body)
+
     def opened(self, request: Request) -> DecryptedDatagram:
         """The answer with its envelope."""
         body = encode_request(request)

@@ -29,7 +29,13 @@ from raftudp.core.consensus.vocabulary import (
     ServerId,
 )
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer, DiagnosisRequest, Stop
-from raftudp.formats.wire.client_messages import Hello, HelloAnswer, Status, StatusAnswer
+from raftudp.formats.wire.client_messages import (
+    Hello,
+    HelloAnswer,
+    RequestRefused,
+    Status,
+    StatusAnswer,
+)
 from raftudp.formats.wire.envelope import DatagramEncryptor, KeyRing, Kind
 from raftudp.formats.wire.replica_states import CATCHING_UP
 from raftudp.server.replica.replica import Replica
@@ -309,7 +315,10 @@ def test_a_replica_that_may_end_answers_until_its_announcement_is_over(
     monkeypatch.setattr(loop, "ANNOUNCEMENT_US", 10**9)
     running.loop.request_stop()
     for number in range(1, 20):
-        assert isinstance(running.ask(Status(number)), StatusAnswer)
+        answer = running.ask(Status(number))
+        while isinstance(answer, RequestRefused):  # the notice of the end
+            answer = running.next_answer()
+        assert isinstance(answer, StatusAnswer) and answer.request == number
     running.skipped_us = 10**9
     assert running.ended()
 
