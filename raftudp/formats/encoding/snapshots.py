@@ -22,7 +22,7 @@ The kinds come in this order:
     3  parts      term, size and data of an incomplete command in several entries; exactly once
     4  end        the SHA-256 of all bytes before this record; the last record
 
-A snapshot written at an old feature level lacks some of these records: see `common.old_data.formats`.
+A snapshot of an old feature level lacks some of these records: see `common.old_data.formats`.
 
 The decoder accepts bytes as they arrive and returns slices for a new state machine. It accepts only
 what a store can contain, in the store's order.

@@ -21,7 +21,7 @@ from tests.suites.released import names
 from tests.suites.repository.markdown import without_code
 
 MANUAL = Path(os.environ.get("RAFTUDP_TEST_MANUAL", DOCS))
-PAGES = [page for page in sorted(MANUAL.rglob("*.md")) if page.name != "changelog.md"]
+PAGES = [page for page in sorted(MANUAL.rglob("*.md")) if page.stem != "changelog"]
 """The changelog also names what a release has removed."""
 Shown = Iterator[tuple[str, bool]]
 """What the manual shows, and whether it exists."""
