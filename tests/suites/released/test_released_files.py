@@ -21,6 +21,7 @@ from raftudp.core.store.keys.slices import TtlsSlice
 from raftudp.core.store.keys.times_to_live import ttl_from
 from raftudp.core.store.slices import LeasesSlice
 from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.errors import DecodeError
 from raftudp.formats.encoding.records import decode_command
 from raftudp.formats.wire.codec import (
     decode_answer,
@@ -46,6 +47,8 @@ ITEMS = [
     for key, value, revision in json.loads((FILES / "items.json").read_text())
 ]
 DECODERS = {Kind.SERVER: decode_message, Kind.REQUEST: decode_request, Kind.ANSWER: decode_answer}
+RETIRED = {"AppendEntriesResponse", "InstallSnapshotResponse", "ListAnswer", "PartsReceived"}
+"""Their type codes of the first release must stay unused."""
 
 
 def released_keys() -> KeyRing:
@@ -65,12 +68,15 @@ def test_datagrams() -> None:
 
 
 def test_messages() -> None:
-    """Each is decoded with the same content, so no type code has got another meaning."""
+    """Each is decoded with the same content or not at all, so no type code has a new meaning."""
     decryptor = DatagramDecryptor(released_keys())
     for message in MESSAGES:
-        if message["type"] in ("InstallSnapshotResponse", "AppendEntriesResponse"):
-            continue  # only between replicas below the floor
         decrypted = decryptor.decrypt(bytes.fromhex(message["datagram"]))
+        if message["type"] in RETIRED:
+            with pytest.raises(DecodeError, match="unknown message type"):
+                DECODERS[decrypted.kind](decrypted.body)
+            continue
+
         decoded = DECODERS[decrypted.kind](decrypted.body)
         assert (decrypted.kind.name, message_label(type(decoded))) == (
             message["kind"],
