@@ -36,7 +36,7 @@ SPOILT = PlantedBug("spoilt", ("one vote",), (Patch(Victim, "answer", "spoilt"),
     [
         "half-is-a-quorum",
         "answered-before-commit",
-        "incarnation-reused",
+        "instance-id-reused",
         "transaction-in-part",
         "transaction-below-its-level",
         "full-store-refuses-deletes",
