@@ -47,7 +47,13 @@ ITEMS = [
     for key, value, revision in json.loads((FILES / "items.json").read_text())
 ]
 DECODERS = {Kind.SERVER: decode_message, Kind.REQUEST: decode_request, Kind.ANSWER: decode_answer}
-RETIRED = {"AppendEntriesResponse", "InstallSnapshotResponse", "ListAnswer", "PartsReceived"}
+RETIRED = {
+    "AppendEntriesResponse",
+    "InstallSnapshotResponse",
+    "List",
+    "ListAnswer",
+    "PartsReceived",
+}
 """Their type codes of the first release must stay unused."""
 
 
@@ -67,14 +73,21 @@ def test_datagrams() -> None:
         assert encryptor.encrypt(one.kind, one.sender, one.receiver, CLUSTER, one.body) == datagram
 
 
+def check_unknown(kind: Kind, body: bytes) -> None:
+    if kind is Kind.REQUEST:
+        assert message_label(type(decode_request(body))) == "UnknownRequest"
+    else:
+        with pytest.raises(DecodeError, match="unknown message type"):
+            DECODERS[kind](body)
+
+
 def test_messages() -> None:
     """Each is decoded with the same content or not at all, so no type code has a new meaning."""
     decryptor = DatagramDecryptor(released_keys())
     for message in MESSAGES:
         decrypted = decryptor.decrypt(bytes.fromhex(message["datagram"]))
         if message["type"] in RETIRED:
-            with pytest.raises(DecodeError, match="unknown message type"):
-                DECODERS[decrypted.kind](decrypted.body)
+            check_unknown(decrypted.kind, decrypted.body)
             continue
 
         decoded = DECODERS[decrypted.kind](decrypted.body)
