@@ -14,7 +14,7 @@ BUGS = [one for one in vars(long_time_bugs).values() if isinstance(one, PlantedB
 def test_the_bounds_hold_under_all_conditions_at_once() -> None:
     """The counts show that the events have occurred."""
     events = ("upgrade", "recovery", "restore", "partition", "pause", "restart", "transfer")
-    counts = long_run(CONDITIONS, events, 1)
+    counts = long_run(CONDITIONS, events, 2)
     assert counts.recoveries == counts.restores_of_same_cluster == 1
     assert counts.leaders >= 5 and counts.snapshots and counts.resumptions
 
