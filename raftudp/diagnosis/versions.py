@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import re
+
 from raftudp.diagnosis import advice
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.level_figure import LOG_LEVEL, SUPPORTED_LEVEL
-from raftudp.feature_level import FLOOR
 from raftudp.formats.wire.replica_states import OUTDATED
 
 
@@ -35,11 +36,15 @@ def open_upgrade(evidence: Evidence) -> Finding | None:
     return advice.UPGRADE_OPEN.found(level=level, supported=supported)
 
 
+def is_too_old(version: str) -> bool:
+    """Whether the version in a replica's status is before 0.11.0. A status has no feature level."""
+    return re.match(r"0\.(\d|10)\.", version) is not None
+
+
 def _below_floor(evidence: Evidence) -> list[str]:
-    """Return the servers that report a supported level below `FLOOR`, except removed ones."""
-    old = {name for name, level in evidence.figure(SUPPORTED_LEVEL).items() if level < FLOOR}
-    removed = {name for name, answer in evidence.answers.items() if answer.is_dismissed}
-    return sorted(old - removed)
+    """Return the servers that don't support the floor, except removed ones."""
+    members = [answer for answer in evidence.answers.values() if not answer.is_dismissed]
+    return sorted(answer.name for answer in members if is_too_old(answer.version))
 
 
 def objection_to_new_epoch(evidence: Evidence) -> Finding | None:

@@ -12,6 +12,7 @@ from typing import Any, Final
 from raftudp.client.async_client import AsyncClient
 from raftudp.client.client_base import begin_anew, keyspace_of
 from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.diagnosis.versions import is_too_old
 from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.gateways.shared.authentication import Authenticator
 from raftudp.gateways.shared.certificate import Certificate
@@ -26,6 +27,10 @@ from raftudp.limits import (
     HTTP_BUFFER_BYTES_MAXIMUM,
 )
 
+CLUSTER_TOO_OLD: Final = (
+    "The leader runs a version before 0.11.0, which can't serve this gateway. Install 0.11.13 on"
+    " all replicas first."
+)
 MONITOR_INTERVAL_S: Final = 1.0
 RESTART_PAUSE_S: Final = 5.0
 STOP_LOG_WAIT_S: Final = 1.0
@@ -75,8 +80,12 @@ class Gateway:
 
         self.stopping = asyncio.Event()
         self.is_ready = False
-        """Whether any replica answered the latest status check. A quorum is not required, so that
-        the gateway can still tell callers what is wrong.
+        """Whether any replica answered the latest status check, and the cluster is not too old. A
+        quorum is not required, so that the gateway can still tell callers what is wrong.
+        """
+        self.is_cluster_too_old = False
+        """Whether the leader's version can't serve this gateway. A rollout of gateways must then
+        not replace those that work.
         """
         self.readiness_checked = asyncio.Event()
         """An event that wakes its waiters after each periodic check of the replicas, so that they
@@ -193,7 +202,12 @@ class Gateway:
         answers = self.statuses.values()
         self.cluster = next((one.cluster for one in answers if one.role == "leader"), self.cluster)
 
-        self.is_ready = bool(answers)
+        is_old = any(one.role == "leader" and is_too_old(one.version) for one in answers)
+        if is_old and not self.is_cluster_too_old:
+            self.log.warning("replicas_too_old", message=CLUSTER_TOO_OLD)
+        self.is_cluster_too_old = is_old
+
+        self.is_ready = bool(answers) and not is_old
         self.readiness_checked.set()
         self.readiness_checked.clear()
 

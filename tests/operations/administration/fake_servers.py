@@ -23,6 +23,7 @@ class Server:
         self.address = address
         self.is_up = self.is_open = True
         self.durability = "memory"
+        self.is_outdated = False
         self.life = 0
         self.lose_memory()
 
@@ -54,7 +55,7 @@ class Server:
         return StatusAnswer(
             1, self.name, self.instance_id, role, self.state, self.durability, term,
             LeaderHint("", ""), self.commit_index, index, index, term, self.cluster, 1,
-            "1", self.membership, False, self.is_open,
+            "0.5.0" if self.is_outdated else "1", self.membership, False, self.is_open,
             self.followers,
         )  # fmt: skip
 

@@ -509,6 +509,13 @@ def test_init_opens_a_recovered_cluster(servers: Servers) -> None:
     assert servers.opened[-1] == later
 
 
+def test_a_new_cluster_of_old_servers_is_refused(servers: Servers, lost: Cluster) -> None:
+    """Its revisions would repeat those of the lost one."""
+    servers["ss-1"].is_outdated = True
+    with pytest.raises(FoundingError, match="Nothing was changed: ss-1 runs a version before"):
+        servers.replace_lost_cluster(lost.cluster_id)
+
+
 def test_after_a_total_loss_a_new_cluster_is_created(servers: Servers, lost: Cluster) -> None:
     """The administrator must confirm it. It has another ID. Its epoch lets
     the revisions continue above those of the lost one.

@@ -64,6 +64,15 @@ def test_a_survivor_that_refuses_gives_way_to_another(tmp_path: Path) -> None:
     assert lost.recover("ss-1", gone=["ss-0"]).survivor == "ss-1"
 
 
+def test_an_old_server_is_not_shut_out(lost: Operator) -> None:
+    """The administrator is told which version can recover this cluster."""
+    lost["ss-1"].is_outdated = True
+    before = lost.marker.read()
+    with pytest.raises(RecoveryError, match=r"ss-1 runs a version before 0\.11\.0"):
+        lost.recover()
+    assert lost.marker.read() == before and not lost.told
+
+
 def test_what_will_be_done_is_shown_before(lost: Operator) -> None:
     """Whose data is kept, which servers are empty, and what may be lost."""
     before = lost.marker.read()

@@ -140,14 +140,17 @@ class Running:
         """Wait for a further answer to an earlier request."""
         return decode_answer(self._decryptor.decrypt(self.client.recv(65_535)).body)
 
-    def opened(self, request: Request) -> DecryptedDatagram:
-        """The answer with its envelope."""
+    def send(self, request: Request, protocol: str = CLIENT_NAME) -> None:
         body = encode_request(request)
         whom = ServerId("", ANY_INSTANCE)
-        me = ServerId(CLIENT_NAME, self.process)
+        me = ServerId(protocol, self.process)
         self.client.sendto(
             self._encryptor.encrypt(Kind.REQUEST, me, whom, None, body), self.address
         )
+
+    def opened(self, request: Request) -> DecryptedDatagram:
+        """The answer with its envelope."""
+        self.send(request)
         return self._decryptor.decrypt(self.client.recv(65_535))
 
     def command(self, action: AdminAction) -> None:

@@ -49,7 +49,11 @@ from raftudp.formats.wire.envelope import (
     Kind,
 )
 from raftudp.server.replica.received import AnswerTo, Origin, ReceivedRequest
-from raftudp.server.runtime.transport.old_senders import PROCESSES_MAXIMUM, REPORTS_MAXIMUM
+from raftudp.server.runtime.transport.old_senders import (
+    PROCESSES_MAXIMUM,
+    REPORTS_MAXIMUM,
+    RUNNING_US,
+)
 from raftudp.system.network.udp import Datagram, SocketAddress
 from tests.in_memory_cluster import CLUSTER
 from tests.server.runtime.fake_socket import (
@@ -486,6 +490,22 @@ def test_an_old_replica_is_ignored_until_the_log_has_the_floor(me: Place, peer: 
     assert is_heard(peer)
     me.transport.open_batch(request_in("p4", Hello(2), peer.process, 20), 0)
     assert not me.transport.old_senders.take_dropped()
+
+
+def test_an_old_member_that_only_asks_stops_a_rollout(me: Place, peer: Place) -> None:
+    """Under a leader of 0.11, a follower sends its fellow nothing but requests."""
+    old_senders = me.transport.old_senders
+    me.transport.open_batch(request_in("p4", Hello(1), b"client-process-1", 0), 0)
+    assert not old_senders.obstacle(0)
+
+    ((data, _),) = request_in("p4", Status(1), peer.process, 10)
+    me.transport.open_batch([(peer.send(ME)[0], HOME), (data, HOME)], 0)
+    assert (peer.process, HOME, PEER.name) in old_senders.take_dropped()
+    assert old_senders.obstacle(RUNNING_US - 1).startswith(f"{PEER.name} runs a version before")
+    assert not old_senders.obstacle(RUNNING_US)
+
+    old_senders.feature_level = FLOOR
+    assert not old_senders.obstacle(0)
 
 
 def test_a_flood_of_old_clients_takes_little_memory(me: Place) -> None:

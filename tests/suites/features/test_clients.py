@@ -10,6 +10,7 @@ import pytest
 
 import raftudp
 from raftudp import AsyncClient, Client
+from raftudp.client.many_keys import change_all
 from tests.suites.features.both_clients import LONG_S, following, inside, is_a
 from tests.suites.features.tried import tries
 from tests.suites.integration.http_gateway.notes import Notes
@@ -308,3 +309,13 @@ with Client(sys.argv[1], key_file=sys.argv[2], timeout=60) as client:
 """
     command = [sys.executable, "-bb", "-c", program, cluster.servers, str(cluster.key_file)]
     subprocess.run(command, check=True)
+
+
+def test_a_deletion_of_many_keys_spares_one_that_has_changed(other: Client) -> None:
+    other.transact(put={"same": "1", "changed": "2"})
+    deletions = [raftudp.ConditionalChange(key, b"1", None) for key in (b"same", b"changed")]
+
+    outcomes = change_all(other, deletions, timeout=LONG_S)
+
+    assert [change.key for change, found in outcomes if found is not None] == [b"changed"]
+    assert other.list_names() == [b"changed"]

@@ -18,6 +18,7 @@ from tests.suites.integration.released_version import (
     stop,
 )
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
+from tests.suites.released.sources import PREVIOUS
 
 pytestmark = pytest.mark.timeout(300)
 OLD = "ss-0"
@@ -109,6 +110,24 @@ def test_a_rollout_that_skips_0_11_stops_and_can_go_back(
         wait_until_ready(cluster, *cluster.names)
         assert "before = 1" in old_shell("get", "before")
         assert "during = 2" in old_shell("get", "during")
+
+
+def test_an_old_member_under_a_leader_of_0_11_stops_the_rollout(tmp_path: Path) -> None:
+    with cluster_of(TOO_OLD, "memory", tmp_path) as cluster:
+        wait_until_ready(cluster, *cluster.names)
+        for name in ("ss-2", "ss-1"):
+            stop(cluster, name)
+            start(cluster, PREVIOUS, name)
+            wait_until_ready(cluster, *cluster.names)
+        python_of(PREVIOUS, cluster, "-m", "raftudp", "leader", "transfer", "ss-1")
+
+        stop(cluster, "ss-2")
+        start(cluster, NEW, "ss-2")
+
+        wait_until(lambda: cluster.lines("ss-2", "replica_too_old"))
+        assert cluster.lines("ss-2", "replica_too_old")[0]["other"] == OLD
+        wait_until(lambda: b"ss-0 runs a version" in Http(cluster.http["ss-2"])("GET /readyz").body)
+        assert not is_ready(cluster, "ss-2")
 
 
 def test_an_old_client_changes_nothing_and_is_named(tmp_path: Path) -> None:

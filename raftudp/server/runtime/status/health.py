@@ -40,7 +40,7 @@ class StatusSnapshot(NamedTuple):
     """How long writes to the log took to become durable. None without a disk."""
     refused_files: Mapping[str, bool] = {}
     name: str = ""
-    memory_shortage: str = ""
+    readiness_obstacle: str = ""
     """Why the readiness probe fails although the state is `ready`. Usually empty."""
 
 
@@ -148,8 +148,8 @@ class HealthState:
         snapshot = self.snapshot
         if snapshot is None or not self.is_live(now_us):
             return False, self.why_not_live()
-        if snapshot.memory_shortage:
-            return False, snapshot.memory_shortage
+        if snapshot.readiness_obstacle:
+            return False, snapshot.readiness_obstacle
 
         text = f"{snapshot.state}: {snapshot.what_to_do}" if snapshot.what_to_do else snapshot.state
         return snapshot.state == "ready", text

@@ -153,13 +153,14 @@ class StatusPublisher:
         what_to_do = self._explain_wait(shutdown, status, found.line, now_us) or found.line
         refused = self._transport.refused + service.refusals
         refused["misaddressed"] += replica.misaddressed
+        obstacle = self._check_memory(state, now_us) or self._transport.old_senders.obstacle(now_us)
         self._health.snapshot = StatusSnapshot(
             iteration_us=now_us,
             name=status.identity.name,
             role=ROLE_NAMES[status.role],
             state=state,
             what_to_do=what_to_do,
-            memory_shortage=self._check_memory(state, now_us),
+            readiness_obstacle=obstacle,
             gauges=self._gauges(status) | self._history_gauges(now_us) | self._occasional_gauges(),
             counters={
                 "wakeups": self.wakeups,

@@ -243,7 +243,7 @@ class DatagramTransport:
             is_old = sender.name in OLD_PROTOCOLS
             if (receiver != ANY_SERVER or cluster != self.cluster) and not self._is_for_me(opened):
                 self.refused["misaddressed"] += datagram_count(message)[1]
-            elif is_old and not self.old_senders.admits_request(opened, address):
+            elif is_old and not self._admits_old_request(opened, address, now_us):
                 continue
             elif message is None:
                 self.refused["malformed"] += 1
@@ -256,6 +256,12 @@ class DatagramTransport:
 
         count_by_class(valid, self.received)
         return for_replica
+
+    def _admits_old_request(
+        self, opened: DecryptedDatagram, address: SocketAddress, now_us: int
+    ) -> bool:
+        peer = self._addresses.name_at(address)
+        return self.old_senders.admits_request(opened, address, peer, now_us)
 
     def _handle_here(self, origin: Origin, request: Request, now_us: int) -> bool:
         """Answer a request that is for the transport. Returns False if the request is for the

@@ -1,8 +1,8 @@
 """Decides which datagrams of releases before 0.11.0 are dropped, and collects their senders for the
 log.
 
-Such a process is known by the protocol in its requests. That includes replicas, because they ask
-their peers for their status and send them probes. See
+Such a process is known by the protocol in its requests. That includes replicas, because from
+0.6.0 on they ask their peers for their status or send them probes. See
 raftudp/core/consensus/README.md#replicas-that-are-too-old.
 """
 
@@ -23,6 +23,8 @@ request.
 """
 REPORTS_MAXIMUM: Final = 16
 """The most old processes that wait to be logged."""
+RUNNING_US: Final = 3_000_000
+"""How long an old replica counts as running after its last request."""
 
 
 class OldSender(NamedTuple):
@@ -31,7 +33,7 @@ class OldSender(NamedTuple):
     process: bytes
     address: SocketAddress
     name: str
-    """The name of the replica. Empty if the process has sent only requests, as a client does."""
+    """The name of the replica. Empty for a client."""
 
 
 class OldSenders:
@@ -43,9 +45,14 @@ class OldSenders:
         self.names: Final[dict[bytes, str]] = {}
         """The `OldSender.name` of each such process, by its ID."""
         self._dropped: dict[bytes, SocketAddress] = {}
+        self._asked_us: dict[str, int] = {}
+        """The time of the latest request of each old replica, by its name."""
 
-    def admits_request(self, opened: DecryptedDatagram, address: SocketAddress) -> bool:
-        """Whether to handle a request in one of the `OLD_PROTOCOLS`.
+    def admits_request(
+        self, opened: DecryptedDatagram, address: SocketAddress, peer: str, now_us: int
+    ) -> bool:
+        """Whether to handle a request in one of the `OLD_PROTOCOLS`. `peer` is the name of the
+        server at `address`, if there is one.
 
         Its sender could misread most answers. But an old replica reports its feature level to a
         leader only after it has got the leader's status.
@@ -53,6 +60,9 @@ class OldSenders:
         if len(self.names) >= PROCESSES_MAXIMUM:
             self.names.clear()
         self.names.setdefault(opened.process, "")
+        if peer:
+            self.names[opened.process] = peer
+            self._asked_us[peer] = now_us
 
         if type(opened.message) is Status and self.feature_level >= FLOOR:
             return True
@@ -75,6 +85,20 @@ class OldSenders:
 
         self._note_dropped(opened.process, address)
         return False
+
+    def obstacle(self, now_us: int) -> str:
+        """Return why this replica must fail its readiness probe, or "" if it need not.
+
+        A leader of 0.11 counts an old member and this replica, although the two can't form a
+        quorum. So a rollout must not go on to that leader.
+        """
+        if self.feature_level >= FLOOR:
+            return ""
+
+        for name, asked_us in self._asked_us.items():
+            if now_us - asked_us < RUNNING_US:
+                return f"{name} runs a version before 0.11.0. Install 0.11.13 there first."
+        return ""
 
     def _note_dropped(self, process: bytes, address: SocketAddress) -> None:
         if len(self._dropped) < REPORTS_MAXIMUM:

@@ -16,8 +16,8 @@ from raftudp_shell.running.servers import require_answers
 
 _COUNTERS_CHANGE = (
     "It breaks programs that use the lease of a counter: a new counter has none, so a key that is"
-    " written with `lease=counter.lease` never expires. See"
-    " raftudp/docs/reference/changelog.md"
+    " written with `lease=counter.lease` never expires. And `increment` with `ttl` gives a"
+    " permanent key that expiry. See raftudp/docs/reference/changelog.md"
 )
 
 
