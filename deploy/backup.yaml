@@ -123,9 +123,7 @@ spec:
                 - -ec
                 - |
                   raftudp backup "/backups/raftudp-$(date -u +%Y%m%dT%H%M%SZ)"
-                  # Files that are dated after "now" don't count, or they would displace the new one.
-                  (ls -1 /backups/raftudp-*; date -u +/backups/raftudp-%Y%m%dT%H%M%SZnow) | LC_ALL=C sort |
-                    sed '/Znow$/Q' | head -n "-$KEEP" | xargs -r rm --
+                  raftudp rotate-backups --keep "$KEEP" /backups
                   ls -l /backups
               env:
                 - name: KEEP

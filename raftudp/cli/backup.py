@@ -104,8 +104,11 @@ def backup_command(
     """Save the data of a cluster, as it is at one moment, to FILE.
 
     The backup has every write that was acknowledged before this command started. The cluster
-    continues to work. An existing FILE is replaced when the backup is complete. `-` stands for
-    standard output; messages go to standard error then. `raftudp inspect FILE` checks a backup.
+    continues to work. `-` stands for standard output; messages go to standard error then.
+    `raftudp inspect FILE` checks a backup.
+
+    The complete backup replaces an empty FILE, or a backup of the same cluster and recovery epoch
+    that is not newer. Any other backup is moved to FILE.kept-N, and other files are refused.
 
     If the cluster has no quorum, use --from or --from-directory.
     """
@@ -134,7 +137,7 @@ def backup_command(
 
             choice = member_backup.choose_machine(machine, keys_only=keys_only)
             if directory is not None:
-                facts = member_backup.back_up_directory(directory, place, choice)
+                facts = member_backup.back_up_directory(directory, place, choice, output.note)
             elif member is not None:
                 with _client(servers, key_file) as client:
                     facts = member_backup.back_up_member(client, member, place, settings, choice)

@@ -70,6 +70,9 @@ COMMANDS: Final = {
         "raftudp.cli.recover:recover", "Continue with one replica's data after a lost quorum."
     ),
     "restore": Subcommand("raftudp.cli.restore:restore_command", "Load a backup into a cluster."),
+    "rotate-backups": Subcommand(
+        "raftudp.cli.rotate_backups:rotate_backups", "Delete the old files of a nightly backup job."
+    ),
     "serve": Subcommand(
         "raftudp.cli.serve:serve", "Run one replica, until SIGTERM or Ctrl-C stops it."
     ),
@@ -100,7 +103,12 @@ TASKS: Final = {
     "Run replicas and gateways": ("setup", "keygen", "serve", "init", "http", "etcd", "access"),
     "Back up and repair": ("backup", "offsite-backup", "restore", "recover", "inspect", "skip"),
     "Test and measure": ("benchmark", "simulate"),
-    "Called by the manifests": ("expect-backups", "sync-secrets", "disruption-budget"),
+    "Called by the manifests": (
+        "expect-backups",
+        "rotate-backups",
+        "sync-secrets",
+        "disruption-budget",
+    ),
 }
 """Maps each section heading of `raftudp --help` to the commands listed under it. Names that are not
 in `COMMANDS` are commands of the shell.

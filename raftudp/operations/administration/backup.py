@@ -23,7 +23,8 @@ from raftudp.errors import BackupError, BackupGone, ClientError, DecodeError, No
 from raftudp.limits import BACKUP_BLOCKS_AHEAD, BACKUP_TIMEOUT_US, IDENTIFIER_BYTES, MIB
 from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.operations.administration.backup_file import BackupFacts, BackupWriter
-from raftudp.operations.administration.backup_places import STANDARD_STREAM, Destination, NewFile
+from raftudp.operations.administration.backup_places import STANDARD_STREAM, Destination
+from raftudp.operations.administration.backup_retention import replacing_file
 
 PAUSE_S: Final = 0.01
 """The pause before a block of the backup is requested again, if the replica had not produced it
@@ -83,7 +84,7 @@ def back_up(
     show: Callable[[float | None], None] | None = None,
 ) -> BackupFacts:
     """Write a backup to a file or another destination. A file is created or replaced only when the
-    backup is complete.
+    backup is complete, by the rule of `replacing_file`.
 
     The timeout is the longest time without progress. `advice` replaces the usual advice if the
     destination can't be written. The replica's metrics count the backup only if `is_kept` is true.
@@ -92,7 +93,7 @@ def back_up(
     Raises BackupError, whose text says what to do.
     """
     run = Download(source, settings, show)
-    with writing(place, advice) as destination:
+    with writing(place, settings.progress, advice) as destination:
         writer = BackupWriter(destination)
         run.fetch(writer, destination)
         facts = writer.finish()
@@ -102,12 +103,14 @@ def back_up(
 
 
 @contextmanager
-def writing(place: Path | Destination, advice: str | None = None) -> Iterator[Destination]:
+def writing(
+    place: Path | Destination, tell: Callable[[str], None], advice: str | None
+) -> Iterator[Destination]:
     """Open a backup's destination, and discard the backup on exit unless it was finished. Raises
-    BackupError if the destination can't be written.
+    BackupError if the destination can't be written. `tell` reports an earlier backup that is moved.
     """
     try:
-        destination = NewFile(place) if isinstance(place, Path) else place
+        destination = replacing_file(place, tell) if isinstance(place, Path) else place
         try:
             yield destination
         finally:

@@ -18,7 +18,7 @@ from types import MappingProxyType
 from typing import BinaryIO, Final, NamedTuple, Protocol
 
 from raftudp.common.old_data import backups
-from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster, SnapshotHead
 from raftudp.core.store.keys.items import Item
 from raftudp.core.store.keys.records import key_value_of, page_bytes
 from raftudp.core.store.keys.slices import RecordsSlice, TtlsSlice
@@ -412,9 +412,27 @@ def verify(path: BackupSource, see: Callable[[Slice], None] | None = None) -> Ba
             facts = contents.facts(path, made_at, made_by, file.tell())
             return facts._replace(from_member=from_member)
     except OSError as error:
-        raise BackupError(
-            f"{path} can't be read ({error.strerror}). Check the name of the backup."
-        ) from None
+        raise _unreadable(path, error) from None
+
+
+def read_head(path: BackupSource) -> SnapshotHead:
+    """Read a backup's cluster and log position from its beginning, without checking the rest.
+    Raises BackupError.
+    """
+    decoder = SnapshotDecoder()
+    try:
+        with path.open("rb") as file:
+            _read_line(path, file)
+            next(_slices(path, file, decoder), None)
+    except OSError as error:
+        raise _unreadable(path, error) from None
+
+    assert decoder.head is not None
+    return decoder.head
+
+
+def _unreadable(path: BackupSource, error: OSError) -> BackupError:
+    return BackupError(f"{path} can't be read ({error.strerror}). Check the name of the backup.")
 
 
 def items(path: BackupSource) -> Iterator[Item]:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import errno
+import fcntl
 import io
 import os
 import shutil
 import weakref
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from math import inf
 from pathlib import Path
 from tempfile import TemporaryFile
@@ -93,20 +94,19 @@ class NewFile:
 
     is_partly_out = False
 
-    def __init__(self, path: Path, *, may_replace: bool = True) -> None:
+    def __init__(self, path: Path, make_room: Callable[[Path], None] | None = None) -> None:
         """Create the temporary file that will become `path`.
+
+        If `path` exists at the end, `make_room` gets the complete new file. It may move the earlier
+        file away, or raise an error to keep it. Without `make_room`, no file is replaced.
 
         Raises BackupError if the path exists and is not a regular file.
         """
-        if _is_system_link(path) or (path.exists() and not path.is_file()):
-            raise BackupError(
-                f"The backup was not made: {path} exists, and is not a regular file. Give the name"
-                f" of a file, or {STANDARD_STREAM} for standard output."
-            )
+        _require_regular_file(path)
         self._path = path
-        self._may_replace = may_replace
-        self._aside = path.with_name(f".{path.name}.{os.getpid()}.part")
-        self._aside.unlink(missing_ok=True)  # in containers, process IDs repeat
+        self._make_room = make_room
+        # Containers that share a volume can have the same process ID.
+        self._aside = path.with_name(f".{path.name}.{os.urandom(4).hex()}.part")
         unnamed = _unnamed_file(path.parent)
         self._has_name = unnamed is None
         self._file = unnamed or _private_file(self._aside, os.O_CREAT | os.O_EXCL)
@@ -127,15 +127,20 @@ class NewFile:
                 os.posix_fadvise(self._file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
     def finish(self) -> None:
-        """Sync the file and give it its name. It replaces an earlier file if `may_replace`."""
+        """Sync the file and give it its name."""
         self._file.flush()
         os.fsync(self._file.fileno())
         if not self._has_name:
             _link(self._file, self._aside)  # a link can't replace a file
         self._file.close()
-        if not self._may_replace and self._path.exists():
-            raise FileExistsError(errno.EEXIST, os.strerror(errno.EEXIST))
-        self._aside.replace(self._path)
+
+        with _only_writer_of(self._path):
+            if os.path.lexists(self._path):
+                if self._make_room is None:
+                    raise FileExistsError(errno.EEXIST, os.strerror(errno.EEXIST))
+                _require_regular_file(self._path)
+                self._make_room(self._aside)
+            self._aside.replace(self._path)
         sync(self._path.parent)
 
     def abandon(self) -> None:
@@ -143,6 +148,37 @@ class NewFile:
         with suppress(OSError):
             self._file.close()
         self._aside.unlink(missing_ok=True)
+
+
+@contextmanager
+def _only_writer_of(path: Path) -> Iterator[None]:
+    """Keep other backups from taking the name `path` between its check and its replacement."""
+    # A lock on the directory would wait for ever under `flock DIRECTORY raftudp backup`.
+    lock = path.with_name(f".{path.name}.turn")
+    while True:
+        with _private_file(lock, os.O_CREAT | os.O_NOFOLLOW) as file:
+            with suppress(OSError):  # this file system has no locks
+                fcntl.flock(file, fcntl.LOCK_EX)
+            try:
+                if not os.path.samestat(os.fstat(file.fileno()), lock.stat()):
+                    continue
+            except FileNotFoundError:
+                continue  # the previous holder has removed it
+
+            try:
+                yield
+            finally:
+                lock.unlink(missing_ok=True)
+            return
+
+
+def _require_regular_file(path: Path) -> None:
+    """Raise BackupError if `path` exists, and is neither a regular file nor a link to one."""
+    if _is_system_link(path) or (os.path.lexists(path) and not path.is_file()):
+        raise BackupError(
+            f"The backup was not made: {path} exists, and is not a regular file. Give the name"
+            f" of a file, or {STANDARD_STREAM} for standard output."
+        )
 
 
 def _is_system_link(path: Path) -> bool:

@@ -92,7 +92,7 @@ def back_up_member(
 ) -> BackupFacts:
     """Save the data of a member, given by name or address. Raises BackupError."""
     address, status = _find(client, member, settings.timeout_s)
-    with writing(place, _OTHER_PLACES) as destination, _explaining(machine):
+    with writing(place, settings.progress, _OTHER_PLACES) as destination, _explaining(machine):
         received = _Received(machine)
         download = Download(AdminSteps(client, backup_from=address), settings, None)
         try:
@@ -176,12 +176,12 @@ def _require_memory(needed_bytes: int) -> None:
 
 
 def back_up_directory(
-    directory: Path, place: Path | Destination, machine: MachineChoice
+    directory: Path, place: Path | Destination, machine: MachineChoice, tell: Callable[[str], None]
 ) -> BackupFacts:
     """Save the data of a data directory, which is only read. Raises BackupError."""
     if isinstance(place, Path) and place.parent.resolve() == directory.resolve():
         raise _not_made(f"{place} is in the data directory. Write it to another place.")
-    with writing(place, _OTHER_PLACES) as destination, _explaining(machine):
+    with writing(place, tell, _OTHER_PLACES) as destination, _explaining(machine):
         return _save(_read_directory(directory, machine), destination)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -12,6 +13,7 @@ from raftudp.operations.administration import restic
 from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.operations.administration.backup import BlockSource, back_up
 from raftudp.operations.administration.backup_file import BackupFacts, OwnBackup
+from raftudp.operations.administration.backup_retention import delete_superseded, nightly_name
 
 NOT_UPLOADED_DAYS: Final = 3
 
@@ -38,7 +40,7 @@ def back_up_offsite(
     Older backups are deleted from the repository only after a check that its latest backup is the
     uploaded file, or a later backup of the same cluster.
     """
-    path = directory / f"raftudp-{datetime.now(UTC):%Y%m%dT%H%M%SZ}"
+    path = directory / nightly_name()
     advice = "Use a directory that is writable and has free space."
     facts = back_up(source, path, settings, advice=advice, is_kept=False)
     cluster_id = facts.cluster[0].hex()
@@ -47,7 +49,7 @@ def back_up_offsite(
 
     try:
         saved = path.replace(path.with_suffix(f".not-uploaded-{cluster_id[:8]}"))
-        delete_earlier_attempts(saved)
+        delete_earlier_attempts(saved, settings.progress)
         _require_own_repository(OwnBackup(saved, facts), upload)
         restic.upload(saved, cluster_id, _tagged_keys(facts), made_at, settings.progress)
     except (BackupError, OSError) as error:
@@ -73,15 +75,15 @@ def back_up_offsite(
     return path, facts
 
 
-def delete_earlier_attempts(latest: Path) -> None:
-    """Delete a cluster's backup files that were not uploaded, except one for each of the latest
-    days. Otherwise retries would fill the disk while the repository is down.
+def delete_earlier_attempts(latest: Path, tell: Callable[[str], None]) -> None:
+    """Delete a cluster's superseded backups that were not uploaded, except one for each of the
+    latest days. Otherwise retries would fill the disk while the repository is down.
     """
     attempts = sorted(latest.parent.glob(f"raftudp-*{latest.suffix}"))
     by_day = {path.name.partition("T")[0]: path for path in attempts}
     kept = {latest, *list(by_day.values())[-NOT_UPLOADED_DAYS:]}
-    for path in set(attempts) - kept:
-        path.unlink(missing_ok=True)
+    if not kept.issuperset(attempts):
+        delete_superseded(attempts, kept, tell)
 
 
 def _tagged_keys(facts: BackupFacts) -> int | None:

@@ -115,7 +115,7 @@ class PresentData:
             elif not place.exists():
                 self._copy.restart()
                 # While this command is blocked, another one may save a file of the same name.
-                file = NewFile(place, may_replace=False)
+                file = NewFile(place)
                 back_up(self._source, file, self._settings, advice=_OTHER_FILE, show=show)
                 self._written = place
             elif not _has_all_of(place, self._fetch()):

@@ -459,7 +459,8 @@ _SYNONYMS: Final = {"read": "get", "write": "put", "delete": "del", "list": "ls"
 
 _OF_PROGRAM: Final = """
     access backup benchmark completion disruption-budget etcd expect-backups http init inspect
-    keygen logs offsite-backup restore setup shell simulate skip sync-secrets timeline up
+    keygen logs offsite-backup restore rotate-backups setup shell simulate skip sync-secrets
+    timeline up
 """
 """The subcommands of the program `raftudp`, for which the shell says to use another terminal.
 `lock` and `serve` are omitted, because in the shell they abbreviate `locks` and `servers`.

@@ -30,6 +30,9 @@ def stream(
     held: Sequence[Item] = ITEMS,
     machine: Sequence[MachineSlice] = (),
     leases: Sequence[TtlsSlice] = (),
+    *,
+    index: int = 9,
+    term: int = 2,
 ) -> bytes:
     """A snapshot of some items, and perhaps of a user's own state machine and of times to live."""
     encoder = SnapshotEncoder()
@@ -38,7 +41,7 @@ def stream(
     records = [item.revision.to_bytes(8) + item.value for item in held]
     return b"".join(
         [
-            encoder.head(SnapshotHead(9, 2, membership, 1, 1, opened, level)),
+            encoder.head(SnapshotHead(index, term, membership, 1, 1, opened, level)),
             *map(encoder.slice, machine),
             encoder.slice(RecordsSlice([item.key for item in held], records)),
             *map(encoder.slice, leases),

@@ -42,6 +42,7 @@ def save(
     source = cluster_with(operations)
     source.cluster = HERE if is_own else CLUSTER
     made_at = datetime.now(UTC) - timedelta(hours=hours)
+    (place / "backup").unlink(missing_ok=True)
     writer = BackupWriter(NewFile(place / "backup"), member, made_at)
     writer.write(source.fetch_backup(b"", 0, None, timeout=1).block.data)
     writer.finish()

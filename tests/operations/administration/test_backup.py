@@ -91,10 +91,11 @@ def test_a_shorter_second_attempt_leaves_nothing_of_the_first(tmp_path: Path) ->
 def test_a_failed_backup_changes_no_file(tmp_path: Path, script: list[ClientError | bytes]) -> None:
     """An earlier file of that name is unchanged too."""
     path = tmp_path / "backup"
-    path.write_text("earlier")
+    backed_up(Source(), path)
+    earlier = path.read_bytes()
     with pytest.raises(BackupError, match="was not made"):
         backed_up(Source(*script), path)
-    assert [file.read_text() for file in tmp_path.iterdir()] == ["earlier"]
+    assert [file.read_bytes() for file in tmp_path.iterdir()] == [earlier]
 
 
 def test_a_place_that_can_not_be_written_is_an_error(tmp_path: Path) -> None:
@@ -102,7 +103,7 @@ def test_a_place_that_can_not_be_written_is_an_error(tmp_path: Path) -> None:
     with pytest.raises(BackupError, match=r"can't be written .*No such file"):
         backed_up(Source(), tmp_path / "missing" / "backup")
     source = Source(BackupGone("gone"))
-    with pytest.raises(BackupError, match=r"can't be written .*Is a directory"):
+    with pytest.raises(BackupError, match="not a regular file"):
         backed_up(source, tmp_path / "folder", lambda _: (tmp_path / "folder").mkdir())
     assert [file.name for file in tmp_path.iterdir()] == ["folder"]
 
@@ -359,7 +360,7 @@ def test_blocks_behind_one_that_was_not_ready_are_kept(tmp_path: Path) -> None:
 
 def test_a_file_that_appears_meanwhile_can_be_protected(tmp_path: Path) -> None:
     """A restore that was blocked must not replace what another one has saved."""
-    late = NewFile(tmp_path / "saved", may_replace=False)
+    late = NewFile(tmp_path / "saved")
     (tmp_path / "saved").write_text("of the other one")
     with pytest.raises(BackupError, match="File exists"):
         backed_up(Source(), late)

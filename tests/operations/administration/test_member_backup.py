@@ -6,9 +6,11 @@ import os
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 
+from raftudp.cli.backup import backup_command
 from raftudp.core.consensus.outputs import Outputs
-from raftudp.core.consensus.vocabulary import NOTHING, Entry, EntryKind, Skip
+from raftudp.core.consensus.vocabulary import NOTHING, Cluster, Entry, EntryKind, Skip
 from raftudp.core.store.commands import Call, Command, OpenSession, Operation, Put, UseMachine
 from raftudp.core.store.keys.slices import RecordsSlice
 from raftudp.core.store.restores.commands import (
@@ -24,12 +26,13 @@ from raftudp.formats.encoding.log_tail import TailDecoder, encode_tail
 from raftudp.formats.encoding.records import encode_command
 from raftudp.limits import COMMAND_BYTES_MAXIMUM, SECTOR_BYTES
 from raftudp.operations.administration import member_backup
-from raftudp.operations.administration.backup_file import items
+from raftudp.operations.administration.backup_file import items, verify
 from raftudp.operations.administration.backup_places import InMemory
 from raftudp.operations.administration.member_backup import MachineChoice, back_up_directory
 from raftudp.system.disk.files import RealFiles
 from raftudp.system.disk.inspection import inspect
 from raftudp.system.disk.replay import Replay
+from tests.operations.administration import backup_source
 from tests.suites.integration.http_gateway.notes import Notes
 from tests.system.disk.written_instance import KEY, adopt, command, contents, created, write
 
@@ -59,7 +62,7 @@ def directory(tmp_path: Path) -> Path:
 def saved_keys(directory: Path) -> list[bytes]:
     before = contents(directory)
     saved = InMemory("backup")
-    back_up_directory(directory, saved, MachineChoice())
+    back_up_directory(directory, saved, MachineChoice(), print)
     assert contents(directory) == before
     return [item.key for item in items(saved)]
 
@@ -85,7 +88,7 @@ def test_only_an_incomplete_last_write_is_left_out(directory: Path) -> None:
 def test_the_backup_is_as_old_as_the_last_write(directory: Path) -> None:
     for segment in directory.glob("log-*"):
         os.utime(segment, (0, 86_400))
-    facts = back_up_directory(directory, InMemory("backup"), MachineChoice())
+    facts = back_up_directory(directory, InMemory("backup"), MachineChoice(), print)
     assert facts.made_at == "1970-01-02T00:00:00+00:00"
 
 
@@ -120,8 +123,19 @@ def test_wrong_paths(directory: Path, source: str, file: str, error: str) -> Non
     top = directory.parent
     (top / "saved").mkdir()
     with pytest.raises(BackupError, match=error):
-        back_up_directory(top / source, top / file, MachineChoice())
+        back_up_directory(top / source, top / file, MachineChoice(), print)
     assert not any((top / "saved").iterdir())
+
+
+def test_a_backup_from_a_directory_moves_another_clusters_backup(directory: Path) -> None:
+    path = directory.parent / "rescued"
+    lost = Cluster(b"l" * 16, 1, b"e" * 16)
+    backup_source.backed_up(backup_source.Source(data=backup_source.stream(lost)), path)
+
+    result = CliRunner().invoke(backup_command, [f"--from-directory={directory}", str(path)])
+
+    assert f"moved to {path}.kept-1" in result.stderr
+    assert verify(path.with_suffix(".kept-1")).cluster == lost != verify(path).cluster
 
 
 def test_a_skipped_command_is_not_executed() -> None:

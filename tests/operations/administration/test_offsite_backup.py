@@ -50,7 +50,7 @@ def test_failed_uploads_keep_one_file_for_each_of_three_days(
     own = f".not-uploaded-{CLUSTER[0].hex()[:8]}"
     kept = ["01T01", "01T02.not-uploaded-0badcafe", f"03T01{own}", f"04T02{own}"]
     for name in (*kept, f"02T01{own}", f"04T01{own}"):
-        (tmp_path / f"raftudp-202001{name}").touch()
+        backed_up(Source(), tmp_path / f"raftudp-202001{name}")
     with pytest.raises(BackupError, match=error):
         back_up_offsite(Source(), tmp_path, UploadSettings(1, None, 60), CommandSettings())
     *earlier, latest = sorted(tmp_path.iterdir())

@@ -98,7 +98,7 @@ def test_an_incomplete_file_has_no_name(
         monkeypatch.setattr(os, "O_TMPFILE", os.O_DIRECTORY, raising=False)  # as in old kernels
     path = tmp_path / "monday"
     path.write_text("earlier")
-    file = backup_places.NewFile(path)
+    file = backup_places.NewFile(path, lambda _: None)
     file.write(b"later")
     assert len(list(tmp_path.iterdir())) == (1 if can_be_unnamed else 2)
     file.finish()

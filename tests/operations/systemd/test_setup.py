@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
+import shlex
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -15,6 +17,7 @@ from raftudp.formats.wire.keys import application_key_text
 from raftudp.operations.systemd import installation
 from raftudp.operations.systemd.machine_files import KEY, TOKEN, machine_files
 from raftudp.server.runtime.key_files.key_creation import new_key_text
+from tests.operations.administration.backup_source import CLUSTER, Source, backed_up, stream
 from tests.operations.systemd.wanted_setup import WANTED
 
 SERVERS = "ss-0=10.0.0.1:6000,ss-1=10.0.0.2:6001,ss-2=10.0.0.3:6000"
@@ -188,20 +191,24 @@ def test_a_masked_unit_is_refused(tmp_path: Path) -> None:
     assert "systemctl unmask raftudp-backup.timer" in " ".join(result.output.split())
 
 
-@pytest.mark.parametrize(
-    ("keep", "left"), [("2", "239"), ("1", "39"), ("0", "1239"), ("", "1239"), ("all", "1239")]
-)
+@pytest.mark.parametrize(("keep", "left"), [("1", "24"), ("0", "1234"), ("all", "1234")])
 def test_old_backups_are_deleted_but_never_all(tmp_path: Path, keep: str, left: str) -> None:
-    """A user may expect that KEEP=0 means no limit. A file with a future date does not count."""
+    """A user may expect that KEEP=0 means no limit. A lost cluster's latest backup stays."""
     files = machine_files(tmp_path, WANTED._replace(has_backups=True))
     unit = files["etc/systemd/system/raftudp-backup.service"].text
     command = unit.rpartition("ExecStart=/bin/sh -c '")[2].partition("'\n")[0].replace("$$", "$")
-    command = command.replace("%%", "%")
-    for year in (2001, 2002, 2003, 2999):
-        (tmp_path / f"raftudp-{year}").touch()
-    environment = {"PATH": os.environ["PATH"], "KEEP": keep}
+    command = command.replace(
+        f"{WANTED.programs}/raftudp", f"{shlex.quote(sys.executable)} -m raftudp"
+    )
+    lost = CLUSTER._replace(cluster_id=b"l" * 16)
+    for day, cluster in enumerate([lost, lost, CLUSTER, CLUSTER], 1):
+        backed_up(Source(data=stream(cluster)), tmp_path / f"raftudp-2020010{day}T021500Z")
+
+    environment = os.environ | {"KEEP": keep}
     subprocess.run(["/bin/sh", "-c", command], cwd=tmp_path, env=environment, check=True)
-    assert "".join(sorted(path.name[-1] for path in tmp_path.iterdir())) == left
+
+    days = [path.name.partition("T")[0][-1] for path in sorted(tmp_path.iterdir())]
+    assert "".join(days) == left
 
 
 def test_no_key_is_created_without_the_option(tmp_path: Path) -> None:

@@ -185,6 +185,19 @@ def test_a_backup_is_restored(run: Program) -> None:
     assert run.client.increment("quota") == -4 and 86_000 < run.client.lifetime("quota") < 86_410
 
 
+@runs("rotate-backups")
+def test_old_backups_are_deleted(run: Program) -> None:
+    nightly = run.directory / "nightly"
+    nightly.mkdir()
+    run("backup nightly/raftudp-20200101T021500Z")
+    latest = nightly / "raftudp-20200102T021500Z"
+    latest.hardlink_to(*nightly.iterdir())
+
+    run("rotate-backups --keep 1 nightly")
+
+    assert list(nightly.iterdir()) == [latest]
+
+
 @runs("offsite-backup")
 @pytest.mark.thorough
 def test_a_backup_stays_if_it_cannot_be_uploaded(run: Program) -> None:

@@ -78,7 +78,9 @@ def test_a_stopped_cluster_starts(release: str, other: RealCluster, tmp_path: Pa
                 client.renew_lease(7)  # after a tick, this is an entry of the log
             leader = cluster.last_elected()
             cluster.end()
-            back_up_directory(tmp_path / f"data-{leader}", tmp_path / "rescued", MachineChoice())
+            back_up_directory(
+                tmp_path / f"data-{leader}", tmp_path / "rescued", MachineChoice(), print
+            )
             start(cluster, NEW, "ss-0", "ss-1")
             assert items(client) == written
             assert client.put("new", "").revision > max(item[2] for item in written)

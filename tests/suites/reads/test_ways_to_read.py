@@ -313,7 +313,9 @@ WITHOUT_ROWS = {
         "they write": "access_add access_rotate access_remove access_sign-in lock expect-backups",
         "they administer": "init recover restore skip sync-secrets disruption-budget",
         "they report on each replica": "logs timeline",
-        "they need no cluster": "access_hash access_check completion inspect keygen setup simulate",
+        "they need no cluster": """
+            access_hash access_check completion inspect keygen rotate-backups setup simulate
+        """,
         "they run replicas, or other readers": "serve up http etcd shell benchmark offsite-backup",
     },
 }

@@ -206,3 +206,22 @@ def test_a_failed_repetition_keeps_the_saved_file(
     paste(programs + block(page, text).commands, tmp_path)
 
     assert (tmp_path / file).read_text() == "saved"
+
+
+@pytest.mark.parametrize(
+    ("page", "text", "file"),
+    [
+        ("guides/operate/back-up.md", "> monday.new", "monday"),
+        ("guides/operate/recover.md", "restic dump", "raftudp.backup"),
+    ],
+)
+def test_a_fetched_backup_moves_the_earlier_one(
+    tmp_path: Path, page: str, text: str, file: str
+) -> None:
+    programs = "kubectl() { echo new; }; restic() { echo new; }\n"
+    (tmp_path / "restic.env").touch()
+    (tmp_path / file).write_text("saved")
+
+    paste(programs + block(page, text).commands, tmp_path)
+
+    assert [path.read_text() for path in sorted(tmp_path.glob(f"{file}*"))] == ["new\n", "saved"]

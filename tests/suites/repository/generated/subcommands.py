@@ -22,7 +22,7 @@ SECTIONS = {
     "Use a cluster": ("up", "shell", "lock", "lease run", "completion"),
     "Run replicas and gateways": ("keygen", "serve", "setup", "http", "etcd", "access"),
     "Administer a cluster": (
-        *("init", "recover", "backup", "offsite-backup", "expect-backups"),
+        *("init", "recover", "backup", "offsite-backup", "expect-backups", "rotate-backups"),
         *("restore", "inspect", "skip", "logs"),
     ),
     "Test and measure": ("benchmark", "simulate", "timeline"),
