@@ -158,11 +158,13 @@ class ClientError(RaftudpError):
 
 
 class InvalidRequest(ClientError, ValueError):
-    """The request is not valid, for example because a key is too long. Nothing was sent."""
+    """The request is not valid, for example because a key is too long. Nothing was changed."""
 
 
 class InvalidValue(ClientError, ValueError):
-    """A value does not fit the type of its view, queue or counter. Nothing was written."""
+    """A value does not fit the type of its view, queue or counter, or the function of `update` has
+    returned none. Nothing was written.
+    """
 
     def __init__(self, message: str, key: bytes) -> None:
         super().__init__(message)

@@ -7,6 +7,7 @@ pytest does. The word PYTEST_DONT_REWRITE in this docstring keeps pytest from wa
 
 from __future__ import annotations
 
+import logging
 import os
 import threading
 from collections.abc import Callable, Iterator
@@ -18,13 +19,14 @@ import pytest
 
 from raftudp.client.blocking_client import Client
 from raftudp.client.connection import pytest_run
-from raftudp.common.connection import ConnectionSettings
+from raftudp.common.connection import TEST_SERVERS, ConnectionSettings
 from raftudp.errors import RaftudpError
 from raftudp.operations.local.local_cluster import LocalCluster, is_of_this_process
 
 READY_TIMEOUT_S: Final = 3.0
 """How long to wait for the shared cluster to become ready before it is replaced."""
 DELETIONS_AT_A_TIME: Final = 1_000
+_LOG: Final = logging.getLogger(__name__)
 
 
 class _SharedCluster:
@@ -42,10 +44,29 @@ class _SharedCluster:
         self._lock = threading.RLock()
 
     @property
-    def is_for_new_clients(self) -> bool:
+    def own_servers(self) -> str | None:
         # Any other value may be a real cluster, also one that a module has set with `load_dotenv`.
-        named = os.environ.get("RAFTUDP_SERVERS", "").split(",")[0].rpartition("=")[2]
-        return self.is_collecting and not is_of_this_process(named)
+        named = os.environ.get("RAFTUDP_SERVERS", "")
+        return named if _is_own(named) else None
+
+    @property
+    def is_for_new_clients(self) -> bool:
+        if self.is_collecting:
+            return self.own_servers is None
+        if not self.has_variables and TEST_SERVERS not in os.environ:
+            return False
+
+        variables = _variables_of(self.cluster())
+        changed = [name for name, value in variables.items() if os.environ.get(name) != value]
+        if not changed or ("RAFTUDP_SERVERS" in changed and self.own_servers):
+            return False
+
+        _LOG.warning(
+            "this test has changed %s, but a Client() without servers still uses the shared cluster"
+            " and its key. For other servers or another key, write Client(servers, key_file=...)",
+            ", ".join(changed),
+        )
+        return True
 
     def cluster(self) -> LocalCluster:
         with self._lock:
@@ -109,6 +130,23 @@ def pytest_addoption() -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    """Register the shared cluster. Ends the run if the plugin was loaded too late to keep the
+    program away from another cluster.
+    """
+    used = sorted(servers for servers in pytest_run.used_without_plugin if not _is_own(servers))
+    pytest_run.used_without_plugin.clear()
+    # With `-p`, such requests come from a program that has called `pytest.main` afterwards.
+    if used and __name__ not in config.getoption("plugins"):
+        raise pytest.UsageError(
+            f"a Client() has used the cluster at {used[0]} before raftudp.testing was loaded, and"
+            " may have changed its keys. Load the plugin before your program, with this line in"
+            " pytest's settings:\naddopts = -p raftudp.testing"
+        )
+
+    _register(config)
+
+
+def _register(config: pytest.Config) -> None:
     """Register the shared cluster, so that it ends with this run of pytest."""
     shared = config.stash[_SHARED] = _expect_run()
     shared.is_configured = True
@@ -155,8 +193,8 @@ def raftudp_cluster(tmp_path: Path) -> Iterator[LocalCluster]:
 def raftudp_shared_cluster(
     raftudp_cluster_source: Callable[[], LocalCluster], monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[LocalCluster]:
-    """One cluster for all tests, emptied before each. `Client()` without servers uses it, unless
-    the test or the program overwrites `RAFTUDP_SERVERS`, as `load_dotenv(override=True)` can.
+    """One cluster for all tests, emptied before each. `Client()` without servers uses it, even if
+    the program overwrites `RAFTUDP_SERVERS`, as `load_dotenv(override=True)` does.
     """
     cluster = raftudp_cluster_source()
     _use(cluster, monkeypatch)
@@ -176,7 +214,7 @@ def raftudp_cluster_source(pytestconfig: pytest.Config) -> Callable[[], LocalClu
     fails. The fixture `raftudp_shared_cluster` calls it before each test.
     """
     if _SHARED not in pytestconfig.stash:  # the fixtures were imported, and not the plugin
-        pytest_configure(pytestconfig)
+        _register(pytestconfig)
         pytestconfig.stash[_SHARED].is_collecting = False
     return pytestconfig.stash[_SHARED].empty_cluster
 
@@ -186,10 +224,26 @@ def _connection_of(cluster: LocalCluster) -> ConnectionSettings:
     return ConnectionSettings(servers, str(cluster.key_file), str(cluster.marker_file))
 
 
+def _is_own(servers: str) -> bool:
+    """Whether `servers` names a `LocalCluster` of this process."""
+    first = servers.split(",", maxsplit=1)[0]
+    return is_of_this_process(first.rpartition("=")[2])
+
+
+def _variables_of(cluster: LocalCluster) -> dict[str, str]:
+    servers, key_file, marker = _connection_of(cluster)
+    return {
+        "RAFTUDP_SERVERS": servers,
+        "RAFTUDP_KEY_FILE": str(key_file),
+        "RAFTUDP_MARKER": str(marker),
+    }
+
+
 def _use(cluster: LocalCluster, variables: pytest.MonkeyPatch) -> None:
     """Direct new clients and child processes to the cluster."""
-    for name, value in zip(("SERVERS", "KEY_FILE", "MARKER"), _connection_of(cluster), strict=True):
-        variables.setenv(f"RAFTUDP_{name}", str(value))
+    for name, value in _variables_of(cluster).items():
+        variables.setenv(name, value)
+    variables.setenv(TEST_SERVERS, _connection_of(cluster).servers)
 
 
 def _reset(cluster: LocalCluster) -> bool:

@@ -32,7 +32,16 @@ commands other than `serve` have. They are listed here, because a running comman
 the other commands.
 """
 _NO_OPTIONS: Final = frozenset(
-    {"NATIVE", "PARENT_PROCESS", "LEASE", "LOCK_TOKEN", "LOCK_GUARD", "IMAGE", "TRACEBACK"}
+    {
+        "NATIVE",
+        "PARENT_PROCESS",
+        "LEASE",
+        "LOCK_TOKEN",
+        "LOCK_GUARD",
+        "IMAGE",
+        "TRACEBACK",
+        "PYTEST_SERVERS",
+    }
 )
 _OF_KUBERNETES: Final = r"(.*_)?(SERVICE_HOST|SERVICE_PORT(_.*)?|PORT(_[0-9]+_.*)?)"
 """Matches the names, after `RAFTUDP_`, of the environment variables that Kubernetes sets for a

@@ -397,7 +397,7 @@ class AsyncClient(ClientBase):
         key: str | bytes,
         function: Callable[[bytes | None], str | bytes | Deletion | None],
         *,
-        keep_lease: bool = False,
+        keep_lease: bool | None = None,
         timeout: float | None = None,
     ) -> Item | None:
         """Replace the value by `function(value)`. See `Client.update`."""
@@ -512,7 +512,7 @@ class AsyncClient(ClientBase):
         *,
         attempts: int = 3,
         retry_delay: float | timedelta = 5.0,
-        ttl: int | timedelta = 10,
+        ttl: int | timedelta = 60,
     ) -> AsyncJobQueue[T]: ...
 
     @overload
@@ -523,7 +523,7 @@ class AsyncClient(ClientBase):
         *,
         attempts: int = 3,
         retry_delay: float | timedelta = 5.0,
-        ttl: int | timedelta = 10,
+        ttl: int | timedelta = 60,
     ) -> AsyncJobQueue[Any]: ...
 
     def queue(
@@ -533,7 +533,7 @@ class AsyncClient(ClientBase):
         *,
         attempts: int = 3,
         retry_delay: float | timedelta = 5.0,
-        ttl: int | timedelta = 10,
+        ttl: int | timedelta = 60,
     ) -> AsyncJobQueue[Any]:
         """A queue of jobs of the type `kind`, in the keys below `prefix`. See `Client.queue`."""
         return AsyncJobQueue(

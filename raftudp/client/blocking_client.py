@@ -296,18 +296,20 @@ class Client(BlockingBase):
         key: str | bytes,
         function: Callable[[bytes | None], str | bytes | Deletion | None],
         *,
-        keep_lease: bool = False,
+        keep_lease: bool | None = None,
         timeout: float | None = None,
     ) -> Item | None:
         """Replace the value by `function(value)`. The function gets None if the key is absent.
 
-        It returns `raftudp.DELETE` to delete the key. None deletes it too, with a FutureWarning.
+        It returns `raftudp.DELETE` to delete the key. If it gets a value and returns None,
+        InvalidValue is raised. None for an absent key changes nothing.
 
         If another client changes the key at the same time, `function` is called again with the new
         value. Returns the key as `get` does.
 
-        A changed key loses its lease or time to live, and never expires. `keep_lease` prevents
-        that. With it, no key is created: an absent one raises KeyNotFound.
+        A new value for a key that expires raises InvalidRequest, unless `keep_lease` is given.
+        With True, the key still expires, as with `put`, and an absent key raises KeyNotFound.
+        With False, a changed key becomes permanent. Either saves the request for the expiry.
 
         Raises NoAnswer if the key could not be read, and NotDone if others changed it until the
         time was nearly over: nothing was changed. After OutcomeUnknown, it may have been changed.
@@ -446,7 +448,7 @@ class Client(BlockingBase):
         *,
         attempts: int = 3,
         retry_delay: float | timedelta = 5.0,
-        ttl: int | timedelta = 10,
+        ttl: int | timedelta = 60,
     ) -> JobQueue[T]: ...
 
     @overload
@@ -457,7 +459,7 @@ class Client(BlockingBase):
         *,
         attempts: int = 3,
         retry_delay: float | timedelta = 5.0,
-        ttl: int | timedelta = 10,
+        ttl: int | timedelta = 60,
     ) -> JobQueue[Any]: ...
 
     def queue(
@@ -467,7 +469,7 @@ class Client(BlockingBase):
         *,
         attempts: int = 3,
         retry_delay: float | timedelta = 5.0,
-        ttl: int | timedelta = 10,
+        ttl: int | timedelta = 60,
     ) -> JobQueue[Any]:
         """A queue of jobs of the type `kind`, in the keys below `prefix`.
 

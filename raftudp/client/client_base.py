@@ -50,6 +50,7 @@ class ClientBase(NotCopied):
 
     get: Overridable[Item | None]
     put: Overridable[Written]
+    lifetime: Overridable[float | None]
     list: Overridable[Items]
     watch: Callable[..., Any]
     lease: Callable[..., Any]
@@ -118,13 +119,19 @@ class ClientBase(NotCopied):
         """
         from raftudp.common.connection import find_connection, is_found_up
 
+        servers = None
         if is_test := "pytest" in sys.modules:
-            from raftudp.client.connection.pytest_run import FollowedRun, connection_at_import
+            from raftudp.client.connection.pytest_run import (
+                FollowedRun,
+                forced_connection,
+                own_servers,
+            )
 
-            if shared := connection_at_import():
+            if shared := forced_connection():
                 self._raftudp_pytest = FollowedRun(shared)
                 return None, shared
-        found = find_connection(None, key_file, marker)
+            servers = own_servers()
+        found = find_connection(servers, key_file, marker)
         if is_test:
             self._raftudp_pytest = FollowedRun(found)
         if key is None and key_file is None and is_found_up(found):

@@ -25,13 +25,13 @@ from raftudp.client.calls import (
 from raftudp.client.client_base import ClientBase, keyspace_of
 from raftudp.client.contention import CONFLICT, Conflict, ContendedCall
 from raftudp.client.coroutines import MaybeAsync, StoppedIteration, awaited, run_blocking
-from raftudp.client.deletion import DELETE, Deletion, warn_of_none
+from raftudp.client.deletion import DELETE, Deletion
 from raftudp.client.inspection.comparison import PAUSE_S, Comparison, ComparisonProgress
 from raftudp.client.inspection.directory import address_of_sender
 from raftudp.client.inspection.levels import feature_level_of
 from raftudp.client.keys import LeaseInfo
 from raftudp.client.locks.lock_progress import Holder, holder_of, key_of
-from raftudp.client.overrides import call_override
+from raftudp.client.overrides import call_override, overrides_any
 from raftudp.client.requests import Get, ListKeys, Question, TimedQuestions, check_limits
 from raftudp.client.results import (
     Administered,
@@ -59,7 +59,7 @@ from raftudp.core.store.keys.commands import DeletePrefix
 from raftudp.core.store.keys.items import Item
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.reports import Explanation, is_foreign_error
-from raftudp.errors import ClientError, InvalidRequest, LeaseNotFound, NotDone
+from raftudp.errors import ClientError, InvalidRequest, InvalidValue, LeaseNotFound, NotDone
 from raftudp.feature_level import FLOOR
 from raftudp.formats.wire.admin_messages import (
     DiagnosisAnswer,
@@ -76,6 +76,7 @@ ATTEMPT_S_MAXIMUM: Final = 4.0
 """Longest timeout of one `status` call in `wait_for_answer`, in seconds. A longer timeout helps to
 reach a slow server, but also makes each call wait longer for servers that are down.
 """
+_METHODS_WITH_VALUES: Final = frozenset({"get", "compare_and_set"})
 
 
 # ---- keys and values
@@ -274,7 +275,7 @@ async def update(
     key: str | bytes,
     function: Callable[[bytes | None], str | bytes | Deletion | None],
     *,
-    keep_lease: bool,
+    keep_lease: bool | None,
     timeout: float | None,
 ) -> Item | None:
     """Replace a key's value by `function(value)`, retrying if another caller changes the value
@@ -293,7 +294,7 @@ async def update(
         except StopIteration as error:
             raise StoppedIteration(error) from error
         if wanted is None and item is not None:
-            warn_of_none(function)
+            raise _returned_none(key)
         value = None if wanted is None or wanted is DELETE else in_bytes(wanted)
 
         if value == before:
@@ -303,8 +304,16 @@ async def update(
             deleted = await awaited(client.delete(key, expected=before, timeout=left.seconds()))
             return None if deleted else CONFLICT
 
+        expected: Expected = before
+        if keep_lease is None and item is not None:
+            await _require_permanent(client, key, item, left)
+            # Only a write can add an expiry, but it may leave the value as it is. An override
+            # gets the value all the same, because it may not expect a revision.
+            if not overrides_any(client, _METHODS_WITH_VALUES):
+                expected = item.revision
+
         swapped = await awaited(
-            client.compare_and_set(key, before, value, timeout=left.seconds(), **options)
+            client.compare_and_set(key, expected, value, timeout=left.seconds(), **options)
         )
         if not swapped:
             return CONFLICT
@@ -317,6 +326,35 @@ async def update(
 
     timeout_s = calls.call_timeout(timeout, client._timeout_s)
     return await ContendedCall(client, key, timeout_s).run(attempt)
+
+
+def _returned_none(key: str | bytes) -> InvalidValue:
+    return InvalidValue(
+        f"not done: the function of `update` got the value of {_shown(key)} and returned None."
+        " Return the value, changed or not, or raftudp.DELETE to delete the key",
+        in_bytes(key),
+    )
+
+
+async def _require_permanent(
+    client: ClientBase, key: str | bytes, item: Item, left: ContendedCall
+) -> None:
+    """Raise InvalidRequest if `key`, which was read as `item`, expires. An item shows only a lease,
+    so the leader is asked for a time to live.
+    """
+    # A subclass may change keys. Its own `lifetime` changes them too, and ours needs the result.
+    asked = key if overrides_any(client, frozenset({"lifetime"})) else item.key
+    if item.lease or await awaited(client.lifetime(asked, timeout=left.seconds())) is not None:
+        # Callers repeat a call after NotDone, which would not help here.
+        raise InvalidRequest(
+            f"not done: {_shown(key)} expires, and `update` does not know whether it still"
+            " should. Add keep_lease=True to keep the expiry, or keep_lease=False to make the key"
+            " permanent"
+        )
+
+
+def _shown(key: str | bytes) -> str:
+    return repr(in_bytes(key).decode(errors="backslashreplace"))
 
 
 async def list_keys(

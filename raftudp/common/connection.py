@@ -22,6 +22,10 @@ from raftudp.common.user_text import without_residue
 from raftudp.errors import ConfigurationError
 
 RECORD_BYTES_MAXIMUM: Final = 16_384
+TEST_SERVERS: Final = "RAFTUDP_PYTEST_SERVERS"
+"""The variable in which `raftudp.testing` repeats the servers of its shared cluster. A program's
+.env file does not overwrite it, so a child process can tell that `RAFTUDP_SERVERS` was changed.
+"""
 _SUFFIX: Final = ".record"
 _SEPARATOR: Final = "\0"
 """The separator of the fields in the file that records a running `raftudp up`. No path can contain
@@ -96,8 +100,12 @@ def find_connection(
     """Complete these options from the environment, and then from a running `raftudp up`.
 
     The files of `raftudp up` are used only with its servers. Raises ConfigurationError if no
-    servers are named and not exactly one `raftudp up` runs.
+    servers are named and not exactly one `raftudp up` runs, or if the environment leads away from a
+    test's cluster.
     """
+    if servers is None:
+        require_test_servers()
+
     servers = _given_or(servers, "RAFTUDP_SERVERS")
     key_file = _given_or(key_file, "RAFTUDP_KEY_FILE")
     marker = _given_or(marker, "RAFTUDP_MARKER")
@@ -118,6 +126,21 @@ def find_connection(
 
     (up,) = running
     return ConnectionSettings(up.servers, key_file or up.key_file, marker or up.marker)
+
+
+def require_test_servers() -> None:
+    """Raise ConfigurationError if this process belongs to a test with the shared cluster of
+    `raftudp.testing`, and `RAFTUDP_SERVERS` does not name that cluster.
+    """
+    shared = _given_or(None, TEST_SERVERS)
+    named = _given_or(None, "RAFTUDP_SERVERS") or ""
+    if shared and not _addresses(named) <= _addresses(shared):
+        raise ConfigurationError(
+            f"RAFTUDP_SERVERS was changed to {named!r} in a test that uses the shared cluster of"
+            " raftudp.testing, so this process could change real keys. If `load_dotenv` did that,"
+            " leave out override=True. To use other servers, pass them as an argument, or remove"
+            f" {TEST_SERVERS} from this process's environment"
+        )
 
 
 def _given_or(given: str | Path | None, variable: str) -> str | None:

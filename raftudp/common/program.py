@@ -11,7 +11,7 @@ import click
 from click.core import ParameterSource
 from click.decorators import FC
 
-from raftudp.common.connection import find_connection
+from raftudp.common.connection import find_connection, require_test_servers
 from raftudp.common.durations import parse_duration
 from raftudp.common.standard_streams import run_guarded
 from raftudp.common.user_files import why_not_new
@@ -62,6 +62,12 @@ class Option(click.Option):
     def resolve_envvar_value(self, ctx: click.Context) -> str | None:
         """The value without a line end or byte-order mark."""
         value = super().resolve_envvar_value(ctx)
+        if value is not None and self.envvar == variable("--servers"):
+            try:
+                require_test_servers()
+            except ConfigurationError as error:
+                raise click.UsageError(str(error)) from None
+
         return None if value is None else without_residue(value)
 
 

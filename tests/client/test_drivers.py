@@ -93,6 +93,7 @@ def test_update_and_holder_use_overridden_methods(silent_server: str, kind: type
         patch.object(kind, "get", side_effect=[Item(b"a", b"1", 7), Item(b"a", b"12", 8), None]),
         patch.object(kind, "compare_and_set", return_value=Swapped(True, 8, "")),
         patch.object(kind, "delete", return_value=True),
+        patch.object(kind, "lifetime", return_value=None),
     ):
         asyncio.run(use())
 

@@ -12,7 +12,6 @@ import msgspec
 import pydantic
 import pytest
 
-from raftudp import DELETE, InvalidValue
 from raftudp.client.typed.typed_keys import TypedKeys
 from tests.client.record_classes import KINDS, record_class
 
@@ -21,7 +20,8 @@ pytestmark = pytest.mark.every_python
 
 def updated(kind: Any, stored: object, function: Callable[[Any], Any]) -> Any:
     data = TypedKeys("", kind).updated(b"k", json.dumps(stored).encode(), function)
-    return data and json.loads(data)
+    assert isinstance(data, bytes)
+    return json.loads(data)
 
 
 @dataclass(frozen=True)
@@ -32,44 +32,6 @@ class Line:
 
 A = {"name": "a", "count": 0, "new": 1}
 B = {"name": "b", "count": 0, "new": 2}
-
-
-@pytest.mark.parametrize("kind", KINDS)
-def test_none_after_a_change_in_place_is_refused(kind: str) -> None:
-    cls = record_class(kind, {"tags": dict[str, list[int]]})
-    stored = {"tags": {"a": []}}
-    for change in (lambda value: value.tags["a"].append(1), lambda value: value.tags.clear()):
-        with pytest.raises(InvalidValue, match="in place"):
-            updated(cls, stored, change)
-    assert updated(cls, stored, lambda value: value.tags.clear() or DELETE) is None
-    with pytest.warns(FutureWarning):
-        assert updated(cls, stored, lambda _: None) is None
-
-
-def test_none_does_not_delete_a_list_with_items() -> None:
-    with pytest.raises(InvalidValue, match="in place"):
-        updated(list[str], ["a", "b"], lambda names: names.remove("a"))
-
-
-def test_a_false_record_is_not_empty() -> None:
-    class Flag(pydantic.BaseModel):
-        _is_on: bool = True
-
-        def __bool__(self) -> bool:
-            return self._is_on
-
-    with pytest.raises(InvalidValue, match="in place"):
-        updated(Flag, {}, lambda flag: setattr(flag, "_is_on", False))
-
-
-def test_none_deletes_an_emptied_root_model() -> None:
-    with pytest.warns(FutureWarning):
-        assert updated(pydantic.RootModel[set[int]], [1], lambda ids: ids.root.clear()) is None
-
-
-def test_none_deletes_an_emptied_list() -> None:
-    with pytest.warns(FutureWarning):
-        assert updated(list[str], ["a"], lambda names: names.remove("a") or names or None) is None
 
 
 @pytest.mark.parametrize("kind", KINDS)

@@ -23,9 +23,14 @@ class PytestRun(Protocol):
 
     @property
     def is_for_new_clients(self) -> bool:
-        """Whether new clients must use the shared test cluster: pytest is importing the test
-        modules, and they have not started a cluster themselves.
+        """Whether new clients must ignore the environment and their key, and use the shared test
+        cluster. This holds while pytest imports the test modules, and in a test with that cluster
+        whose variables were overwritten. It never holds if they name a cluster of this process.
         """
+
+    @property
+    def own_servers(self) -> str | None:
+        """`RAFTUDP_SERVERS` if it names a `LocalCluster` of this process, and otherwise None."""
 
     def connection(self) -> ConnectionSettings:
         """Return the connection settings of the shared test cluster. The first call starts the
@@ -47,13 +52,22 @@ mirrors: Final[WeakValueDictionary[int, Syncable]] = WeakValueDictionary()
 """The blocking mirrors of clients that move to the shared test cluster under pytest, by `id()`.
 They are synced before each test that uses that cluster.
 """
+used_without_plugin: Final[set[str]] = set()
+"""The servers to which clients without given servers have sent requests while pytest was imported
+and the plugin was not loaded.
+"""
 
 
-def connection_at_import() -> ConnectionSettings | None:
-    """Return the connection settings of the shared test cluster if pytest is importing tests that
-    use `raftudp.testing`, and otherwise None.
+def forced_connection() -> ConnectionSettings | None:
+    """Return the connection settings of the shared test cluster if new clients must use it, and
+    otherwise None.
     """
     return runs[-1].connection() if runs and runs[-1].is_for_new_clients else None
+
+
+def own_servers() -> str | None:
+    """Return `RAFTUDP_SERVERS` if the tests have started that cluster themselves, or else None."""
+    return runs[-1].own_servers if runs else None
 
 
 class FollowedRun:
@@ -82,7 +96,10 @@ class FollowedRun:
         """Call `switch` if the client does not use the shared test cluster of the current pytest
         run yet. Other threads wait until the switch is done.
         """
-        if not runs or self._seen == (now := (runs[-1], runs[-1].tests)):
+        if not runs:
+            used_without_plugin.add(self._connection.servers)
+            return
+        if self._seen == (now := (runs[-1], runs[-1].tests)):
             return
         with self._locks.setdefault(fork_count(), threading.RLock()):
             if self._is_switching:

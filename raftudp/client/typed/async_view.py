@@ -72,7 +72,7 @@ class AsyncTypedView(ViewCalls[T]):
         key: str,
         function: Callable[[T | None], T | Deletion | None],
         *,
-        keep_lease: bool = False,
+        keep_lease: bool | None = None,
         timeout: float | None = None,
     ) -> T | None:
         """Replace the value by `function(value)`, and return it. See `Client.update`."""

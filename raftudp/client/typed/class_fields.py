@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import dataclasses
 from collections import deque
-from collections.abc import Callable, Mapping, Sized
+from collections.abc import Callable, Mapping
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
@@ -85,29 +85,6 @@ def contents_of(value: Any, ignored: frozenset[Any] = frozenset()) -> object:
     except TypeError:
         return kind, repr(value)
     return value
-
-
-def state_of(value: object, outer: tuple[int, ...] = ()) -> object:
-    """Return a snapshot of `value`, for detecting a later change in place. Unlike `contents_of`,
-    the snapshot includes fields that are not stored.
-    """
-    if id(value) in outer:  # a field that is not stored may refer to its owner
-        return ...
-    if (parts := parts_of(value)) is None:
-        # Tuples compare by identity first, so the value needs no `==`.
-        return bytes(value) if isinstance(value, bytearray) else (value,)
-    parts += (getattr(value, "__pydantic_private__", None) or {}).items()
-    outer = (*outer, id(value))
-    return [one if type(one[1]) in SCALARS else (one[0], state_of(one[1], outer)) for one in parts]
-
-
-def is_empty(value: Any) -> bool:
-    """Whether the value has a length of 0. A falsy object that has no length does not count as
-    empty.
-    """
-    if is_root_model(value):
-        return is_empty(value.root)
-    return isinstance(value, Sized) and len(value) == 0
 
 
 def extras_of(record: object) -> dict[str, Any]:

@@ -11,8 +11,7 @@ from typing import Any, Final, Generic, TypeVar
 import msgspec
 
 from raftudp.client.calls import in_bytes
-from raftudp.client.deletion import Deletion, warn_of_none
-from raftudp.client.typed.class_fields import is_empty, state_of
+from raftudp.client.deletion import Deletion
 from raftudp.client.typed.unknown_fields import UnknownFields
 from raftudp.client.typed.value_format import ValueFormat
 from raftudp.errors import InvalidRequest, InvalidValue
@@ -60,9 +59,10 @@ class TypedKeys(Generic[T]):
 
     def updated(
         self, key: bytes, data: bytes | None, function: Callable[[T | None], T | Deletion | None]
-    ) -> bytes | None:
-        """Apply the function of `update` to the stored `data`, and return the bytes to store, or
-        None to delete the key. `data` is None if the key is absent. Raises InvalidValue.
+    ) -> bytes | Deletion | None:
+        """Apply the function of a view's `update` to the stored `data`, and return its result in
+        the form for the client's `update`. `data` is None if the key is absent. Raises
+        InvalidValue.
         """
         old = None if data is None else self.decode(key, data)
         try:
@@ -70,19 +70,11 @@ class TypedKeys(Generic[T]):
         except ValueError as error:  # the decoder skips an unknown field without checking it
             raise self._invalid("the value of", key, error) from error
 
-        before = _copy_of(old)
         new = function(old)
-        if new is None and data is not None:
-            if _copy_of(old) != before and not is_empty(old):
-                raise InvalidValue(
-                    f"not done: the function changed the value of {key_text(key)!r} in place and"
-                    " returned None, which would delete the key. Return the changed value, or"
-                    " raftudp.DELETE",
-                    key,
-                )
-            warn_of_none(function)
-        if new is None or isinstance(new, Deletion):
-            return None
+        if new is None:
+            return data if old is None else None  # the stored value may be JSON's null
+        if isinstance(new, Deletion):
+            return new
 
         data = self.encode(key, new, unknown)
         if unknown and unknown.are_dropped and repr(self._form.kind) not in _LOGGED_TYPES:
@@ -111,16 +103,6 @@ class TypedKeys(Generic[T]):
         if type(error) is not msgspec.DecodeError:
             return ""
         return f". Write JSON. In a shell, type a value such as {_EXAMPLES}"
-
-
-def _copy_of(value: object) -> object:
-    """Take a snapshot of a value, which differs after a change in place. The snapshot is the
-    value's JSON if it can be encoded, because that is much faster than `state_of`.
-    """
-    try:
-        return msgspec.json.encode(value)
-    except Exception:  # a user's class can raise any error
-        return state_of(value)
 
 
 def key_text(key: bytes) -> str:

@@ -10,7 +10,7 @@ from raftudp.client import methods
 from raftudp.client.calls import LeaseOrId
 from raftudp.client.client_base import ClientBase
 from raftudp.client.coroutines import awaited, run_blocking
-from raftudp.client.deletion import DELETE, Deletion
+from raftudp.client.deletion import Deletion
 from raftudp.client.results import Deleted, Written
 from raftudp.client.typed.typed_keys import TypedKeys
 from raftudp.client.typed.typed_mirror import TypedForm, TypedMirror
@@ -53,15 +53,14 @@ class ViewCalls(Generic[T]):
         self,
         key: str,
         function: Callable[[T | None], T | Deletion | None],
-        keep_lease: bool,
+        keep_lease: bool | None,
         timeout: float | None,
     ) -> T | None:
         keys = self._keys
         full = self._keys.full(key)
 
-        def change(data: bytes | None) -> bytes | Deletion:
-            new = keys.updated(full, data, function)
-            return DELETE if new is None else new
+        def change(data: bytes | None) -> bytes | Deletion | None:
+            return keys.updated(full, data, function)
 
         item = await methods.update(
             self._client, full, change, keep_lease=keep_lease, timeout=timeout
@@ -120,14 +119,13 @@ class TypedView(ViewCalls[T]):
         key: str,
         function: Callable[[T | None], T | Deletion | None],
         *,
-        keep_lease: bool = False,
+        keep_lease: bool | None = None,
         timeout: float | None = None,
     ) -> T | None:
         """Replace the value by `function(value)`, and return it. See `Client.update`.
 
         Stored fields that the type does not know are kept, except in a changed copy of an item of a
-        list or set. If `function` changes the value in place and returns None, `InvalidValue` is
-        raised, unless the value is now empty.
+        list or set. After a change in place, `function` must still return the value.
         """
         return run_blocking(self._update, key, function, keep_lease, timeout)
 

@@ -6,7 +6,10 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.suites.integration.replicas import TIMEOUT_S, clean_environment
+import pytest
+
+from raftudp import Client
+from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, clean_environment
 
 TESTS = """
 from raftudp import Client
@@ -23,17 +26,100 @@ def test_a_cluster_of_its_own(raftudp_cluster, raftudp_shared_cluster):
     assert raftudp_cluster.leader() in raftudp_cluster.names
     assert raftudp_cluster.addresses != raftudp_shared_cluster.addresses
 """
+OVERWRITTEN = """
+import os
+import subprocess
+import sys
+
+import pytest
+
+from raftudp import Client
+
+REAL = {real!r}
+
+@pytest.fixture(autouse=True)
+def program(raftudp_shared_cluster):
+    os.environ.update(REAL)  # as load_dotenv(override=True) does
+
+def test_a_client_without_servers(raftudp_client, caplog):
+    with Client(timeout=30) as client:
+        client.delete("real")
+        client.put("a", "1")
+    assert raftudp_client.get("a", timeout=30)
+    assert "Client(servers" in caplog.text
+
+def test_only_the_key_is_overwritten(raftudp_client):
+    os.environ["RAFTUDP_SERVERS"] = os.environ["RAFTUDP_PYTEST_SERVERS"]
+    with Client(timeout=30) as client:
+        assert client.list() == []
+
+def test_named_servers():
+    with Client(REAL["RAFTUDP_SERVERS"], key_file=REAL["RAFTUDP_KEY_FILE"], timeout=30) as client:
+        assert client.get("real")
+
+@pytest.mark.parametrize("arguments", [
+    ["-c", "import raftudp; raftudp.Client().delete('real')"],
+    ["-m", "raftudp", "del", "real"],
+    ["-m", "raftudp", "backup", "saved"],
+])
+def test_a_child_process(arguments):
+    done = subprocess.run([sys.executable, *arguments], capture_output=True, text=True)
+    assert done.returncode and "RAFTUDP_PYTEST_SERVERS" in done.stderr
+"""
+LATE_PLUGIN = """
+from raftudp import Client
+
+client = Client(timeout=30)
+{use}
+pytest_plugins = ["raftudp.testing"]
+"""
 
 
-def test_each_fixture(tmp_path: Path) -> None:
-    (tmp_path / "test_shop.py").write_text(TESTS)
+def run_pytest(folder: Path, variables: dict[str, str], *options: str) -> str:
     done = subprocess.run(
-        [sys.executable, "-m", "pytest", "-p", "raftudp.testing", "--basetemp", "temporary"],
-        cwd=tmp_path,
-        env=clean_environment() | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"},
+        [sys.executable, "-m", "pytest", *options, "--basetemp", "temporary"],
+        cwd=folder,
+        env=clean_environment() | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"} | variables,
         capture_output=True,
         text=True,
         timeout=4 * TIMEOUT_S,
         check=False,
     )
-    assert "3 passed" in done.stdout, done.stdout + done.stderr
+    return done.stdout + done.stderr
+
+
+def variables_of(cluster: RealCluster) -> dict[str, str]:
+    servers = ",".join(cluster.addresses.values())
+    return {"RAFTUDP_SERVERS": servers, "RAFTUDP_KEY_FILE": str(cluster.key_file)}
+
+
+def test_each_fixture(tmp_path: Path) -> None:
+    (tmp_path / "test_shop.py").write_text(TESTS)
+
+    assert "3 passed" in run_pytest(tmp_path, {}, "-p", "raftudp.testing")
+
+
+def test_overwritten_variables_do_not_lead_to_the_real_cluster(
+    tmp_path: Path, cluster: RealCluster, other: Client
+) -> None:
+    other.put("real", "1")
+    (tmp_path / "test_shop.py").write_text(OVERWRITTEN.format(real=variables_of(cluster)))
+
+    output = run_pytest(tmp_path, {}, "-p", "raftudp.testing")
+
+    assert [item.key for item in other.list()] == [b"real"]
+    assert "6 passed" in output, output
+
+
+@pytest.mark.parametrize(
+    ("use", "expected"),
+    [("client.put('a', '1')", "addopts = -p raftudp.testing"), ("", "1 passed")],
+)
+@pytest.mark.usefixtures("other")
+def test_a_request_before_the_plugin_ends_the_run(
+    tmp_path: Path, cluster: RealCluster, use: str, expected: str
+) -> None:
+    (tmp_path / "conftest.py").write_text(LATE_PLUGIN.format(use=use))
+    (tmp_path / "test_shop.py").write_text("def test_it(): pass")
+
+    assert expected in run_pytest(tmp_path, variables_of(cluster))

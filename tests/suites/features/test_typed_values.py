@@ -145,18 +145,16 @@ def test_a_queue_refuses_a_job_that_would_change(client: Any, other: Client, don
 
 
 @tries("DELETE", "Deletion")
-def test_none_deletes_with_a_warning(client: Any, other: Client, done: Any) -> None:
+def test_only_delete_deletes(client: Any, other: Client, done: Any) -> None:
     assert isinstance(DELETE, Deletion)
     for keys in (client, client.view("", int)):
         other.put("a", "1")
-        with pytest.raises(FutureWarning):  # warnings are errors here
+        with pytest.raises(InvalidValue, match=r"'a'.*raftudp\.DELETE"):
             done(keys.update("a", lambda _: None))
-        with pytest.warns(FutureWarning, match="raftudp.DELETE") as warned:
-            assert done(keys.update("a", lambda _: None)) is None and not other.list()
-        assert [one.filename for one in warned] == [__file__]
-        assert done(keys.update("a", lambda _: None)) is None
-        other.put("a", "1")
+        assert other.get("a").value == b"1"
+
         assert done(keys.update("a", lambda _: DELETE)) is None and not other.list()
+        assert done(keys.update("a", lambda _: None)) is None and not other.list()
 
 
 def test_update_keeps_unknown_fields(client: Any, other: Client, done: Any) -> None:

@@ -250,21 +250,19 @@ def test_a_project_with_the_set_up_of_the_guide(tmp_path: Path, name: str) -> No
 
 
 DELETES_A_KEY = """
-from factory import create_client
+from dotenv import load_dotenv
+from raftudp import Client
 
 def test_it():
-    with create_client() as client:
+    load_dotenv(override=True)
+    with Client() as client:
         client.delete("real")
 """
 
 
-@pytest.mark.parametrize(("arguments", "is_kept"), [("", True), ("override=True", False)])
-def test_a_factory_that_loads_an_env_file(tmp_path: Path, arguments: str, is_kept: bool) -> None:
-    """The guide's form stays on the shared cluster. The form that it warns of does not."""
+def test_a_program_that_loads_an_env_file(tmp_path: Path) -> None:
     pytest.importorskip("dotenv")
-    write_project(tmp_path, "conftest.py", "factory.py")
-    factory = tmp_path / "factory.py"
-    factory.write_text(factory.read_text().replace("load_dotenv()", f"load_dotenv({arguments})"))
+    write_project(tmp_path, "conftest.py")
     (tmp_path / "test_it.py").write_text(DELETES_A_KEY)
 
     with LocalCluster(1) as real, real.client() as client:
@@ -272,4 +270,4 @@ def test_a_factory_that_loads_an_env_file(tmp_path: Path, arguments: str, is_kep
         settings = f"RAFTUDP_SERVERS={real.addresses['ss-0']}\nRAFTUDP_KEY_FILE={real.key_file}\n"
         (tmp_path / ".env").write_text(settings)
         run_pytest(tmp_path, None)
-        assert (client.get("real") is not None) == is_kept
+        assert client.get("real")

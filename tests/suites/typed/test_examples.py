@@ -19,7 +19,7 @@ from tests.suites.manual import DOCS, blocks
 pytestmark = pytest.mark.thorough
 ROOT = Path(__file__).resolve().parents[3]
 OTHER_PACKAGES = re.compile(
-    r"(?m)^(from|import) (apscheduler|celery|django|dotenv|fastapi|flask|pytest|webshop)\b"
+    r"(?m)^(from|import) (apscheduler|celery|django|fastapi|flask|pytest|webshop)\b"
 )
 """The user's environment does not have these."""
 

@@ -1,0 +1,147 @@
+"""`update` neither deletes a key nor removes its expiry, unless the caller says so."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from raftudp import DELETE, InvalidRequest, InvalidValue
+from raftudp.client import calls
+from raftudp.core.store.commands import CompareAndSet, Transaction
+from tests.in_memory_async_client import InMemoryAsyncClient, no_fault
+from tests.in_memory_cluster import one_replica
+
+
+@pytest.fixture
+def run() -> Iterator[Any]:
+    with asyncio.Runner() as runner:
+        yield runner.run
+
+
+@pytest.fixture
+def client(run: Any) -> Iterator[InMemoryAsyncClient]:
+    client = InMemoryAsyncClient(one_replica(), 60)
+    yield client
+    run(client.close())
+
+
+@pytest.fixture(params=["lease", "time to live", "counter"])
+def expiring(request: pytest.FixtureRequest, client: Any, run: Any) -> None:
+    """The key `a` has the value 1, and expires."""
+    if request.param == "lease":
+        run(client.put("a", "1", lease=run(client.grant_lease(600))))
+    elif request.param == "time to live":
+        run(client.put("a", "1", ttl=600))
+    else:
+        run(client.increment("a", ttl=600))
+
+
+@pytest.mark.parametrize("stored", [b"", b"1"])
+def test_none_for_a_value_is_refused(client: Any, run: Any, stored: bytes) -> None:
+    run(client.put("a", stored))
+
+    with pytest.raises(InvalidValue, match=r"raftudp\.DELETE"):
+        run(client.update("a", lambda _: None))
+
+    assert client.replicas.value(b"a") == stored
+
+
+def test_none_after_emptying_a_list_in_place_is_refused(client: Any, run: Any) -> None:
+    names = client.view("", list[str])
+    run(names.put("a", ["ada"]))
+
+    with pytest.raises(InvalidValue, match=r"raftudp\.DELETE"):
+        run(names.update("a", lambda old: old.clear()))
+
+    assert run(names.get("a")) == ["ada"]
+
+
+def test_none_for_a_stored_null_changes_nothing(client: Any, run: Any) -> None:
+    run(client.put("a", "null"))
+    before = run(client.get("a"))
+
+    assert run(client.view("", int | None).update("a", lambda old: old)) is None
+
+    assert run(client.get("a")) == before
+
+
+@pytest.mark.usefixtures("expiring")
+def test_a_key_that_expires_needs_a_choice(client: Any, run: Any) -> None:
+    with pytest.raises(InvalidRequest, match=r"'a' expires.*keep_lease=True.*keep_lease=False"):
+        run(client.update("a", lambda _: "2"))
+    with pytest.raises(InvalidRequest, match="keep_lease"):
+        run(client.view("", int).update("a", lambda _: 2))
+
+    assert client.replicas.value(b"a") == b"1"
+    assert run(client.lifetime("a"))
+
+
+@pytest.mark.usefixtures("expiring")
+@pytest.mark.parametrize("keep_lease", [True, False])
+def test_keep_lease_decides(client: Any, run: Any, keep_lease: bool) -> None:
+    assert run(client.view("", int).update("a", lambda _: 2, keep_lease=keep_lease)) == 2
+
+    assert (run(client.lifetime("a")) is not None) == keep_lease
+
+
+@pytest.mark.usefixtures("expiring")
+def test_no_choice_is_needed_if_no_value_is_written(client: Any, run: Any) -> None:
+    assert run(client.update("a", lambda old: old)).value == b"1"
+    assert run(client.lifetime("a"))
+
+    assert run(client.update("a", lambda _: DELETE)) is None
+    assert run(client.get("a")) is None
+
+
+def test_an_expiry_that_is_set_just_before_the_write_stays(client: Any, run: Any) -> None:
+    async def add_expiry(operation: object) -> None:
+        if isinstance(operation, CompareAndSet | Transaction):
+            client.before = no_fault
+            client.replicas.write(calls.put("a", "1", 600))
+
+    run(client.put("a", "1"))
+    client.before = add_expiry
+
+    with pytest.raises(InvalidRequest, match="keep_lease"):
+        run(client.update("a", lambda _: "2"))
+
+    assert run(client.lifetime("a"))
+
+
+@pytest.mark.parametrize(("keep_lease", "count"), [(None, 3), (True, 2), (False, 2)])
+def test_the_number_of_requests(client: Any, run: Any, keep_lease: Any, count: int) -> None:
+    requests = []
+
+    async def record(operation: object) -> None:
+        requests.append(operation)
+
+    run(client.put("a", "1"))
+    client.before = record
+
+    run(client.update("a", lambda _: "2", keep_lease=keep_lease))
+
+    assert len(requests) == count
+
+
+@pytest.mark.parametrize("has_lifetime", [True, False])
+def test_overrides_that_change_keys(client: Any, run: Any, has_lifetime: bool) -> None:
+    """Their `compare_and_set` knows neither `keep_lease` nor revisions."""
+    run(client.put("own/permanent", "1"))
+    run(client.put("own/timed", "1", ttl=600))
+    get, compare_and_set, lifetime = client.get, client.compare_and_set, client.lifetime
+    client.get = lambda key, timeout: get("own/" + key)
+    client.compare_and_set = lambda key, old, new, timeout: compare_and_set(
+        "own/" + key, old.decode(), new
+    )
+    if has_lifetime:
+        client.lifetime = lambda key, timeout: lifetime("own/" + key)
+
+    run(client.update("permanent", lambda _: "2"))
+    with pytest.raises(InvalidRequest, match="keep_lease"):
+        run(client.update("timed", lambda _: "2"))
+
+    assert client.replicas.value(b"own/permanent") == b"2"
+    assert client.replicas.value(b"own/timed") == b"1"
