@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from threading import Barrier
+from threading import Barrier, Thread
 
 import pytest
 from click.testing import CliRunner
@@ -14,6 +14,7 @@ from raftudp.cli.rotate_backups import rotate_backups
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.errors import BackupError, BackupGone
 from raftudp.operations.administration.backup_file import verify
+from raftudp.operations.administration.backup_places import NewFile
 from raftudp.operations.administration.offsite_backup import delete_earlier_attempts
 from tests.operations.administration.backup_source import CLUSTER, ITEMS, Source, backed_up, stream
 
@@ -122,6 +123,25 @@ def test_backups_at_the_same_time_all_survive(tmp_path: Path) -> None:
         list(threads.map(back_up, clusters))
 
     assert {verify(path).cluster for path in tmp_path.iterdir()} == clusters
+
+
+def test_a_second_backup_waits_between_the_check_and_the_replacement(tmp_path: Path) -> None:
+    path = tmp_path / "latest"
+    path.touch()
+    checked: list[bytes] = []
+    second = NewFile(path, lambda _: checked.append(path.read_bytes()))
+    finishing = Thread(target=second.finish)
+
+    def let_the_second_try(_new: Path) -> None:
+        finishing.start()
+        finishing.join(0.2)
+
+    first = NewFile(path, let_the_second_try)
+    first.write(b"first")
+    first.finish()
+    finishing.join()
+
+    assert checked == [b"first"]
 
 
 def night(directory: Path, day: int, suffix: str = "") -> Path:
