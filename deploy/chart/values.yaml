@@ -160,8 +160,7 @@ etcd:
   # Accepts, besides passwords, certificates signed by ca.crt in that Secret. The common name is the
   # user.
   clientCertificates: false
-  # Requires a certificate signed by ca.crt. Without usersSecret, certificates with unknown names
-  # have all rights.
+  # Requires a certificate signed by ca.crt. It needs usersSecret or anonymousToken.
   clientCertAuth: false
   # A Secret with a revocation list in `ca.crl`.
   clientCrlSecret: ""

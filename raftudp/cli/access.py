@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Final
+from typing import Final, Literal
 
 import click
 
@@ -47,8 +47,11 @@ _YEARS_MAXIMUM: Final = 100
 _URL: Final = f"http://127.0.0.1:{PORT}"
 
 
-def _expiry(text: str) -> int:
-    """Parse the value of --expires, a duration from now or a date, into seconds since 1970."""
+def _expiry(text: str) -> int | Literal["never"]:
+    """Parse the value of --expires. A duration from now or a date becomes seconds since 1970."""
+    if text == management.NEVER:
+        return management.NEVER
+
     now_s = time.time()
     try:
         if "-" in text:
@@ -58,7 +61,7 @@ def _expiry(text: str) -> int:
             end_s = now_s + parse_duration(text)
     except ValueError:
         raise click.BadParameter(
-            f"{text!r} is not a duration such as 90d, or a date such as 2040-01-31"
+            f"{text!r} is not a duration such as 90d, a date such as 2040-01-31, or `never`"
         ) from None
 
     if not 0 < end_s - now_s <= _YEARS_MAXIMUM * 366 * 86_400:
@@ -66,15 +69,9 @@ def _expiry(text: str) -> int:
     return math.ceil(end_s)
 
 
-_expires_option = click.option(
-    "--expires",
-    type=_expiry,
-    metavar="WHEN",
-    help="When the token ends: after a time such as 90d, or at a date such as 2040-01-31 (UTC)."
-    "  [default: never]",
+_EXPIRES_HELP: Final = (
+    "When the token ends: after a time such as 90d, at a date such as 2040-01-31 (UTC), or `never`."
 )
-
-
 _cluster_options = together(some_servers_option, key_file_option, json_option)
 
 
@@ -138,7 +135,7 @@ def access() -> None:
     type=click.Choice([right.value for right in GRANTABLE]),
     help="Allow this request too. May be repeated.",
 )
-@_expires_option
+@click.option("--expires", type=_expiry, metavar="WHEN", help=f"{_EXPIRES_HELP}  [default: never]")
 @_cluster_options
 def add(
     *,
@@ -146,7 +143,7 @@ def add(
     read: tuple[str, ...],
     write: tuple[str, ...],
     allow: tuple[str, ...],
-    expires: int | None,
+    expires: int | Literal["never"] | None,
     servers: str,
     key_file: Path | None,
     as_json: bool,
@@ -154,25 +151,42 @@ def add(
     """Create a token, and print it once."""
     with _connected(servers, key_file, ("name", "token"), as_json) as client:
         rights = management.rights_from(read, write, map(Right, allow))
-        _print_token(name, management.add_token(client, name, rights, expires), as_json)
+        expires_s = None if expires == management.NEVER else expires
+        _print_token(name, management.add_token(client, name, rights, expires_s), as_json)
 
 
-@access.command(epilog=examples("raftudp access rotate reports --expires 90d"))
+@access.command(epilog=examples("raftudp access rotate reports"))
 @click.argument("name")
-@_expires_option
+@click.option(
+    "--expires",
+    type=_expiry,
+    metavar="WHEN",
+    help=f"{_EXPIRES_HELP}  [default: after the lifetime of the old token]",
+)
 @_cluster_options
 def rotate(
-    *, name: str, expires: int | None, servers: str, key_file: Path | None, as_json: bool
+    *,
+    name: str,
+    expires: int | Literal["never"] | None,
+    servers: str,
+    key_file: Path | None,
+    as_json: bool,
 ) -> None:
-    """Add a second token with the same rights."""
-    with _connected(servers, key_file, ("name", "token"), as_json) as client:
-        _print_token(name, management.rotate_token(client, name, expires), as_json)
+    """Add a second token with the same rights and lifetime."""
+    with _connected(servers, key_file, ("name", "token", "expires"), as_json) as client:
+        token, stored = management.rotate_token(client, name, expires)
+        _print_token(name, token, as_json, expires=stored.expires)
+        if not as_json:
+            # Scripts get this line too, because their token stops working at that time.
+            end = f"expires at {stored.expires}" if stored.expires else "never expires"
+            click.echo(f"The new token {end}.", err=True)
+
     advice = f"When all programs use the new token:\nraftudp access remove {name} --old"
     _remind(for_same_cluster(advice), as_json)
 
 
-def _print_token(name: str, token: str, as_json: bool) -> None:
-    click.echo(json.dumps({"name": name, "token": token}) if as_json else token)
+def _print_token(name: str, token: str, as_json: bool, **more: str | None) -> None:
+    click.echo(json.dumps({"name": name, "token": token, **more}) if as_json else token)
     _remind("Save this token now. It can't be shown again.", as_json)
 
 

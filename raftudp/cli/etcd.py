@@ -41,8 +41,8 @@ from raftudp_shell.program.options import WrongSettings
 @option(
     "--client-cert-auth",
     is_flag=True,
-    help="Let in every certificate of these authorities, and nobody else. One that names no user"
-    " or token has the rights of --anonymous-token; else all rights, or none with --users-file."
+    help="Require a certificate of these authorities. One that names no user or token has the"
+    " rights of --anonymous-token, or else none. This needs --users-file or --anonymous-token."
     " Probes and metrics need no certificate.",
 )
 @option(
@@ -117,11 +117,15 @@ def etcd(
     try:
         own = parse_etcd_settings(anonymous_token, advertise_urls, answer_bytes_maximum)
         own = replace(
-            own, listen=parse_host_port(options["listen"]), operations_maximum=max_txn_ops
+            own,
+            listen=parse_host_port(options["listen"]),
+            client_cert_auth=client_cert_auth,
+            operations_maximum=max_txn_ops,
         )
+        own.require_rights_of_certificates(has_users_file=options["users_file"] is not None)
         settings = gateway_settings(options)
         with loading():
-            api = etcd_api(replace(own, client_cert_auth=client_cert_auth))
+            api = etcd_api(own)
         settings = replace(
             settings,
             tls_client_ca_file=tls_client_ca_file,

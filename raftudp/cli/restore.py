@@ -55,7 +55,7 @@ from raftudp.operations.administration.lease_modes import LeaseMode
 from raftudp.operations.administration.replacement import Replacement, new_name
 from raftudp.operations.administration.restore import AfterLoss, Restored, cancel_restore, restore
 from raftudp.operations.administration.restore_plan import RestoreOptions
-from raftudp.operations.administration.restored_tokens import KEEP_TOKENS
+from raftudp.operations.administration.restored_tokens import KEEP_TOKENS, TOKENS
 from raftudp.system.marker.locations import marker_at
 from raftudp.system.network.addresses import parse_named_servers
 from raftudp_shell.parsing.texts import counted
@@ -124,9 +124,10 @@ _READING_STEP: Final = "checking the backup"
 @click.option(
     "--include",
     multiple=True,
-    type=click.Choice([one.option for one in PROGRAMS]),
-    help="Also restore the keys in which this program records its leader. By default they stay as"
-    " they are, because old ones can lose data. It can be repeated.",
+    type=click.Choice([*(one.option for one in PROGRAMS), TOKENS]),
+    help="tokens: replace the cluster's tokens by the backup's. A program: also restore the keys in"
+    " which it records its leader. By default they stay as they are, because old ones can lose"
+    " data. It can be repeated.",
 )
 @click.option(
     "--after-total-loss",

@@ -188,6 +188,8 @@ def _set_up(wanted: MachineSettings) -> None:
 
     root = Path("/")
     files = machine_files(root, wanted)
+    if etcd_file := files.get(f"{SETTINGS}/{ETCD}.env"):
+        _require_rights_of_certificates(etcd_file.text)
     etcd_settings = files[f"{SETTINGS}/{ETCD}.env"].text if wanted.has_etcd else ""
     if etcd_address := listening_address(etcd_settings):
         etcd_api(EtcdSettings())  # fails if the gateway's packages are not installed
@@ -222,6 +224,18 @@ def _set_up(wanted: MachineSettings) -> None:
         click.echo(f"Commands need these settings:\nexport {variables} RAFTUDP_MARKER=/{MARKER}")
     if is_empty:
         click.echo("When all machines are set up, this shows the next step:\nraftudp status")
+
+
+def _require_rights_of_certificates(settings: str) -> None:
+    """Refuse settings with which the etcd gateway would not start again."""
+    values = _values_in(settings)
+    switch = values.get("CLIENT_CERT_AUTH", "")
+    is_required = switch.lower() in ("1", "true", "t", "yes", "y", "on")
+    own = EtcdSettings(values.get("ANONYMOUS_TOKEN"), client_cert_auth=is_required)
+    try:
+        own.require_rights_of_certificates(has_users_file=bool(values.get("USERS_FILE")))
+    except ConfigurationError as error:
+        raise ConfigurationError(f"in /{SETTINGS}/{ETCD}.env, {error}") from None
 
 
 def _is_own_address(address: str) -> bool:
@@ -275,16 +289,18 @@ def _tell_of_etcd(address: HostPort, settings: str) -> None:
             f" edit /{SETTINGS}/{ETCD}.env."
         )
 
-    values = dict(re.findall(r"^\s*RAFTUDP_(\w+)=[\"']?([^\"'\s]*)", settings, re.MULTILINE))
-    is_required = values.get("CLIENT_CERT_AUTH", "").lower() in ("1", "true", "t", "yes", "y", "on")
-    own = EtcdSettings(values.get("ANONYMOUS_TOKEN"), client_cert_auth=is_required)
-    default = own.default_name(has_users_file=bool(values.get("USERS_FILE")))
-    if default == ADMINISTRATOR and values.get("TLS_CLIENT_CA_FILE"):
+    values = _values_in(settings)
+    if values.get("ANONYMOUS_TOKEN") == ADMINISTRATOR and values.get("TLS_CLIENT_CA_FILE"):
         click.echo(
             "Warning: a certificate with an unknown name has all rights. Declare the certificates"
             f" in RAFTUDP_USERS_FILE, without RAFTUDP_ANONYMOUS_TOKEN, in /{SETTINGS}/{ETCD}.env.",
             err=True,
         )
+
+
+def _values_in(settings: str) -> dict[str, str]:
+    """The variables in a file of settings, by their names without `RAFTUDP_`."""
+    return dict(re.findall(r"^\s*RAFTUDP_(\w+)=[\"']?([^\"'\s]*)", settings, re.MULTILINE))
 
 
 def _reachable(listening: HostPort) -> HostPort:

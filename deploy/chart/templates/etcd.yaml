@@ -17,6 +17,13 @@
 {{- end -}}
 {{- end -}}
 {{- if $etcd.clientCertAuth }}{{ $_ := set $settings "RAFTUDP_CLIENT_CERT_AUTH" "true" }}{{ end -}}
+{{- $hasRights := or $etcd.usersSecret $etcd.anonymousToken -}}
+{{- range $etcd.extraEnv -}}
+{{- if has .name (list "RAFTUDP_USERS_FILE" "RAFTUDP_ANONYMOUS_TOKEN") }}{{ $hasRights = true }}{{ end -}}
+{{- end -}}
+{{- if and $etcd.clientCertAuth (not $hasRights) -}}
+{{- fail "etcd.clientCertAuth does not say which rights a certificate has. Add --set etcd.usersSecret=NAME, a Secret whose field users.toml declares the certificates' names. Or give unknown names the rights of one user or token with --set etcd.anonymousToken=NAME; `administrator` has all rights." -}}
+{{- end -}}
 {{- if $etcd.clientCrlSecret -}}
 {{- if not (or $etcd.clientCertAuth $etcd.clientCertificates) -}}
 {{- fail "etcd.clientCrlSecret needs client certificates. Add --set etcd.clientCertAuth=true." -}}

@@ -56,12 +56,18 @@ class EtcdSettings:
     operations_maximum: int = ETCD_OPERATIONS_MAXIMUM
     """Maximum length of each list in a transaction: `compare`, `success` and `failure`."""
 
-    def default_name(self, *, has_users_file: bool) -> str | None:
-        """The user or token whose rights a caller gets if it has none of its own. None if such
-        callers are refused.
+    def require_rights_of_certificates(self, *, has_users_file: bool) -> None:
+        """Raise ConfigurationError if certificates are required, but no setting gives them rights.
+
+        A gateway that started and denied everyone would let a rollout replace all working ones.
         """
-        has_all = self.client_cert_auth and not has_users_file
-        return self.anonymous_token or (ADMINISTRATOR if has_all else None)
+        if self.client_cert_auth and not (has_users_file or self.anonymous_token):
+            raise ConfigurationError(
+                "--client-cert-auth does not say which rights a certificate has. Declare the"
+                " certificates' names in --users-file FILE (RAFTUDP_USERS_FILE). Or give unknown"
+                " names the rights of one user or token with --anonymous-token NAME"
+                f" (RAFTUDP_ANONYMOUS_TOKEN); `{ADMINISTRATOR}` has all rights"
+            )
 
 
 def parse_etcd_settings(

@@ -22,6 +22,7 @@ _REPLACEMENTS: Final = {
     "ETCD_TLS_MIN_VERSION": "TLS_MIN_VERSION",
     "ETCD_CIPHER_SUITES": "TLS_MIN_VERSION",  # etcd's list does not apply to TLS 1.3
 }
+_ADDITIONS: Final = {"TLS_MIN_VERSION": "=TLS1.3", "CLIENT_CERT_AUTH": " and RAFTUDP_USERS_FILE"}
 _UNRESTRICTED: Final = ("", "none", "false", "f", "0", "tls1.2")
 
 
@@ -31,7 +32,7 @@ def dropped_restrictions(of_etcd: Mapping[str, str], own: Mapping[str, object]) 
     """
     return [
         f"{theirs} restricts the clients of etcd, but raftudp does not read it. Set RAFTUDP_{ours}"
-        + ("=TLS1.3" if ours == "TLS_MIN_VERSION" else "")
+        + _ADDITIONS.get(ours, "")
         for theirs, ours in _REPLACEMENTS.items()
         if _restricts(of_etcd.get(theirs)) and not _restricts(own.get(f"RAFTUDP_{ours}"))
     ]

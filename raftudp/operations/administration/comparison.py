@@ -100,6 +100,8 @@ class BackupComparison:
         """
         self.deleted: Final = ChangeCount("delete")
         self.tokens: Final = TokenChanges()
+        self.present_tokens: Final[dict[bytes, bytes]] = {}
+        """The values of the cluster's access tokens, by key."""
         self.expiring: Final = ExpiringKeys()
         self.new_access_keys: Final[list[bytes]] = []
         """The keys below `ACCESS_PREFIX` to which the backup adds a limit on rights or logins."""
@@ -158,8 +160,7 @@ class BackupComparison:
         state of the user's state machine.
         """
         changes_keys = self.added.keys or self.changed.keys or self.deleted.keys
-        changes_tokens = self.tokens.added or self.tokens.changed or self.tokens.deleted
-        return bool(changes_keys or changes_tokens or self.replaces_machine)
+        return bool(changes_keys or self.tokens or self.replaces_machine)
 
     @property
     def loses_data(self) -> bool:
@@ -185,6 +186,10 @@ class BackupComparison:
         present = _side_of(old, self._source, self.present_facts)
         saved = _side_of(new, self._source, self.backup_facts)
         tokens = {*token_keys(old.keys), *token_keys(new.keys)}
+        for key in token_keys(old.keys):
+            record = old.records[bisect_left(old.keys, key)]
+            self.present_tokens[key] = key_value_of(key, record).value
+
         self._compare_access(present.access, saved.access)
         self._count_process_records(old, new)
         self.unused_prefixes.see(old.keys)

@@ -40,7 +40,7 @@ from raftudp.errors import (
 )
 from raftudp.feature_level import FLOOR
 from raftudp.formats.wire.admin_messages import RestoreAnswer
-from raftudp.limits import SYSTEM_RESERVE_BYTES
+from raftudp.limits import SYSTEM_RESERVE_BYTES, TOKEN_RECORD_PREFIX
 from raftudp.operations.administration.administrative_command import (
     AdministrativeCommand,
     CommandSettings,
@@ -75,6 +75,7 @@ from raftudp.operations.administration.restore_steps import (
     KEYS_ONLY,
     AskToReplace,
     FetchPresent,
+    FetchTokens,
     RestoreStage,
     RestoreStep,
     RestoreSteps,
@@ -82,6 +83,7 @@ from raftudp.operations.administration.restore_steps import (
     SendBlocks,
     ShowPreview,
 )
+from raftudp.operations.administration.restored_tokens import TOKENS
 from raftudp.system.marker.content import Marker
 
 BEGIN_TIMEOUT_S: Final = 10.0
@@ -91,7 +93,10 @@ answers from the members, and this limits the wait for those that do not answer.
 _ID_BYTES: Final = 7
 _DEFAULT_LEASES: Final = 2 << 8 * _ID_BYTES
 _WITHOUT_KEEP: Final = _DEFAULT_LEASES << 1
-_INCLUDED: Final = {one.option: _WITHOUT_KEEP << at for at, one in enumerate(PROGRAMS, 1)}
+_INCLUDED: Final = {
+    **{one.option: _WITHOUT_KEEP << at for at, one in enumerate(PROGRAMS, 1)},
+    TOKENS: 1 << 62,
+}
 """Maps each value of --include to its flag bit in a restore's ID.
 
 `BeginRestore` has no field for some options, so they are stored as bits above the random part of
@@ -318,13 +323,7 @@ def _with_pending_options(own: RestoreOptions, client: Client, timeout_s: float)
             f"Nothing was changed: the leader or the restore has changed. {advice.RUN_AGAIN}"
         )
 
-    had = _options_of(earlier)
-    return own._replace(
-        keys_only=own.keys_only or had.keys_only,
-        leases=had.leases if own.leases is None else own.leases,
-        kept_prefixes=own.kept_prefixes or had.kept_prefixes,
-        included=own.included or had.included,
-    )
+    return own.completed_by(_options_of(earlier))
 
 
 def _new_id(options: RestoreOptions, settings: CommandSettings) -> int:
@@ -595,13 +594,16 @@ class _Run:
         except StopIteration as end:
             return bool(end.value)
 
-    def _do(self, step: RestoreStep) -> CheckedBackup | Outcome | None:
+    def _do(self, step: RestoreStep) -> CheckedBackup | dict[bytes, bytes] | Outcome | None:
         save_to = self._replacement.save_to
         match step:
             case FetchPresent():
                 present = self._present.fetch()
                 self._settings.show_work("comparing", None)
                 return present
+            case FetchTokens():
+                tokens = self._client.list(TOKEN_RECORD_PREFIX, timeout=self._settings.timeout_s)
+                return {item.key: item.value for item in tokens}
             case ShowPreview(lines):
                 self._warn_of_other_options()
                 if not self._is_previewed:

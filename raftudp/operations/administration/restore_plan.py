@@ -12,12 +12,17 @@ from typing import Final, NamedTuple
 from raftudp.common.durations import duration_text
 from raftudp.core.store.restores.commands import Keeping, Source
 from raftudp.core.store.slices import Slice
+from raftudp.limits import TOKEN_RECORD_PREFIX
 from raftudp.operations.administration.backup_file import BackupFacts, CheckedBackup
 from raftudp.operations.administration.comparison import BackupComparison, source_of
 from raftudp.operations.administration.lease_modes import LeaseDecision, LeaseMode, decide_leases
 from raftudp.operations.administration.preview import lines_on_changes, lines_on_holders
 from raftudp.operations.administration.program_keys import ProgramKeys, ProgramPlan
-from raftudp.operations.administration.restored_tokens import token_prefixes, with_kept_tokens
+from raftudp.operations.administration.restored_tokens import (
+    TOKENS,
+    token_prefixes,
+    with_kept_tokens,
+)
 
 
 class RestoreOptions(NamedTuple):
@@ -33,9 +38,36 @@ class RestoreOptions(NamedTuple):
     given are then taken from that restore.
     """
     included: tuple[str, ...] = ()
-    """The values of --include: the lower-case names of known programs, such as "patroni", whose
-    keys are restored although they are left out by default.
+    """The values of --include: "tokens", and the lower-case names of known programs, such as
+    "patroni", whose keys are restored although they are left out by default.
     """
+
+    def completed_by(self, earlier: RestoreOptions) -> RestoreOptions:
+        """Fill in the options that are not given from those of an interrupted restore.
+
+        The choice of tokens counts as an option of its own, so that adding it drops no other value
+        of --keep or --include.
+        """
+        chooses_tokens = token_prefixes(self.kept_prefixes) or TOKENS in self.included
+        chooser = self if chooses_tokens else earlier
+        prefixes = self._data_prefixes() or earlier._data_prefixes()
+        prefixes += token_prefixes(chooser.kept_prefixes)
+        included = self._programs() or earlier._programs()
+        if TOKENS in chooser.included:
+            included += (TOKENS,)
+
+        return self._replace(
+            keys_only=self.keys_only or earlier.keys_only,
+            leases=earlier.leases if self.leases is None else self.leases,
+            kept_prefixes=tuple(sorted(prefixes)),
+            included=included,
+        )
+
+    def _data_prefixes(self) -> tuple[bytes, ...]:
+        return tuple(one for one in self.kept_prefixes if not one.startswith(TOKEN_RECORD_PREFIX))
+
+    def _programs(self) -> tuple[str, ...]:
+        return tuple(one for one in self.included if one != TOKENS)
 
     @property
     def lease_mode(self) -> LeaseMode:

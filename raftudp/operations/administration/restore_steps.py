@@ -27,6 +27,7 @@ from raftudp.operations.administration.restore_blocks import (
     without_ended_leases,
 )
 from raftudp.operations.administration.restore_plan import RestorePlan, RestorePlanner
+from raftudp.operations.administration.restored_tokens import TOKENS
 
 KEYS_ONLY: Final = "To restore only the keys, add this to the same command:\n--keys-only"
 _OTHER_MACHINE: Final = "the cluster uses another class or version"
@@ -36,6 +37,10 @@ class FetchPresent(NamedTuple):
     """The step that fetches the cluster's present data into a temporary backup. Its result is that
     backup, or None if the cluster refuses reads.
     """
+
+
+class FetchTokens(NamedTuple):
+    """The step that reads the cluster's access tokens. Its result has their values, by key."""
 
 
 class AskToReplace(NamedTuple):
@@ -68,7 +73,7 @@ class SendBlocks(NamedTuple):
 StepCommand: TypeAlias = BeginRestore | SwitchRestore | CancelRestore
 """A step that is a command for the cluster to execute. The result is the command's `Outcome`."""
 RestoreStep: TypeAlias = (
-    StepCommand | FetchPresent | AskToReplace | ShowPreview | SavePresent | SendBlocks
+    StepCommand | FetchPresent | FetchTokens | AskToReplace | ShowPreview | SavePresent | SendBlocks
 )
 T = TypeVar("T")
 Procedure: TypeAlias = Generator[RestoreStep, Any, T]
@@ -126,6 +131,7 @@ class RestoreSteps:
         backup = self._backup = planner.backup
         facts = backup.facts
         keys_only = planner.options.keys_only
+        self._includes_tokens = TOKENS in planner.options.included
         self._block_bytes = block_bytes
         self._blocks_count = 0
 
@@ -166,11 +172,23 @@ class RestoreSteps:
         source = self._command.source
         if present is None:
             self.stage = RestoreStage.CLOSED
-        elif source is Source.SAME_CLUSTER or has_keys(present, source):
+        elif source is Source.SAME_CLUSTER or self._has_data(present):
             return False
-        elif present.facts.leases and source is not Source.ETCD:
-            return False  # programs use it, although they have no key at the moment
         return (yield from self._begin(expects_empty=True))
+
+    def _has_data(self, present: CheckedBackup) -> bool:
+        source = self._command.source
+        if present.facts.leases and source is not Source.ETCD:
+            return True  # programs use it, although they may have no key at the moment
+        return has_keys(present, source)
+
+    def _require_choice_of_tokens(self, present: CheckedBackup) -> None:
+        """Raise BackupError if the plan changes the tokens of a cluster with data, and the
+        administrator has not asked for that.
+        """
+        tokens = self.plan.changes.tokens
+        if tokens and not self._includes_tokens and self._has_data(present):
+            raise BackupError(tokens.refusal())
 
     def _replace(self, present: CheckedBackup | None) -> Procedure[bool]:
         """Restore into a cluster that has data."""
@@ -181,6 +199,7 @@ class RestoreSteps:
             )
 
         changes = self._make_plan(present).changes
+        self._require_choice_of_tokens(present)
         if self.stage is RestoreStage.UNCHANGED and changes.is_restored():
             return False
 
@@ -218,6 +237,14 @@ class RestoreSteps:
             is_edited = programs.backup is not self._backup
             if self.plan.keeps_tokens or programs.keeps_single_keys or is_edited:
                 yield from self._cancel_if_failed(self._compare_again())
+            elif not self._includes_tokens:
+                yield from self._cancel_if_failed(self._compare_if_tokens_changed())
+
+    def _compare_if_tokens_changed(self) -> Procedure[None]:
+        # Writes are refused meanwhile, and reading only the tokens is much quicker.
+        tokens = yield FetchTokens()
+        if tokens != self.plan.changes.present_tokens:
+            yield from self._compare_again()
 
     def _make_plan(self, present: CheckedBackup | None) -> RestorePlan:
         self.plan = self._planner.plan(self._cluster_id, present)
@@ -230,6 +257,7 @@ class RestoreSteps:
         if present is None:
             raise self.taken_over()
         self._make_plan(present)
+        self._require_choice_of_tokens(present)
         return present
 
     def _save(self) -> Procedure[None]:

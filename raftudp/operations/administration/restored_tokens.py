@@ -1,4 +1,5 @@
-"""Handles access tokens in a restore: their lines in the preview, and the option --keep.
+"""Handles access tokens in a restore: their lines in the preview, and the choice between the
+cluster's tokens (--keep) and the backup's (--include).
 
 Tokens are stored below `raftudp/`, where the replicas ignore --keep. To keep tokens, the `restore`
 command therefore sends the cluster's current tokens in place of the backup's.
@@ -18,6 +19,8 @@ from raftudp.limits import TOKEN_RECORD_PREFIX
 from raftudp.operations.administration.backup_file import shown_key
 
 KEEP_TOKENS: Final = f"--keep {TOKEN_RECORD_PREFIX.decode()}"
+TOKENS: Final = "tokens"
+"""The value of --include that lets a restore replace the cluster's tokens by the backup's."""
 _END: Final = prefix_end(TOKEN_RECORD_PREFIX)
 
 
@@ -41,6 +44,22 @@ class TokenChanges:
         self.changed: Final[list[bytes]] = []
         self.deleted: Final[list[bytes]] = []
 
+    def __bool__(self) -> bool:
+        return bool(self.added or self.changed or self.deleted)
+
+    def refusal(self) -> str:
+        """The error for a restore that would make these changes without `--include tokens`."""
+        return "\n".join(
+            [
+                "The backup's tokens differ from the cluster's. The restore would:",
+                *self.lines(is_in_use=True),
+                "To keep the cluster's tokens and passwords, add this to the same command:",
+                KEEP_TOKENS,
+                "To replace them by the backup's, add this instead:",
+                f"--include {TOKENS}",
+            ]
+        )
+
     def lines(self, *, is_in_use: bool) -> list[str]:
         """The preview's lines about tokens. `is_in_use`: the cluster has keys."""
         kinds = (
@@ -57,9 +76,6 @@ class TokenChanges:
                 if result:
                     subject = "It" if len(keys) == 1 else "Each"
                     lines[-1] += f". {subject} {result}."
-
-        if lines and is_in_use:
-            lines.append(f"  To keep today's tokens and passwords, add {KEEP_TOKENS}")
         return lines
 
 

@@ -45,7 +45,7 @@ _ETCD_HINTS: Final = f"""\
 #RAFTUDP_TLS_CERTIFICATE_FILE=/{SETTINGS}/tls/server.crt
 #RAFTUDP_TLS_KEY_FILE=/{SETTINGS}/tls/server.key
 #RAFTUDP_TLS_CLIENT_CA_FILE=/{SETTINGS}/tls/ca.crt
-# Use CLIENT_CERT_AUTH with USERS_FILE. Without it, certificates with unknown names have all rights.
+# CLIENT_CERT_AUTH needs USERS_FILE, which declares the rights of each certificate.
 #RAFTUDP_CLIENT_CERT_AUTH=true
 #RAFTUDP_USERS_FILE=/{SETTINGS}/users.toml
 # If your authority has a revocation list, add RAFTUDP_CLIENT_CRL_FILE=/{SETTINGS}/tls/ca.crl

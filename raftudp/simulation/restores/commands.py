@@ -32,6 +32,7 @@ from raftudp.operations.administration.backup_file import BackupWriter, OwnBacku
 from raftudp.operations.administration.backup_places import InMemory
 from raftudp.operations.administration.lease_modes import LeaseMode
 from raftudp.operations.administration.restore_plan import RestoreOptions, RestorePlanner
+from raftudp.operations.administration.restored_tokens import TOKENS
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.instance_state import Moment
 from raftudp.simulation.clients.clients import TIMEOUT_US, CallerEnvironment
@@ -301,7 +302,7 @@ class RestoreCommand(SimulatedCommand):
         options = self.options
         cluster_id = self.cluster.cluster_id
         mode = None if options.leases is None else LeaseMode[options.leases.name]
-        chosen = RestoreOptions(options.keys_only, mode, options.kept_prefixes)
+        chosen = RestoreOptions(options.keys_only, mode, options.kept_prefixes, included=(TOKENS,))
         planner = RestorePlanner(self.file, chosen, lambda: options.age_ms)
         self._restore = restore_steps.RestoreSteps(
             planner, cluster_id, self.restore_id, block_bytes=BLOCK_BYTES
@@ -325,6 +326,8 @@ class RestoreCommand(SimulatedCommand):
                     return await self._fetch()
             case restore_steps.AskToReplace():
                 await self._sleep(self._random.randrange(THINKING_US))
+            case restore_steps.FetchTokens():
+                raise AssertionError("a restore that includes the tokens does not read them")
             case restore_steps.ShowPreview():
                 pass
             case restore_steps.SavePresent():

@@ -7,6 +7,7 @@ from typing import Any
 
 from raftudp.gateways.etcd.etcd_settings import EtcdSettings
 from raftudp.gateways.etcd.loading import etcd_api
+from raftudp.gateways.shared.access.tokens import ADMINISTRATOR
 from tests.gateways.http.world import GatewayWorld, Served
 
 RUNNING: list[None] = []
@@ -23,6 +24,9 @@ def settle(world: GatewayWorld) -> None:
 
 
 def with_certificates(world: GatewayWorld, anonymous: str | None = None, **settings: Any) -> Served:
+    """Without a users file, unknown names get all rights by default."""
+    if "users_file" not in settings:
+        anonymous = anonymous or ADMINISTRATOR
     api = etcd_api(EtcdSettings(anonymous, client_cert_auth=True))
     served = world.gateway(api=api, tls_client_ca_file=Path("ca"), **settings)
     settle(world)

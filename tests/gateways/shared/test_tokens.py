@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+import time
 from pathlib import Path
 from typing import Any
 
@@ -66,7 +68,7 @@ def test_a_name_is_added_and_removed_once(client: Any) -> None:
 def test_a_rotation_has_two_tokens_and_leaves_one(client: Any, is_old: bool) -> None:
     """An expired token does not count."""
     add_token(client, "app", RIGHTS, expires_s=1)
-    old, new = (hash_of(rotate_token(client, "app")) for _ in range(2))
+    old, new = (hash_of(rotate_token(client, "app", "never")[0]) for _ in range(2))
     with pytest.raises(NotDone, match="two tokens already"):
         rotate_token(client, "app")
     assert hashes(client) == [old, new]
@@ -74,6 +76,40 @@ def test_a_rotation_has_two_tokens_and_leaves_one(client: Any, is_old: bool) -> 
     with pytest.raises(NotDone, match="only one token"):
         remove_one_token(client, "app", is_old=is_old)
     assert hashes(client) == [new if is_old else old]
+
+
+@pytest.mark.parametrize("days_later", [30, 100])
+def test_a_rotation_passes_on_the_lifetime(
+    client: Any, monkeypatch: pytest.MonkeyPatch, days_later: int
+) -> None:
+    """Also from a token that has expired, and again from its successor."""
+    day_s = 86_400
+    now_s = 2_000_000_000
+    monkeypatch.setattr(time, "time", lambda: now_s)
+    add_token(client, "app", RIGHTS, now_s + 90 * day_s)
+
+    for _ in range(2):
+        now_s += days_later * day_s
+        rotate_token(client, "app")
+        stored = list_tokens(client)["app"].hashes
+        assert stored[-1].expires_s == now_s + 90 * day_s
+        if len(stored) == 2:
+            remove_one_token(client, "app", is_old=True)
+
+
+def test_an_unknown_lifetime_is_not_guessed(client: Any) -> None:
+    """The record is as 0.11.13 writes it."""
+    tokens = [{"sha256": "00", "expires_s": 4_000_000_000}]
+    record = {"format": 1, "read": ["a"], "write": [], "rights": [], "tokens": tokens}
+    client.put(record_key("app"), json.dumps(record))
+
+    with pytest.raises(NotDone, match="rotate app --expires"):
+        rotate_token(client, "app")
+    assert hashes(client) == [b"\0"]
+
+    rotate_token(client, "app", 4_100_000_000)
+    ends = [one.expires_s for one in list_tokens(client)["app"].hashes]
+    assert ends == [4_000_000_000, 4_100_000_000]
 
 
 def test_a_damaged_record_is_not_rotated(client: Any) -> None:

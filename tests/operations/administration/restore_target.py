@@ -152,6 +152,9 @@ class Target:
     def get(self, key: bytes, *, timeout: float) -> Item:
         return self.latest_command
 
+    def list(self, prefix: bytes, *, timeout: float) -> Sequence[Item]:
+        return [Item(key, one.value, 1) for key, one in self.held.items() if key.startswith(prefix)]
+
     def pending(self, *, timeout: float) -> RestoreAnswer:
         if self.state.restore is None:
             return RestoreAnswer(1, 0, False, 0, ())

@@ -177,12 +177,11 @@ def test_tokens_are_named_and_can_be_kept(place: Path, others: list[Put]) -> Non
     save(cluster_with(others + tokens(b"old", b"removed", b"pg")), place / "backup")
     present = [Put(b"data", b""), *tokens(b"new", b"pg", b"recent")]
     confirm = Asked()
-    run_restore(place, cluster_with(present), confirm)
+    run_restore(place, cluster_with(present), confirm, include=("tokens",))
     assert [line.split(". ")[0] for line in confirm.lines[1:-1] if "token" in line] == [
         "- add 1 token or user: removed",
         "- change 1 token or user: pg",
         "- delete 1 token or user: recent",
-        "  To keep today's tokens and passwords, add --keep raftudp/system/tokens/",
     ]
     target = cluster_with(present)
     (rotated,) = tokens(b"newer", b"pg")

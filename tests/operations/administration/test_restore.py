@@ -411,7 +411,7 @@ def test_a_difference_beside_the_users_values_is_restored(
     source = cluster_with(COMMON + only_saved)
     save(place, COMMON + only_saved)
     confirm = Asked()
-    run_restore(place, target, confirm)
+    run_restore(place, target, confirm, include=("tokens",))
 
     assert bool(confirm.lines) == asks
     assert values(target) == values(source)

@@ -14,6 +14,7 @@ from raftudp.operations.administration.restore_plan import RestoreOptions, Resto
 from raftudp.operations.administration.restore_steps import (
     AskToReplace,
     FetchPresent,
+    FetchTokens,
     Procedure,
     RestoreSteps,
     SavePresent,
@@ -45,7 +46,7 @@ def follow(procedure: Procedure[bool], present: OwnBackup | None) -> tuple[list[
     steps = [next(procedure)]
     try:
         while True:
-            result = present if isinstance(steps[-1], FetchPresent) else Outcome.DONE
+            result = {FetchPresent: present, FetchTokens: {}}.get(type(steps[-1]), Outcome.DONE)
             steps.append(procedure.send(result))
     except StopIteration as end:
         return steps, end.value
@@ -63,7 +64,8 @@ def test_data_is_replaced_after_a_question_and_a_copy(
 ) -> None:
     """If it equals the backup, nothing is done."""
     steps, has_changed = follow(steps_for(backup).run(), present)
-    order = [FetchPresent, AskToReplace, BeginRestore, SavePresent, SendBlocks, SwitchRestore]
+    order = [FetchPresent, AskToReplace, BeginRestore, FetchTokens]
+    order += [SavePresent, SendBlocks, SwitchRestore]
     assert list(map(type, steps)) == order and has_changed
     steps, has_changed = follow(steps_for(backup).run(), backup)
     assert list(map(type, steps)) == [FetchPresent] and not has_changed

@@ -147,13 +147,26 @@ def test_etcds_api_is_started(machine: Machine, listener: socket.socket) -> None
 def test_all_rights_for_certificates_get_a_warning(
     machine: Machine, listener: socket.socket
 ) -> None:
-    """An empty variable names no users file."""
     machine.set_up(*etcd_options(listener))
     file = machine.root / "etc/raftudp/etcd-api.env"
     safe = file.read_text().replace("#RAFTUDP_", "RAFTUDP_")
-    for more in ("", "RAFTUDP_USERS_FILE=", 'RAFTUDP_ANONYMOUS_TOKEN="administrator"'):
+    for more in ("", 'RAFTUDP_ANONYMOUS_TOKEN="administrator"'):
         file.write_text(f"{safe}{more}\n")
         assert ("all rights" in machine.set_up("--etcd").stderr) == bool(more)
+
+
+def test_certificates_without_rights_are_refused_before_a_restart(
+    machine: Machine, listener: socket.socket
+) -> None:
+    """An empty variable names no users file."""
+    machine.set_up(*etcd_options(listener))
+    file = machine.root / "etc/raftudp/etcd-api.env"
+    file.write_text(file.read_text().replace("#RAFTUDP_", "RAFTUDP_") + "RAFTUDP_USERS_FILE=\n")
+
+    result = machine.set_up()
+
+    assert result.exit_code == 2 and "RAFTUDP_USERS_FILE" in result.stderr
+    assert not any("restart" in call for call in machine.calls)
 
 
 def test_the_port_of_a_running_etcd_is_refused(machine: Machine, listener: socket.socket) -> None:

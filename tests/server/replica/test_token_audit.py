@@ -7,6 +7,10 @@ from structlog.testing import capture_logs
 from raftudp.common.old_data.levels import KEYSPACE
 from raftudp.core.store.commands import CompareAndSet, Delete, Put, Transaction
 from raftudp.core.store.keys.commands import DeleteRange, PutKey, Txn
+from raftudp.core.store.keys.records import KeyValue, record_of
+from raftudp.core.store.keys.slices import RecordsSlice
+from raftudp.core.store.restores.commands import BeginRestore, RestoreBlock, Source, SwitchRestore
+from raftudp.feature_level import RESTORES
 from raftudp.formats.wire.admin_messages import RaiseLevel
 from raftudp.gateways.shared.access.tokens import record_key
 from raftudp.server.runtime.log.telemetry import LINES_PER_SECOND, Telemetry
@@ -89,3 +93,25 @@ def test_a_change_among_other_writes_has_its_line(
     other = Put(b"other", b"")
     client.send(leader, client.write(leader, {1: other, 2: Put(KEY, b"hash"), 3: other}))
     assert [line["keys"] for line in audit_lines(cluster)] == [[KEY.decode()]]
+
+
+def test_a_restore_has_a_line_and_one_for_each_changed_token(
+    cluster: InMemoryCluster, client: InMemoryClient, leader: Node
+) -> None:
+    client.command(leader, RaiseLevel(RESTORES))
+    for name in ("changed", "gone", "same"):
+        client.execute(Put(record_key(name), name.encode()))
+    audit_lines(cluster)
+    keys = [record_key(name) for name in ("added", "changed", "same")]
+    records = [record_of(1, KeyValue(key, b"same", 1, 1, 1, 0)) for key in keys]
+
+    client.execute(BeginRestore(7, "monday", Source.SAME_CLUSTER, 3, 1_000, expects_empty=False))
+    client.execute(RestoreBlock(7, 0, (RecordsSlice(keys, records),)))
+    client.execute(SwitchRestore(7, 1, 0))
+
+    assert [line["message"] for line in audit_lines(cluster)] == [
+        "restore: done.",
+        "add-token 'added': done.",
+        "change-token 'changed': done.",
+        "remove-token 'gone': done.",
+    ]

@@ -221,6 +221,7 @@ def test_prometheus_reaches_replicas_and_gateways() -> None:
         ("etcd.enabled=true,etcd.clientCertificates=true", "etcd.tlsSecret=NAME"),
         ("etcd.enabled=true,etcd.clientCrlSecret=crl", "etcd.clientCertAuth=true"),
         ("etcd.enabled=true,etcd.clientCertAuth=true", "etcd.tlsSecret=NAME"),
+        ("etcd.enabled=true,etcd.clientCertAuth=true,etcd.tlsSecret=a", "etcd.usersSecret=NAME"),
         ("serviceAccount.create=false", "serviceAccount.name=NAME"),
         ("prometheusRule.enabled=true", "--set serviceMonitor.enabled=true"),
         ("fullnameOverride=a.b", "lower-case letters"),
@@ -475,6 +476,20 @@ def test_the_application_of_the_manual_lists_all_replicas() -> None:
         f"raftudp-{ordinal}.{replicas['serviceName']}.default.svc:6000"
         for ordinal in range(replicas["replicas"])
     ]
+
+
+@pytest.mark.parametrize(
+    "rights",
+    [
+        "etcd.anonymousToken=app",
+        "etcd.extraEnv[0].name=RAFTUDP_USERS_FILE,etcd.extraEnv[0].value=/users.toml",
+    ],
+)
+def test_certificates_can_get_their_rights_without_a_secret_of_users(rights: str) -> None:
+    pods = pod_specs(
+        templated("etcd.enabled=true,etcd.clientCertAuth=true,etcd.tlsSecret=a", rights)
+    )
+    assert environment_of(pods["a-raftudp-etcd"])["RAFTUDP_CLIENT_CERT_AUTH"] == "true"
 
 
 def test_a_single_server_has_no_budget() -> None:

@@ -23,6 +23,7 @@ from raftudp import LocalCluster
 from raftudp.cli import sync_secrets
 from raftudp.client.locks.lock_progress import key_of
 from raftudp.formats.wire.keys import application_key_text
+from raftudp.gateways.shared.access.management import list_tokens
 from raftudp.gateways.shared.access.token_file import create_token_file, read_token_file
 from raftudp.server.runtime.key_files.key_creation import new_key_text
 from raftudp.system.kubernetes.api import KubernetesApi
@@ -196,6 +197,40 @@ def test_old_backups_are_deleted(run: Program) -> None:
     run("rotate-backups --keep 1 nightly")
 
     assert list(nightly.iterdir()) == [latest]
+
+
+@runs("access add", "access remove", "backup", "restore")
+def test_a_removed_token_returns_only_on_request(run: Program) -> None:
+    run.client.put("guarded", "old")
+    run("access add leaked --read a")
+    run("backup tuesday")
+    run("access remove leaked")
+    run.client.put("guarded", "new")
+    assert run.client.cluster_id is not None
+    restore = f"restore tuesday --yes {run.client.cluster_id.hex()}"
+
+    assert "--include tokens" in run(restore, status=1)
+    run(f"{restore} --keep raftudp/system/tokens/")
+    assert run.client.get("guarded").value == b"old" and "leaked" not in run("access list")
+
+    run(f"{restore} --include tokens")
+    run("access remove leaked")
+
+
+@runs("access add", "access rotate", "access remove")
+def test_a_rotation_prints_the_new_expiry(run: Program) -> None:
+    def latest_expiry() -> str | None:
+        return list_tokens(run.client)["rotated"].hashes[-1].expires
+
+    run("access add rotated --read a --expires 90d")
+    with run.started("access rotate rotated") as process:
+        token, told = process.communicate(timeout=TIMEOUT_S)
+    assert len(token.split()) == 1 and f"expires at {latest_expiry()}." in told
+
+    run("access remove rotated --old")
+    told = run("access rotate rotated --expires never --json")
+    assert json.loads(told)["expires"] is latest_expiry() is None
+    run("access remove rotated")
 
 
 @runs("offsite-backup")

@@ -28,8 +28,7 @@ async def warn_of_all_rights(gateway: Gateway, settings: EtcdSettings) -> None:
     """
     authenticator = gateway.authenticator
     clock = asyncio.get_running_loop().time
-    default = settings.default_name(has_users_file=authenticator.has_users_file)
-    if default != ADMINISTRATOR or not authenticator.takes_certificates:
+    if settings.anonymous_token != ADMINISTRATOR or not authenticator.takes_certificates:
         return
 
     gateway.log.warning("certificates_have_all_rights", message=_MESSAGE)

@@ -178,8 +178,7 @@ class EtcdCaller:
         """The user or token whose rights a caller gets if it has none of its own. None if such
         callers are refused.
         """
-        has_users_file = self.gateway.authenticator.has_users_file
-        return self.shared.settings.default_name(has_users_file=has_users_file)
+        return self.shared.settings.anonymous_token
 
     def require_certificate(self) -> None:
         """Refuse the call if it lacks a required client certificate. The TLS handshake can't
@@ -196,7 +195,7 @@ class EtcdCaller:
         authenticator = self.gateway.authenticator
         token = self.origin.token
         common_name = self.origin.certificate_name or ""
-        default = self.shared.settings.default_name(has_users_file=authenticator.has_users_file)
+        default = self.default_name
 
         if token:
             try:

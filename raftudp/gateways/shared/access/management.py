@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import Final
+from typing import Final, Literal
 
 from raftudp.client.blocking_client import Client
 from raftudp.core.store.keys.visibility import USER_KEYS
@@ -32,6 +33,7 @@ from raftudp.limits import (
     TOKEN_RECORD_PREFIX,
 )
 
+NEVER: Final = "never"
 ALL_RIGHTS_ADVICE: Final = (
     "After a loss of the cluster's data, that includes names that had limited rights. Declare the"
     " certificates in --users-file, and don't use --anonymous-token administrator: see"
@@ -82,7 +84,7 @@ def add_token(client: Client, name: str, rights: Rights, expires_s: int | None =
     token.
     """
     token = new_token(name)
-    record = TokenRecord(name, rights, (TokenHash(hash_of(token), expires_s),))
+    record = TokenRecord(name, rights, (_ending_at(token, expires_s),))
     if not client.compare_and_set(_checked_key(name), None, encode_record(record)):
         raise NotDone(
             f"the token {name!r} exists already. For other rights, use another name or remove it"
@@ -93,6 +95,12 @@ def add_token(client: Client, name: str, rights: Rights, expires_s: int | None =
     return token
 
 
+def _ending_at(token: str, expires_s: int | None) -> TokenHash:
+    if expires_s is None:
+        return TokenHash(hash_of(token))
+    return TokenHash(hash_of(token), expires_s, max(1, expires_s - math.ceil(time.time())))
+
+
 def _mark(client: Client, name: str) -> None:
     """Record in the store that a token named `name` has existed. A client certificate with this
     name then never gets the default rights, even after the token is removed.
@@ -100,11 +108,17 @@ def _mark(client: Client, name: str) -> None:
     client.update(TOKEN_MARK_PREFIX + name.encode(), lambda value: value or b"")
 
 
-def rotate_token(client: Client, name: str, expires_s: int | None = None) -> str:
-    """Add a second token with the same rights, and return it. The first one stays valid."""
+def rotate_token(
+    client: Client, name: str, expires_s: int | Literal["never"] | None = None
+) -> tuple[str, TokenHash]:
+    """Add a second token with the same rights, and return it with what is stored of it. The first
+    one stays valid. Without `expires_s`, the new token gets the lifetime of the latest one.
+    """
     token = new_token(name)
+    added = TokenHash(hash_of(token))
 
     def add(value: bytes | None) -> bytes:
+        nonlocal added
         record = _existing(name, value)
         valid = [one for one in record.hashes if not one.has_expired(time.time())]
         if len(valid) > 1:
@@ -112,10 +126,29 @@ def rotate_token(client: Client, name: str, expires_s: int | None = None) -> str
                 f"{name!r} has two tokens already. When no program uses the older one, remove"
                 f" it:\nraftudp access remove {name} --old"
             )
-        return encode_record(replace(record, hashes=(*valid, TokenHash(hash_of(token), expires_s))))
+
+        if expires_s is None:
+            added = _with_same_lifetime(token, record)
+        else:
+            added = _ending_at(token, None if expires_s == NEVER else expires_s)
+        return encode_record(replace(record, hashes=(*valid, added)))
 
     client.update(_checked_key(name), add)
-    return token
+    return token, added
+
+
+def _with_same_lifetime(token: str, record: TokenRecord) -> TokenHash:
+    match record.hashes:
+        case [*_, TokenHash(expires_s=None)]:
+            return TokenHash(hash_of(token))
+        case [*_, TokenHash(lifetime_s=int(lifetime_s))]:
+            return TokenHash(hash_of(token), math.ceil(time.time()) + lifetime_s, lifetime_s)
+        case _:
+            raise NotDone(
+                f"no token was added: {record.name!r} has an expiry, but the version that wrote it"
+                " did not record its lifetime. Give the new one a lifetime, or `never`:\n"
+                f"raftudp access rotate {record.name} --expires 90d"
+            )
 
 
 def remove_one_token(client: Client, name: str, *, is_old: bool) -> None:

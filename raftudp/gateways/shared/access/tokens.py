@@ -34,6 +34,10 @@ class TokenHash(NamedTuple):
     sha256: bytes
     expires_s: int | None = None
     """When the token expires, in seconds since 1970. None means never."""
+    lifetime_s: int | None = None
+    """For how long the token was made, which a rotation passes on. None if it never expires, or if
+    its record does not say.
+    """
 
     def has_expired(self, now_s: float) -> bool:
         """Whether the token has expired at `now_s`, in seconds since 1970."""
@@ -82,7 +86,10 @@ def record_key(name: str) -> bytes:
 
 def encode_record(record: TokenRecord) -> bytes:
     """Encode a record as the JSON value that is stored under its `record_key`."""
-    tokens = [{"sha256": one.sha256.hex(), "expires_s": one.expires_s} for one in record.hashes]
+    tokens = [
+        {"sha256": one.sha256.hex(), "expires_s": one.expires_s, "lifetime_s": one.lifetime_s}
+        for one in record.hashes
+    ]
     return json.dumps({"format": FORMAT, **record.rights.fields(), "tokens": tokens}).encode()
 
 
@@ -113,6 +120,8 @@ def decode_record(name: str, value: bytes) -> TokenRecord | None:
 
 def _decode_hash(fields: object) -> TokenHash:
     match fields:
+        case {"sha256": str(sha256), "expires_s": int(expires_s), "lifetime_s": int(lifetime_s)}:
+            return TokenHash(bytes.fromhex(sha256), expires_s, lifetime_s)
         case {"sha256": str(sha256), "expires_s": int() | None as expires_s}:
             return TokenHash(bytes.fromhex(sha256), expires_s)
         case _:

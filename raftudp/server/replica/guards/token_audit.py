@@ -7,7 +7,9 @@ from __future__ import annotations
 from raftudp.core.store.commands import CommandKey, Operation, changed_keys
 from raftudp.core.store.keys.commands import DeletePrefix
 from raftudp.core.store.keys.intervals import prefix_end
+from raftudp.core.store.keys.records import key_value_of
 from raftudp.core.store.keys.visibility import deletable_intervals
+from raftudp.core.store.restores.commands import SwitchRestore
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.limits import TOKEN_RECORD_PREFIX
 from raftudp.server.replica.received import Origin, RequestReport
@@ -23,31 +25,58 @@ class TokenAudit:
         """The audit reports of token changes that wait for the outcome of their command, by
         command.
         """
+        self._before_restore: dict[CommandKey, dict[bytes, bytes]] = {}
+        """The values of all tokens when a pending `SwitchRestore` was proposed, by command."""
 
     def begin(self, origin: Origin, command: CommandKey, operation: Operation) -> None:
         """Prepare an audit report for each gateway token that a proposed command may change."""
         client_id, _, sequence = command
+        if isinstance(operation, SwitchRestore):
+            self._before_restore[command] = self._tokens()
+            self.pending[command] = [
+                RequestReport("restore", origin, client_id, sequence, "", 0, TOKEN_RECORD_PREFIX)
+            ]
+            return
+
         for key, is_deleted in self._changes(operation):
             if key.startswith(TOKEN_RECORD_PREFIX):
                 exists = self._state_machine.store.records.get(key) is not None
-                if is_deleted:
-                    kind = "remove-token"
-                elif exists:
-                    kind = "change-token"
-                else:
-                    kind = "add-token"
+                kind = _kind(existed=exists, is_deleted=is_deleted)
                 report = RequestReport(kind, origin, client_id, sequence, "", 0, key)
                 self.pending.setdefault(command, []).append(report)
 
     def end(self, key: CommandKey, outcome: str) -> None:
         """Queue a command's audit reports with its `outcome`: `done`, `not done` or `unknown`."""
-        self._reports += (one._replace(outcome=outcome) for one in self.pending.pop(key, ()))
+        reports = self.pending.pop(key, [])
+        before = self._before_restore.pop(key, None)
+        if before is not None and outcome == "done":
+            reports += self._restored(reports[0], before)
+        self._reports += (one._replace(outcome=outcome) for one in reports)
 
     def cancel(self, key: CommandKey) -> None:
         """Discard the audit reports of a command that did not reach the log, for example because
         another replica leads.
         """
         self.pending.pop(key, None)
+        self._before_restore.pop(key, None)
+
+    def _restored(self, restore: RequestReport, before: dict[bytes, bytes]) -> list[RequestReport]:
+        """A report for each token that a restore has just changed."""
+        after = self._tokens()
+        reports = []
+        for key in sorted(before.keys() | after.keys()):
+            if before.get(key) != after.get(key):
+                kind = _kind(existed=key in before, is_deleted=key not in after)
+                reports.append(restore._replace(kind=kind, audited_key=key))
+        return reports
+
+    def _tokens(self) -> dict[bytes, bytes]:
+        """The values of all tokens, by key."""
+        records = self._state_machine.store.records
+        keys = records.keys_between(TOKEN_RECORD_PREFIX, prefix_end(TOKEN_RECORD_PREFIX))
+        return {
+            key: key_value_of(key, record).value for key in keys if (record := records.get(key))
+        }
 
     def _changes(self, operation: Operation) -> list[tuple[bytes, bool]]:
         """The keys that an operation may change, and for each whether it is deleted."""
@@ -60,3 +89,9 @@ class TokenAudit:
             for start, end in deletable_intervals(operation.prefix)
             for key in records.keys_between(max(start, first), min(end, prefix_end(first)))
         ]
+
+
+def _kind(*, existed: bool, is_deleted: bool) -> str:
+    if is_deleted:
+        return "remove-token"
+    return "change-token" if existed else "add-token"

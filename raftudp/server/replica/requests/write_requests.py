@@ -403,7 +403,7 @@ class WriteRequests:
         applied. An expensive command is charged 0, and counted in `LogWork` instead.
         """
         # Searching is cheaper than decoding each command.
-        if data.find(TOKEN_RECORD_PREFIX) >= 0 or type(operation) is DeletePrefix:
+        if data.find(TOKEN_RECORD_PREFIX) >= 0 or type(operation) in (DeletePrefix, SwitchRestore):
             self._audit.begin(origin, key, operation or decode_command(data).operation)
         if type(operation) is PutWithTtl:
             self._lock_queues.early.confirm(origin, operation.key, now_us)

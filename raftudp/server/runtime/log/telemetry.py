@@ -470,15 +470,16 @@ class Telemetry:
         self.log_event(level, "client_request", **facts, **suppressed)
 
     def _audit(self, report: RequestReport) -> None:
-        """Log a change of a gateway token. Audit lines are not rate-limited; only clients with the
-        cluster key can cause them.
+        """Log a restore, or a change of a gateway token. Audit lines are not rate-limited; only
+        clients with the cluster key can cause them.
         """
         key = report.audited_key.decode(errors="backslashreplace")
         _, _, name = key.rpartition("/")
+        action = f"{report.kind} {name!r}" if name else report.kind
         self.log_event(
             logging.INFO,
             "audit",
-            message=f"{report.kind} {name!r}: {report.outcome}.",
+            message=f"{action}: {report.outcome}.",
             address=report.origin.address[0].removeprefix("::ffff:"),
             operation=report.kind,
             keys=[key],

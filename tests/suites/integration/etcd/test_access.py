@@ -232,6 +232,7 @@ def test_every_certificate_of_the_authority_and_nobody_else(
     tokens = cluster.client(timeout=60)
     own = authority.issue("server")
     options = ("--tls-certificate-file", own[0], "--tls-key-file", own[1], "--client-cert-auth")
+    options += ("--anonymous-token", "administrator")
     with server(cluster, *options, "--tls-client-ca-file", authority.file) as port:
 
         def caller(*files: Path, token: str | None = None) -> Grpc:

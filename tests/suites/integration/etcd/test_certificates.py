@@ -29,7 +29,7 @@ class Secret:
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
-        self.options: list[object] = ["--client-cert-auth"]
+        self.options: list[object] = ["--client-cert-auth", "--anonymous-token=administrator"]
         for field, option in FIELDS.items():
             (folder / field).symlink_to(f"..data/{field}")
             self.options += [f"--tls-{option}-file", folder / field]

@@ -27,7 +27,7 @@ def test_one_of_two_tokens_can_be_removed(administrator: Administrator, which: s
     """It stays removed, although the backup has it. No token can be added meanwhile."""
     client = administrator.client
     old = management.add_token(client, which, management.rights_from(["a"], [], []))
-    new = management.rotate_token(client, which)
+    new, _ = management.rotate_token(client, which)
 
     def remove() -> None:
         management.remove_one_token(client, which, is_old=which == "old")
