@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import errno
+import fcntl
 import os
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from threading import Barrier, Thread
+from threading import Barrier
 
 import pytest
 from click.testing import CliRunner
@@ -125,23 +127,18 @@ def test_backups_at_the_same_time_all_survive(tmp_path: Path) -> None:
     assert {verify(path).cluster for path in tmp_path.iterdir()} == clusters
 
 
-def test_a_second_backup_waits_between_the_check_and_the_replacement(tmp_path: Path) -> None:
+def test_the_name_is_locked_while_the_earlier_file_is_checked(tmp_path: Path) -> None:
+    """Otherwise a second backup could take the name after the check, and be replaced."""
     path = tmp_path / "latest"
     path.touch()
-    checked: list[bytes] = []
-    second = NewFile(path, lambda _: checked.append(path.read_bytes()))
-    finishing = Thread(target=second.finish)
 
-    def let_the_second_try(_new: Path) -> None:
-        finishing.start()
-        finishing.join(0.2)
+    def try_the_lock(new: Path) -> None:
+        (lock,) = set(tmp_path.iterdir()) - {path, new}
+        with lock.open("ab") as file:
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
 
-    first = NewFile(path, let_the_second_try)
-    first.write(b"first")
-    first.finish()
-    finishing.join()
-
-    assert checked == [b"first"]
+    with pytest.raises(BackupError, match=os.strerror(errno.EWOULDBLOCK)):
+        backed_up(Source(), NewFile(path, try_the_lock))
 
 
 def night(directory: Path, day: int, suffix: str = "") -> Path:
