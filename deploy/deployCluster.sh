@@ -373,4 +373,5 @@ kubectl_here delete --ignore-not-found pods --wait=false --field-selector status
   --selector 'app in (raftudp-key, raftudp-founding, raftudp-budget)' >/dev/null
 
 say 'done; see it with: kubectl get pods'"$in_namespace"
+[[ -n $volumes ]] || say 'the data is only in memory, and is lost if most replicas are killed at once; a new deployment with --volumes keeps it on disk'
 echo "next: kubectl exec$in_namespace c1 -ti -- raftudp-shell"

@@ -19,7 +19,11 @@ print_helm_values() {
   else
     echo "image: {repository: '$image', tag: ''}"
   fi
-  [[ -z $size ]] || echo "persistence: {enabled: true, storageClass: '$class', size: '$size'}"
+  if [[ -n $size ]]; then
+    echo "persistence: {enabled: true, storageClass: '$class', size: '$size'}"
+  else
+    echo 'persistence: {enabled: false}'
+  fi
   for field in 'containers[0].resources' imagePullSecrets nodeSelector tolerations priorityClassName \
     affinity topologySpreadConstraints; do
     value=$(of_replicas "{$pod.$field}")

@@ -19,7 +19,8 @@ HEADER: Final = "# Made from deploy/chart by deploy/render.py.\n"
 
 def render(*values: str) -> dict[str, str]:
     """The plain manifests with these values, by the name of their template."""
-    settings = ",".join(("plainManifests=true", "scriptNames=true", *values))
+    plain = ("plainManifests=true", "scriptNames=true", "persistence.enabled=false")
+    settings = ",".join((*plain, *values))
     command = ["helm", "template", "raftudp", str(DEPLOY / "chart"), "--set", settings]
     output = subprocess.check_output(command, text=True)  # noqa: S603  # a fixed command
     documents: dict[str, list[str]] = {}

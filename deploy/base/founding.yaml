@@ -105,6 +105,8 @@ spec:
               value: /etc/raftudp/key/key
             - name: RAFTUDP_MARKER
               value: configmap:$(NAMESPACE)/raftudp-marker
+            - name: RAFTUDP_IN_MEMORY
+              value: "true"
           resources:
             limits:
               memory: 128Mi

@@ -33,10 +33,10 @@ fullnameOverride: ""
 commonLabels: {}
 commonAnnotations: {}
 
-# Gives each replica a volume. Without volumes, data is lost if most pods are killed at once. Only
-# the size can change later.
 persistence:
-  enabled: false
+  # Required. `true` gives each replica a volume. With `false`, data is lost if most pods are killed
+  # at once. Of these three values, only the size can change later.
+  enabled:
   # Default: the cluster's default.
   storageClass: ""
   # For each volume.

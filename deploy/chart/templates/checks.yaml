@@ -5,6 +5,19 @@ Refuses changes that would lose data or can't work, before anything is changed. 
 {{- $names := include "raftudp.names" . | fromYaml }}
 {{- $namespace := .Release.Namespace }}
 {{- $persistence := .Values.persistence }}
+{{- $dependency := include "raftudp.dependency" . }}
+{{- $statefulSet := lookup "apps/v1" "StatefulSet" $namespace $names.statefulSet }}
+
+{{- /* Each default would lose data: see deploy/DESIGN.md. */}}
+{{- if not (kindIs "bool" $persistence.enabled) }}
+{{- $parents := regexReplaceAll "charts/([^/]+)/?" (trimPrefix "." $dependency) "${1}." }}
+{{- $value := print $parents "persistence.enabled" }}
+{{- if $statefulSet }}
+{{- $hasVolumes := not (empty $statefulSet.spec.volumeClaimTemplates) }}
+{{- fail (printf "%s must be true or false. The installed cluster keeps its data %s, and an upgrade can't change that. Add:\n--set %s=%t" $value ($hasVolumes | ternary "on volumes" "only in memory") $value $hasVolumes) }}
+{{- end }}
+{{- fail (printf "%[1]s must be true or false, and can't be changed later. If the cluster was installed without this value, it has no volumes: choose false.\nTo keep the data on volumes, add:\n--set %[1]s=true\nTo keep it only in memory, where it is lost if most pods are killed at once, add:\n--set %[1]s=false" $value) }}
+{{- end }}
 
 {{- if not (regexMatch "^[a-z]([a-z0-9-]{0,43}[a-z0-9])?$" (toString $names.prefix)) }}
 {{- fail (printf "The name %v is not valid. Use up to 45 lower-case letters, digits and hyphens, and begin with a letter. Choose another release name, or set fullnameOverride." $names.prefix) }}
@@ -28,7 +41,6 @@ Refuses changes that would lose data or can't work, before anything is changed. 
 A parent chart can have this chart twice, with aliases. The alias is not part of the names, because
 that would replace the clusters of existing releases. .Release is all that such charts share.
 */}}
-{{- $dependency := include "raftudp.dependency" . }}
 {{- range list $names.prefix $names.statefulSet | uniq }}
 {{- with get $.Release (print "raftudp/" .) }}
 {{- fail (printf "%s and %s would be one cluster, because both have the name %s. Give one of them another name in the values of the parent chart. A cluster that exists already must keep its name. For example:\n--set %s.fullnameOverride=%s-%s" (base .) $.Chart.Name $names.prefix $.Chart.Name $.Release.Name (kebabcase $.Chart.Name)) }}
@@ -37,7 +49,6 @@ that would replace the clusters of existing releases. .Release is all that such 
 {{- end }}
 
 {{- /* Helm deletes a StatefulSet that gets another name. */}}
-{{- $statefulSet := lookup "apps/v1" "StatefulSet" $namespace $names.statefulSet }}
 {{- range (lookup "apps/v1" "StatefulSet" $namespace "").items }}
 {{- $labels := .metadata.labels | default dict }}
 {{- $isOfRelease := and (eq (get $labels "app.kubernetes.io/instance") $.Release.Name) (eq (get $labels "app.kubernetes.io/name") "raftudp") }}

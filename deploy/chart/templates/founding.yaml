@@ -40,6 +40,11 @@ spec:
       args: [init, --timeout, "300"]
       env:
         {{- include "raftudp.env.administrator" $names | nindent 8 }}
+        {{- if not .Values.persistence.enabled }}
+        {{- /* A variable, because the image of 0.11.13 would refuse the option. */}}
+        - name: RAFTUDP_IN_MEMORY
+          value: "true"
+        {{- end }}
       {{- include "raftudp.container" .Values.setup.resources | nindent 6 }}
       volumeMounts:
         {{- include "raftudp.keyMount" $names | nindent 8 }}

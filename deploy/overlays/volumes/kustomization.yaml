@@ -10,3 +10,14 @@ patches:
     target:
       kind: StatefulSet
       name: ss
+  # With volumes, the Job must refuse replicas that have no data directory.
+  - patch: |-
+      apiVersion: batch/v1
+      kind: Job
+      metadata: {name: raftudp-founding}
+      spec:
+        template:
+          spec:
+            containers:
+              - name: init
+                env: [{name: RAFTUDP_IN_MEMORY, $patch: delete}]

@@ -10,6 +10,8 @@ from typing import Any
 from tests.suites.deployment.manifests import DEPLOY, objects, run
 
 CHART = DEPLOY / "chart"
+IN_MEMORY = "--set=persistence.enabled=false"
+"""Sets the only value that the chart requires. A later `--set` replaces it."""
 
 
 def templated(
@@ -17,7 +19,7 @@ def templated(
 ) -> list[dict[str, Any]]:
     """The objects of a release, for this version of Kubernetes."""
     options = (f"--kube-version={version}", *(f"--set={each}" for each in values))
-    done = run("helm", "template", release, str(chart), *options)
+    done = run("helm", "template", release, str(chart), IN_MEMORY, *options)
     assert done.returncode == 0, done.stderr
     return objects(done.stdout)
 
@@ -27,9 +29,12 @@ def by_name(among: list[dict[str, Any]]) -> dict[tuple[str, str], dict[str, Any]
 
 
 def parent_chart(directory: Path, chart: Path = CHART) -> Path:
-    """A chart that has this one twice, as `orders` and `users`."""
+    """A chart that has this one twice, as `orders` and `users`, both without volumes."""
     shutil.copytree(chart, directory / "charts" / "raftudp")
     both = [{"name": "raftudp", "version": "*", "alias": name} for name in ("orders", "users")]
     content = {"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": both}
     (directory / "Chart.yaml").write_text(json.dumps(content))
+
+    values = {one["alias"]: {"persistence": {"enabled": False}} for one in both}
+    (directory / "values.yaml").write_text(json.dumps(values))
     return directory

@@ -19,7 +19,7 @@ from raftudp import __version__
 from raftudp.common.machine_memory import default_data_bytes_maximum
 from raftudp.common.sizes import parse_size
 from raftudp.gateways.etcd.etcd_settings import default_answer_bytes
-from tests.suites.deployment.chart import CHART, by_name, parent_chart, templated
+from tests.suites.deployment.chart import CHART, IN_MEMORY, by_name, parent_chart, templated
 from tests.suites.deployment.manifests import (
     DEPLOY,
     ROOT,
@@ -130,7 +130,7 @@ def test_the_answers_of_etcds_api_fit_into_their_pod() -> None:
 
 def test_the_chart_is_valid() -> None:
     """For `helm lint`, and with all options for the schemas of Kubernetes."""
-    done = run("helm", "lint", "--strict", str(CHART))
+    done = run("helm", "lint", "--strict", str(CHART), IN_MEMORY)
     assert done.returncode == 0, done.stdout
     for one in templated(*EVERYTHING):
         if one["apiVersion"] != "monitoring.coreos.com/v1":
@@ -230,13 +230,13 @@ def test_prometheus_reaches_replicas_and_gateways() -> None:
 )
 def test_wrong_values_are_refused(values: str, error: str) -> None:
     """The error names the value, or says what to do."""
-    done = run("helm", "template", "a", str(CHART), "--set", values)
+    done = run("helm", "template", "a", str(CHART), IN_MEMORY, "--set", values)
     assert done.returncode == 1
     assert error in done.stderr
 
 
 def test_a_release_names_the_published_images(tmp_path: Path) -> None:
-    """The step of the workflow is run on a copy. Its chart and its manifest need no values."""
+    """The step of the workflow is run on a copy. Its chart and its manifest name the images."""
     workflow = yaml.safe_load((ROOT / ".github" / "workflows" / "release.yaml").read_text())
     (step,) = (each for each in workflow["jobs"]["build"]["steps"] if each.get("id") == "package")
     shutil.copytree(DEPLOY, tmp_path / "deploy")
@@ -411,7 +411,7 @@ def test_the_backup_starts_without_the_image_of_restic(tmp_path: Path) -> None:
 )
 def test_settings_that_would_upload_nothing_are_refused(values: str, advice: str) -> None:
     """The user would believe that there are off-site backups."""
-    assert advice in run("helm", "template", str(CHART), "--set", values).stderr
+    assert advice in run("helm", "template", str(CHART), IN_MEMORY, "--set", values).stderr
 
 
 def test_etcd_gets_the_limit_of_transactions() -> None:
@@ -460,7 +460,7 @@ def test_the_anti_affinity_of_the_manual_selects_the_replicas(tmp_path: Path) ->
     """Kubernetes accepts a rule that selects no pod."""
     values = tmp_path / "values.yaml"
     values.write_text(block("guides/kubernetes/scale.md", "podAntiAffinity:").text.split("EOF")[1])
-    done = run("helm", "template", "raftudp", str(CHART), f"--values={values}")
+    done = run("helm", "template", "raftudp", str(CHART), IN_MEMORY, f"--values={values}")
     assert done.returncode == 0, done.stderr
     replicas = find(objects(done.stdout), "StatefulSet", "raftudp")["spec"]
     term = {"topologyKey": "kubernetes.io/hostname", "labelSelector": replicas["selector"]}
@@ -535,7 +535,7 @@ def test_the_authorities_of_clients_can_have_their_own_file(tmp_path: Path) -> N
     """With the values of the manual."""
     values = tmp_path / "values.yaml"
     values.write_text(block("guides/kubernetes/secure.md", "client-authorities").text)
-    done = run("helm", "template", "a", str(CHART), f"--values={values}")
+    done = run("helm", "template", "a", str(CHART), IN_MEMORY, f"--values={values}")
     assert done.returncode == 0, done.stderr
     pod = pod_specs(objects(done.stdout))["a-raftudp-etcd"]
     (container,) = pod["containers"]
@@ -551,7 +551,8 @@ def test_the_notes_of_an_upgrade_name_its_last_step(tmp_path: Path) -> None:
     notes = 'notes: {{ include (print .Template.BasePath "/NOTES.txt") . | toJson }}'
     (chart / "templates/notes.yaml").write_text(notes)
     for options, starts in (((), []), (("--is-upgrade",), ["#"])):
-        done = run("helm", "template", str(chart), "--show-only=templates/notes.yaml", *options)
+        only_notes = "--show-only=templates/notes.yaml"
+        done = run("helm", "template", str(chart), IN_MEMORY, only_notes, *options)
         lines = yaml.safe_load(done.stdout)["notes"].splitlines()
         assert [line[0] for line in lines if "level raise" in line] == starts
 
@@ -600,8 +601,5 @@ def test_the_guides_use_the_version_as_the_tag() -> None:
 def test_rollouts_can_be_paced_where_kubernetes_has_the_field(
     version: str, values: str, expected: int | None
 ) -> None:
-    done = run(
-        "helm", "template", "raftudp", str(CHART), "--kube-version", version, "--set", values
-    )
-    replicas = find(objects(done.stdout), "StatefulSet", "raftudp")
+    replicas = find(templated(values, release="raftudp", version=version), "StatefulSet", "raftudp")
     assert replicas["spec"].get("minReadySeconds") == expected

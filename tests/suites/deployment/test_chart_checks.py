@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -13,7 +14,7 @@ from typing import Any
 import pytest
 
 from raftudp.version import __version__
-from tests.suites.deployment.chart import CHART, by_name, parent_chart, templated
+from tests.suites.deployment.chart import CHART, IN_MEMORY, by_name, parent_chart, templated
 from tests.suites.deployment.manifests import run
 
 pytestmark = pytest.mark.skipif(shutil.which("helm") is None, reason="helm is not installed")
@@ -49,7 +50,8 @@ def refusal(values: str, *present: dict[str, Any], as_aliases: bool = False) -> 
             chart = str(parent_chart(Path(work, "parent"), Path(chart)))
         threading.Thread(target=server.serve_forever, args=[0.01], daemon=True).start()
         done = run(
-            *("helm", "template", "raftudp", chart, f"--set={values}", "--dry-run=server"),
+            *("helm", "template", "raftudp", chart, IN_MEMORY, f"--set={values}"),
+            "--dry-run=server",
             *("--kubeconfig=/dev/null", f"--kube-apiserver=http://127.0.0.1:{server.server_port}"),
             "--disable-openapi-validation",
         )
@@ -86,6 +88,13 @@ def test_kept_volumes_keep_their_marker(name: str, script_names: str) -> None:
     assert f"raft-{name}-0" in refusal(f"scriptNames={script_names}", claim)
     assert not refusal(f"persistence.enabled=true,scriptNames={name == 'ss'}", claim)
     assert not refusal("fullnameOverride=other", claim)
+
+
+@pytest.mark.parametrize("choice", ["persistence.enabled=false", "persistence.enabled=true"])
+def test_an_upgrade_without_a_choice_of_storage_names_the_present_one(choice: str) -> None:
+    """The other choice would be refused next."""
+    told = refusal("persistence.enabled=null", running(choice))
+    assert re.findall(r"--set (\S+)", told) == [choice]
 
 
 def running(values: str, ready: int = 3) -> dict[str, Any]:

@@ -46,6 +46,29 @@ def cluster(tmp_path: Path) -> StandIns:
     return stand_ins
 
 
+@pytest.mark.parametrize(("options", "count"), [((), 1), (("--volumes",), 0)])
+def test_the_last_message_says_if_the_data_is_only_in_memory(
+    cluster: StandIns, options: tuple[str, ...], count: int
+) -> None:
+    done = cluster.run("deployCluster.sh", *options)
+
+    assert done.returncode == 0, done.stderr
+    assert done.stderr.splitlines()[-1].count("only in memory") == count
+
+
+@pytest.mark.parametrize(("size", "has_volumes"), [("", False), ("5Gi", True)])
+def test_the_values_for_helm_have_the_choice_of_storage(
+    cluster: StandIns, size: str, *, has_volumes: bool
+) -> None:
+    statefulset = "kubectl --namespace default get statefulset ss"
+    cluster.answer(f"{statefulset} --ignore-not-found", f"ss/raftudp-replica|3|3||{size}|")
+    cluster.answer(f"{statefulset} --output jsonpath={{range", '  - {"name":"A"}\n')
+
+    done = cluster.run("deployCluster.sh", "--helm-values")
+
+    assert yaml.safe_load(done.stdout)["persistence"]["enabled"] is has_volumes
+
+
 def test_shellcheck_finds_nothing() -> None:
     """In the scripts of deploy/ and .ci/."""
     scripts = (*DEPLOY.glob("*.sh"), *DEPLOY.glob("*.bash"), *(ROOT / ".ci").iterdir())

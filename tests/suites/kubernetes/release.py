@@ -10,9 +10,15 @@ import pytest
 
 from tests.suites.kubernetes import everyday_programs
 from tests.suites.kubernetes.cluster import TIMEOUT_S, Cluster, run
+from tests.suites.manual import CodeBlock
 
 needs_helm = pytest.mark.skipif(shutil.which("helm") is None, reason="helm is not installed")
 WAIT = ("--wait", f"--timeout={TIMEOUT_S:.0f}s")
+
+
+def without_volumes(installation: CodeBlock) -> str:
+    """The manual's commands, changed so that the data is only in memory."""
+    return installation.commands.replace("persistence.enabled=true", "persistence.enabled=false")
 
 
 class Release(Cluster):
@@ -33,9 +39,9 @@ class Release(Cluster):
             r"([ /]|raft-)raftudp(?=-(?!shell))": rf"\1{self.name}",
         }
 
-    def install(self, *options: str) -> str:
-        """Install it, and return the notes."""
-        told = self._helm("install", self.chart, "--set", self.values, *options)
+    def install(self, *options: str, storage: str = "persistence.enabled=false") -> str:
+        """Install it, and return the notes. `values` and `options` can replace `storage`."""
+        told = self._helm("install", self.chart, "--set", storage, "--set", self.values, *options)
         return told.partition("NOTES:\n")[2]
 
     def upgrade(self, *options: str) -> None:

@@ -154,7 +154,9 @@ def test_a_copied_namespace_gets_its_own_key(original: Cluster, copy: Cluster) -
         lambda: copy.kubectl("get", "pods", "-o=jsonpath={.items[*].status.phase}"),
         lambda phases: set(phases.split()) == {"Running"},
     )
-    copy.follow(between(original, copy, RESTORE))
+    restore = between(original, copy, RESTORE)
+    copy.follow_until("--in-memory", restore)
+    copy.follow(restore.replace("restore -", "restore --in-memory -"))
     check_the_copy(original, copy)
     if isinstance(original, Release) and isinstance(copy, Release):
         check_that_helm_spares_the_original(original, copy)

@@ -25,7 +25,7 @@ from tests.suites.kubernetes.cluster import (
 from tests.suites.kubernetes.conftest import namespace
 from tests.suites.kubernetes.etcd_service import USERS_SECRET, VALUES, EtcdService, is_done
 from tests.suites.kubernetes.gateway import forwarded
-from tests.suites.kubernetes.release import WAIT, Release, needs_helm
+from tests.suites.kubernetes.release import WAIT, Release, needs_helm, without_volumes
 from tests.suites.kubernetes.user import changed, paste
 from tests.suites.manual import block, unchained
 
@@ -58,7 +58,8 @@ def orders(images: None, applications: Cluster, etcd: EtcdService) -> Release:
     release = Release(etcd.namespace, "orders")
     release.values += f",applicationKey.namespaces={{{applications.namespace}}},{VALUES}"
     paste(with_own_images(block("guides/kubernetes/helm.md", "docker build").text), ROOT)
-    assert "done: colour" in release.follow(block("guides/kubernetes/helm.md", "put colour"))
+    install = without_volumes(block("guides/kubernetes/helm.md", "put colour"))
+    assert "done: colour" in release.follow(install)
     return release
 
 

@@ -68,8 +68,13 @@ def change_version(release: Release, commands: CodeBlock, version: str) -> None:
 
 @pytest.mark.release
 def test_an_upgrade_and_a_rollback_change_the_version(images: None, tmp_path: Path) -> None:
-    """A write of the new version survives the way back."""
+    """A release with volumes needs no new value. A write of the new version survives the way
+    back.
+    """
     with installed(PREVIOUS, tmp_path) as own:
+        with pytest.raises(AssertionError, match=r"--set persistence\.enabled=true"):
+            own.upgrade("--set", "persistence.enabled=false")
+
         change_version(own, UPGRADE, __version__)
         own.shell("put upgraded yes")
         change_version(own, ROLLBACK, PREVIOUS)

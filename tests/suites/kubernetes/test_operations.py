@@ -11,7 +11,7 @@ import pytest
 from raftudp.operations.administration.backup_file import verify
 from tests.suites.kubernetes.cluster import REGISTRY, TAG, run
 from tests.suites.kubernetes.conftest import namespace
-from tests.suites.kubernetes.release import WAIT, Release, needs_helm
+from tests.suites.kubernetes.release import WAIT, Release, needs_helm, without_volumes
 from tests.suites.manual import block
 
 pytestmark = [pytest.mark.release, pytest.mark.timeout(1200), needs_helm]
@@ -79,7 +79,7 @@ def advice(release: Release, text: str) -> str:
 def test_a_nightly_backup_is_restored_after_a_total_loss(release: Release) -> None:
     """The cluster was scaled down before, and its settings still name the pods that have left."""
     release.values += f",{FIVE},shell.enabled=false"
-    install = block("guides/kubernetes/helm.md", "docker-registry")
+    install = without_volumes(block("guides/kubernetes/helm.md", "docker-registry"))
     release.follow(install, registry=REGISTRY, user="test", password="test")
     secrets = "-o=jsonpath={.spec.imagePullSecrets[*].name}"
     assert release.kubectl("get", "pod", release.client, secrets) == "my-registry"

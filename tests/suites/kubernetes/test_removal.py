@@ -19,7 +19,8 @@ pytestmark = [pytest.mark.release, pytest.mark.timeout(1200)]
 def removable(images: None) -> Iterator[Cluster]:
     """A deployment of its own, applied as from Git."""
     with namespace(made=True) as cluster:
-        (cluster.home / "values.yaml").write_text("{scriptNames: true, gateway: {enabled: false}}")
+        values = "{scriptNames: true, persistence: {enabled: false}, gateway: {enabled: false}}"
+        (cluster.home / "values.yaml").write_text(values)
         cluster.follow(block("guides/kubernetes/helm.md", "helm template"))
         cluster.client = "deploy/c1"
         cluster.ready_pods()

@@ -19,6 +19,7 @@ from tests.suites.released.sources import PREVIOUS
 
 pytestmark = [pytest.mark.release, pytest.mark.timeout(1200), needs_helm]
 UPGRADE = "guides/operate/upgrade.md"
+IN_MEMORY = "--set persistence.enabled=false"
 
 
 def check_runs(release: Release, version: str) -> None:
@@ -40,7 +41,7 @@ def test_an_upgrade_and_a_rollback_under_load(
     with image_of(PREVIOUS, source), namespace(made=True) as found:
         release = Release(found.namespace, "old")
         release.chart = str(source / "deploy/chart")
-        release.install("--set", f"image.tag={TAG}-{PREVIOUS}", *WAIT)
+        release.install("--set", f"image.tag={TAG}-{PREVIOUS}", *WAIT, storage="")
         release.shell("put kept yes")
         release.chart = Release.chart
 
@@ -49,10 +50,28 @@ def test_an_upgrade_and_a_rollback_under_load(
         release.kubectl("rollout", "pause", release.client)
 
         with Load(release, tmp_path / "load") as load:
-            release.follow(block(UPGRADE, "helm upgrade"), tag=TAG)
+            # The release has relied on the default of its chart.
+            upgrade = block(UPGRADE, "image.tag=").commands
+            assert IN_MEMORY in release.follow(upgrade, check=False, tag=TAG)
+            check_runs(release, PREVIOUS)
+
+            release.follow(upgrade.replace("--set-string", f"{IN_MEMORY} --set-string"), tag=TAG)
             check_runs(release, __version__)
 
             release.follow(block(UPGRADE, "helm rollback"), revision="1")
             check_runs(release, PREVIOUS)
 
         tell(load.check())
+
+
+def test_the_chart_creates_a_cluster_with_the_previous_image(images: None, tmp_path: Path) -> None:
+    """That is the way to restore a backup and still be able to go back."""
+    with image_of(PREVIOUS, tmp_path), namespace(made=True) as found:
+        release = Release(found.namespace, "mixed")
+        release.install("--set", f"image.tag={TAG}-{PREVIOUS}", "--wait-for-jobs", *WAIT)
+        release.shell("put kept yes")
+
+        check_runs(release, PREVIOUS)
+        log = release.kubectl("logs", "-l", f"app={release.name}-founding", "--tail=-1")
+        assert "was created" in log
+        assert "IN_MEMORY" not in log
