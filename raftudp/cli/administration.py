@@ -63,6 +63,12 @@ yes_option = click.option(
     metavar="CLUSTER-ID",
     help="Confirm with the cluster ID, without a question; for scripts.",
 )
+in_memory_option = option(
+    "--in-memory",
+    is_flag=True,
+    help="Create the cluster although replicas have no data directory, so that a power failure can"
+    " lose all data. Not needed for an existing cluster, or with --after-total-loss.",
+)
 
 
 shared_options = together(

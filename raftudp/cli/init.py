@@ -13,6 +13,7 @@ from raftudp.cli.administration import (
     client_of,
     confirming,
     explaining,
+    in_memory_option,
     optional_text,
     parse_cluster_id,
     shared_options,
@@ -37,6 +38,7 @@ from raftudp_shell.program.options import WrongSettings
     ),
 )
 @shared_options
+@in_memory_option
 @click.option(
     "--after-total-loss",
     "lost",
@@ -58,6 +60,7 @@ def init(
     timeout: float,
     yes: str | None,
     as_json: bool,
+    in_memory: bool,
     lost: str | None,
     gone: tuple[str, ...],
 ) -> None:
@@ -87,6 +90,7 @@ def init(
                 output.note,
                 optional_text(key_file),
                 replace_stuck=replace_stuck_pods(marker),
+                in_memory=in_memory,
             )
             place = marker_at(marker)
             if isinstance(place, ConfigMapMarker):

@@ -19,6 +19,7 @@ from raftudp.cli.administration import (
     confirming,
     destination,
     explaining,
+    in_memory_option,
     is_typed_at,
     marker_option,
     optional_text,
@@ -129,6 +130,7 @@ _READING_STEP: Final = "checking the backup"
     " which it records its leader. By default they stay as they are, because old ones can lose"
     " data. It can be repeated.",
 )
+@in_memory_option
 @click.option(
     "--after-total-loss",
     "lost",
@@ -165,6 +167,7 @@ def restore_command(
     leases: str | None,
     keep: tuple[str, ...],
     include: tuple[str, ...],
+    in_memory: bool,
     lost: str | None,
     gone: tuple[str, ...],
     resume: bool,
@@ -213,13 +216,19 @@ def restore_command(
             confirm = _ask_nothing if dry_run else display.hidden_for(confirming(yes, output))
             loss = AfterLoss(parse_cluster_id("--after-total-loss", lost), gone, confirm)
 
+        # After a total loss the marker file may be gone too, but the cluster is not a first one.
+        in_memory = in_memory or loss is not None
+        settings = CommandSettings(
+            timeout, display.note, key, show_work=display.show, in_memory=in_memory
+        )
+
         with client_of(expected, key_file, marker) as client:
             done = restore(
                 backup,
                 expected,
                 place,
                 client,
-                CommandSettings(timeout, display.note, key, show_work=display.show),
+                settings,
                 replacement=Replacement(display.hidden_for(confirm_replacement), save_to),
                 options=options,
                 loss=loss,

@@ -602,6 +602,16 @@ RESTORE_WITHOUT = RECOVER_WITHOUT._replace(
 NOT_CREATED = Case(
     "not-created", "No cluster was created yet.", "", "To create one", commands.init, is_urgent=True
 )
+_WITHOUT_DISKS = (
+    "{servers} {servers:has|have} no data directory, so a power failure would lose"
+    " {servers:its|their} data. To keep the data on disk, restart {servers:it|them} with"
+    " --data-directory."
+)
+NOT_CREATED_WITHOUT_DISKS = NOT_CREATED._replace(
+    step=_WITHOUT_DISKS,
+    purpose="To create a cluster that keeps its data only in memory",
+    command=lambda it: commands.init(it, "--in-memory"),
+)
 NOT_ALL_STARTED = Case("not-created", "No cluster was created yet, and {silence}.")
 MARKER_UNREADABLE = Case(
     "not-created", "It is not known whether a cluster was created.", "{why}", is_urgent=True
@@ -767,6 +777,11 @@ INIT_SECOND = Case(
     "Another member may still have the data. Start all members, name all of them in --servers, and"
     " give the marker file of that cluster with --marker. If its data is not needed, restart"
     " {servers} and run the same command again.",
+)
+INIT_WITHOUT_DISKS = Case(
+    "",
+    "No cluster was created: " + _WITHOUT_DISKS,
+    "To keep the data only in memory, add --in-memory.",
 )
 INIT_FAILED = Case(
     "not-created",
@@ -946,10 +961,10 @@ MARKER_LOST = Case(
     "To make the backup",
     commands.guarded_backup,
 )
-NOTHING_TO_REPLACE = NOT_CREATED._replace(
-    problem="No cluster was created: the marker file {file} is missing, so there is no lost cluster"
-    " to replace.",
-    purpose="To create the first cluster",
+NOTHING_TO_REPLACE = Case(
+    "",
+    "No cluster was created: the marker file {file} is missing, so there is no lost cluster to"
+    " replace.",
 )
 INIT_OTHER_SERVERS = NEVER_OPEN._replace(
     problem="The servers differ from those in the marker file {file}: the creation of that cluster"

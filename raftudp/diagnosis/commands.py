@@ -158,11 +158,11 @@ def recover(it: Subject) -> CommandLine:
     return _command("recover", *it.site, ["--from", survivor, "--accept-data-loss", *_gone(it)])
 
 
-def init(it: Subject) -> CommandLine:
+def init(it: Subject, *options: str) -> CommandLine:
     servers, places = it.site
     if places.prompt is Prompt.SHELL_OF_UP:
         return CommandLine(INIT)
-    return _command("init", servers, places._replace(marker=places.marker or NEW_MARKER), [])
+    return _command("init", servers, places._replace(marker=places.marker or NEW_MARKER), options)
 
 
 def replace(it: Subject) -> CommandLine:

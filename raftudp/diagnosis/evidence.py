@@ -87,6 +87,7 @@ class OwnState(NamedTuple):
     """Duration of the replica's latest disk write, or 0 if it has no disk."""
     is_new_pod: bool = False
     """Whether the replica runs on Kubernetes, and DNS may still give out its previous address."""
+    has_disk: bool = False
 
 
 @dataclass(frozen=True)
@@ -365,6 +366,11 @@ class Evidence:
         if not self.all_report(replica_states.NOT_INITIALISED):
             return False
         return not (self.earlier_cluster or self.marker_problem or self.unused_marker)
+
+    @property
+    def without_disks(self) -> list[str]:
+        """The names of the servers that answer and have no data directory."""
+        return [name for name, answer in self.answers.items() if answer.durability == "memory"]
 
     def all_report(self, state: ReplicaState) -> bool:
         """Whether servers answer, and all of them report this state."""

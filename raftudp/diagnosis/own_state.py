@@ -38,6 +38,7 @@ class OwnStateJudge:
         heard_us: Callable[[], Iterable[tuple[str, int]]],
         unused_marker: str = "",
         *,
+        has_disk: bool = False,
         disk_write_us: Callable[[], int] = lambda: 0,
     ) -> None:
         """Start tracking a replica. `heard_us` returns the names of other servers, and when their
@@ -48,6 +49,7 @@ class OwnStateJudge:
         self._clock = clock
         self._heard_us = heard_us
         self._unused_marker = unused_marker
+        self._has_disk = has_disk
         self._disk_write_us = disk_write_us
         self._started_us = self._leader_seen_us = clock()
         self._is_pod = namespace_of(site.places.marker) is not None
@@ -75,5 +77,6 @@ class OwnStateJudge:
             unused_marker=self._unused_marker,
             disk_write_us=self._disk_write_us(),
             is_new_pod=self._is_pod and as_of_us - self._started_us < NEW_POD_US,
+            has_disk=self._has_disk,
         )
         return explain_own_state(own)

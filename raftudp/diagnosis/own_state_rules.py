@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from raftudp.diagnosis import advice
 from raftudp.diagnosis.cluster_rules.delays import SLOW_DISK_US
-from raftudp.diagnosis.cluster_rules.without_data import total_loss
+from raftudp.diagnosis.cluster_rules.without_data import not_created, total_loss
 from raftudp.diagnosis.cluster_rules.without_leader import add_rollout_warning
 from raftudp.diagnosis.evidence import JUST_STARTED_S, OwnState
 from raftudp.diagnosis.finding import Case, Finding
@@ -73,7 +73,7 @@ def _not_initialised(own: OwnState, silent: Sequence[str]) -> Finding:
         return _waiting_for(advice.OWN_WAIT, own, silent)
     if own.marker is None and own.unused_marker:
         return advice.MARKER_UNUSED.found(own.site, file=own.unused_marker)
-    return advice.NOT_CREATED.found(own.site)
+    return not_created(own.site, () if own.has_disk else [own.status.identity.name])
 
 
 def _waiting_for(case: Case, own: OwnState, silent: Sequence[str]) -> Finding:

@@ -12,7 +12,12 @@ from raftudp.diagnosis.cluster_rules.silent_servers import (
     at_addresses,
     plainly_silent,
 )
-from raftudp.diagnosis.cluster_rules.without_data import data_elsewhere, replace_without, total_loss
+from raftudp.diagnosis.cluster_rules.without_data import (
+    data_elsewhere,
+    not_created,
+    replace_without,
+    total_loss,
+)
 from raftudp.diagnosis.commands import Site, start_command
 from raftudp.diagnosis.evidence import Evidence, has_log, log_end
 from raftudp.diagnosis.finding import Case, Finding
@@ -28,8 +33,8 @@ def find_objection(evidence: Evidence, plan: plans.RepairPlan) -> Finding | None
             return found
 
     match plan:
-        case plans.Init(site):
-            return _init(evidence, site)
+        case plans.Init(site, in_memory):
+            return _init(evidence, site, in_memory=in_memory)
         case plans.InitAfterLoss(site):
             return _init_after_loss(evidence, site)
         case plans.Recover(survivor):
@@ -44,7 +49,7 @@ def find_objection(evidence: Evidence, plan: plans.RepairPlan) -> Finding | None
             assert_never(plan)
 
 
-def _init(evidence: Evidence, site: Site) -> Finding | None:
+def _init(evidence: Evidence, site: Site, *, in_memory: bool) -> Finding | None:
     marker = evidence.marker
     answers = evidence.answers
     if marker is None:  # another member may have the data of a cluster
@@ -55,6 +60,8 @@ def _init(evidence: Evidence, site: Site) -> Finding | None:
         ]
         if knowing:
             return advice.INIT_SECOND.found(site, knowing, file=site.places.marker)
+        if evidence.without_disks and not in_memory:
+            return advice.INIT_WITHOUT_DISKS.found(site, evidence.without_disks)
         return None
 
     if marker.state is MarkerState.CREATING:
@@ -68,6 +75,12 @@ def _init(evidence: Evidence, site: Site) -> Finding | None:
         cluster_id = marker.cluster.cluster_id
         return advice.INIT_IN_RECOVERY.found(site, survivor=survivor, cluster_id=cluster_id)
     return None
+
+
+def nothing_to_replace(evidence: Evidence, site: Site) -> Finding:
+    """Return the objection to replacing a lost cluster if there is no marker file."""
+    first = not_created(site, evidence.without_disks)
+    return first._replace(problem=advice.NOTHING_TO_REPLACE.found(file=site.places.marker).problem)
 
 
 def _failed_creation(evidence: Evidence, site: Site, marker: MarkerContent) -> Finding | None:

@@ -14,6 +14,8 @@ class Init(NamedTuple):
     """
 
     site: Site
+    in_memory: bool = False
+    """Whether a first cluster may have servers without a data directory."""
 
 
 class InitAfterLoss(NamedTuple):

@@ -92,7 +92,9 @@ def readiness_of(situation: Situation) -> str:
     now_us = 0
     heard = [(name, NEW_POD_US) for name, answer in answers.items() if answer]
     site = Site(list(situation.addresses.items()), situation.places)
-    advise = OwnStateJudge(site, marker, lambda: now_us, lambda: heard)
+    advise = OwnStateJudge(
+        site, marker, lambda: now_us, lambda: heard, has_disk=own.durability == "disk"
+    )
     now_us = NEW_POD_US
     return advise(own.state, status).line
 

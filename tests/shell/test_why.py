@@ -27,7 +27,7 @@ def test_for_people(capsys: Captured) -> None:
     places = Places("/dir/marker", "/dir/key")
     assert run(FakeCluster(lost="unformed", leader=""), "why", places=places) is ExitStatus.DONE
     cause, *servers, following, command = capsys.readouterr().out.splitlines()
-    assert cause == "No cluster was created yet."
+    assert cause.startswith("No cluster was created yet. ss-0, ss-1 and ss-2 have no data")
     assert servers == ["  ss-0: is empty", "  ss-1: is empty", "  ss-2: is empty"]
     assert following == "Next, run:" and command.startswith("raftudp init --servers ss-0=")
 

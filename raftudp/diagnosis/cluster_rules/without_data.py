@@ -75,7 +75,7 @@ def _all_empty(evidence: Evidence) -> Finding:
     site = evidence.site
     if evidence.is_new_cluster:
         if (marker := evidence.marker) is None or evidence.processes is not None:
-            return advice.NOT_CREATED.found(site)
+            return not_created(site, evidence.without_disks)
         return unfinished_creation(advice.CREATION_INTERRUPTED, site, marker.cluster.epoch)
 
     if states == {replica_states.NOT_INITIALISED} and evidence.earlier_cluster is None:
@@ -99,6 +99,15 @@ def _all_empty(evidence: Evidence) -> Finding:
 
     case = advice.DATA_NOT_FOUND if evidence.has_waited else advice.DATA_SEARCH
     return case.found(site)
+
+
+def not_created(site: Site, without_disks: Sequence[str]) -> Finding:
+    """Return the advice to create a first cluster. `without_disks` names the servers that are known
+    to have no data directory.
+    """
+    if without_disks and site.places.prompt is not Prompt.SHELL_OF_UP:
+        return advice.NOT_CREATED_WITHOUT_DISKS.found(site, without_disks)
+    return advice.NOT_CREATED.found(site)
 
 
 def unfinished_creation(usual: Case, site: Site, epoch: int) -> Finding:

@@ -129,6 +129,8 @@ class CommandSettings(NamedTuple):
     """Called with the names of the servers that do not answer. On Kubernetes, it returns those that
     have no pod, because their StatefulSet was scaled down.
     """
+    in_memory: bool = False
+    """Whether a first cluster may be created of servers that have no data directory."""
 
 
 DEFAULT_SETTINGS: Final = CommandSettings()

@@ -26,7 +26,7 @@ from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.failed_request import with_errors
 from raftudp.diagnosis.finding import for_prompt
 from raftudp.diagnosis.places import Prompt
-from raftudp.diagnosis.plan_rules import find_objection, has_moved
+from raftudp.diagnosis.plan_rules import find_objection, has_moved, nothing_to_replace
 from raftudp.diagnosis.plans import Init, InitAfterLoss
 from raftudp.diagnosis.voters import SAFE_MEMBERS
 from raftudp.errors import ClientError, FoundingError
@@ -199,7 +199,8 @@ class _Creation(AdministrativeCommand):
         answers = self._wait_for_all()
         if any(answer.cluster is not None for answer in answers.values()):
             return self._marker.read() or self._write_lost_marker(answers)
-        if objection := find_objection(self._evidence(answers, None), Init(self._site)):
+        plan = Init(self._site, self._settings.in_memory)
+        if objection := find_objection(self._evidence(answers, None), plan):
             if (earlier := self._marker.read()) is None:
                 raise FoundingError(str(objection))
             return earlier
@@ -307,7 +308,8 @@ class _Creation(AdministrativeCommand):
         """
         content = self._marker.read()
         if content is None:
-            raise self._refusal(advice.NOTHING_TO_REPLACE)
+            evidence = self._listed(self._ask(self._expected), None)
+            raise FoundingError(str(nothing_to_replace(evidence, self._site)))
         if content.cluster.cluster_id != lost:
             if content.state is MarkerState.CREATING:
                 self._say("a new cluster is being created already; continuing with that cluster")

@@ -157,7 +157,9 @@ class LocalCluster:
             time.sleep(min(pause_s, _POLL_INTERVAL_S))
 
         servers = list(self.addresses.items())
-        settings = settings._replace(key_file=str(self.key_file), sleep=sleep)
+        settings = settings._replace(
+            key_file=str(self.key_file), sleep=sleep, in_memory=not self.processes.has_disks
+        )
         try:
             return create_cluster(
                 servers, FileMarker(self.marker_file), AdminSteps(client), settings

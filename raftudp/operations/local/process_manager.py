@@ -80,6 +80,7 @@ class ProcessManager:
             progress,
             str(self._cluster.key_file),
             prompt=Prompt.SHELL_OF_UP,
+            in_memory=not self.has_disks,
         )
 
     def _gone(self) -> list[str]:

@@ -224,6 +224,7 @@ def _advice(
         monotonic_us,
         addresses.heard_us,
         unused,
+        has_disk=disk is not None,
         disk_write_us=lambda: 0 if disk is None else disk.latest_write_us,
     )
 

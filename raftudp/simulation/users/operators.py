@@ -196,6 +196,7 @@ class Operator(SimulatedCaller):
             random_bytes=self._random.randbytes,
             clock=lambda: self._schedule.now_us / MILLION,
             sleep=lambda seconds: self._sleep_us(int(seconds * MILLION)),
+            in_memory=True,
         )
         return tuple((name, address_of(name)) for name in names), self, self, settings
 

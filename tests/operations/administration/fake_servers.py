@@ -82,6 +82,7 @@ class FakeServers:
             random_bytes=lambda size: next(numbers).to_bytes(size),
             clock=lambda: self.now_s,
             sleep=self.sleep,
+            in_memory=True,
         )
 
     def __getitem__(self, name: str) -> Server:

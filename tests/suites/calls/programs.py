@@ -19,6 +19,7 @@ from raftudp.gateways.shared.access.token_file import create_token_file
 from raftudp.gateways.shared.gateway_log import GatewayLog
 from raftudp.gateways.shared.running import Api, serve
 from raftudp.gateways.shared.settings import GatewaySettings
+from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.operations.administration.cluster_creation import create_cluster
 from raftudp.server.runtime import replica_process
 from raftudp.server.runtime.configuration import configuration_from
@@ -77,7 +78,8 @@ class Cluster:
             _start(name, partial(replica_process.run_replica, configuration_from(options)))
         self.helper = Client(self.addresses, key_file=KEY_FILE)
         """Its calls are not counted."""
-        create_cluster(servers, FileMarker(Path("marker")), AdminSteps(self.helper))
+        settings = CommandSettings(in_memory=not has_disks)
+        create_cluster(servers, FileMarker(Path("marker")), AdminSteps(self.helper), settings)
         if self.helper.status()[0].answer.role != "leader":
             self.helper.transfer(REPLICAS[0])
         add_token(self.helper, TOKEN_NAME, rights_from([""], [""], []))

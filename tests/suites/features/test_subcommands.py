@@ -266,7 +266,7 @@ def test_a_cluster_is_made_by_hand(run: Program) -> None:
     run.environment |= {f"RAFTUDP_{name}": value for name, value in own.items()}
     run("keygen key")
     with run.started(f"serve --name one --listen 127.0.0.1:{port}"):
-        assert json.loads(run("init --json"))["is_new"]
+        assert json.loads(run("init --in-memory --json"))["is_new"]
         assert run("put a 1").startswith("done: a = 1")
 
 

@@ -181,7 +181,7 @@ class RealCluster:
 
         with self.client() as client:
             servers = list(self.addresses.items())
-            settings = CommandSettings(CREATION_S)
+            settings = CommandSettings(CREATION_S, in_memory=True)
             create_cluster(servers, self.marker, AdminSteps(client), settings)
             if self._relay is None:  # the creation needs only a majority
                 wait_until(
@@ -213,8 +213,11 @@ class RealCluster:
         source = self.sources.get(self.names[0])
         command = self._command(self.names[0], "init", "--servers", self.servers)
         command += ["--marker", str(self.marker_file), "--key-file", str(self.key_file)]
+        # Earlier releases would refuse the option.
+        environment = clean_environment() | {"RAFTUDP_IN_MEMORY": "true"}
+
         # Its output must not get into the results that a benchmark prints.
-        subprocess.check_output(command, cwd=source, env=clean_environment(), timeout=CREATION_S)
+        subprocess.check_output(command, cwd=source, env=environment, timeout=CREATION_S)
 
     def _start_relay(self, drawn_faults: DrawnFaults) -> None:
         ports = {_port(self.addresses[name]): _port(self._listen[name]) for name in self.names}

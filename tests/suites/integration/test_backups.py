@@ -73,7 +73,7 @@ def test_a_backup_is_of_one_moment_and_comes_back_elsewhere(tmp_path: Path) -> N
     try:
         for name in new.names:
             new.start(name)
-        restore = ("restore", str(file), "--marker", str(new.marker_file))
+        restore = ("restore", str(file), "--in-memory", "--marker", str(new.marker_file))
         damaged = tmp_path / "damaged"
         damaged.write_bytes(file.read_bytes()[:-9])
         refused = on(new, "restore", str(damaged), "--marker", str(new.marker_file))
@@ -216,7 +216,8 @@ def test_fencing_tokens_grow_after_a_restore(tmp_path: Path) -> None:
     new.marker_file.unlink(missing_ok=True)
     try:
         new.start("ss-0")
-        assert answer(on(new, "restore", file, "--marker", str(new.marker_file)))["is_new"]
+        restored = on(new, "restore", file, "--in-memory", "--marker", str(new.marker_file))
+        assert answer(restored)["is_new"]
         with new.client(timeout=TIMEOUT_S) as client, client.lock("job", ttl=600) as held:
             assert held.token > token > ahead
     finally:

@@ -115,7 +115,8 @@ def test_no_cluster_is_created_for_a_missing_state_machine(tmp_path: Path) -> No
                 new.kill("ss-0")
                 new.marker_file.unlink()
                 new.start("ss-0")
-                done = call("restore", str(file), *where(new), f"--marker={new.marker_file}")
+                options = ("--in-memory", f"--marker={new.marker_file}")
+                done = call("restore", str(file), *where(new), *options)
                 assert ("ss-0 does not run it" in done.stderr) == is_refused == done.returncode
                 assert new.marker_file.exists() != is_refused
 

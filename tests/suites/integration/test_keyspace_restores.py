@@ -71,7 +71,8 @@ def test_a_restore_keeps_leases_and_numbers(tmp_path: Path) -> None:
     try:
         new.start(new.names[0])
         for _ in range(2):  # the second run finds all keys restored
-            assert on(new, "restore", str(file), "--marker", str(new.marker_file)).returncode == 0
+            options = ("--in-memory", "--marker", str(new.marker_file))
+            assert on(new, "restore", str(file), *options).returncode == 0
         assert numbers(new) == saved
         call(new, check_leases)
         assert all(last < item.mod_revision < 2**53 for item in items(new))

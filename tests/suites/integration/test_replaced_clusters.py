@@ -29,7 +29,7 @@ def restore_site(cluster: RealCluster, backup: Path) -> None:
     cluster.marker_file.unlink()
     for name in cluster.names:
         cluster.start(name)
-    done = raftudp(cluster, "restore", str(backup))
+    done = raftudp(cluster, "restore", "--in-memory", str(backup))
     assert done.returncode == 0, done.stderr
 
 

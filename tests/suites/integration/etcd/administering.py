@@ -37,6 +37,6 @@ def without_cluster(directory: Path) -> Iterator[RealCluster]:
 
 def restore(cluster: RealCluster, file: Path, *words: str) -> str:
     """Returns the messages."""
-    done = raftudp(cluster, "restore", str(file), *words)
+    done = raftudp(cluster, "restore", "--in-memory", str(file), *words)
     assert done.returncode == 0, done.stderr
     return done.stderr

@@ -30,7 +30,7 @@ def test_revisions_rise_and_watches_end_after_recover_and_restore(tmp_path: Path
         def restore() -> None:
             lose_data(cluster, *cluster.names)
             cluster.marker_file.unlink()
-            run(cluster, "restore", backup)
+            run(cluster, "restore", "--in-memory", backup)
 
         for event in (recover, restore):
             with client.stream("Watch") as stream:

@@ -188,7 +188,7 @@ def test_all_interfaces_agree_also_after_a_recovery_and_a_restore(
 
         lose_data(cluster, *cluster.names)
         cluster.marker_file.unlink()
-        run(cluster, "restore", backup)
+        run(cluster, "restore", "--in-memory", backup)
         await_servers()
         with cluster.client() as client:
             python = Python(client)

@@ -124,7 +124,7 @@ def test_more_than_the_data_limit_is_refused(tmp_path: Path) -> None:
         cluster.start("ss-0")
         with cluster.client() as client:
             until(lambda: client.ask_diagnosis(cluster.addresses.values()))
-        refused = raftudp(cluster, "restore", str(file))
+        refused = raftudp(cluster, "restore", "--in-memory", str(file))
     finally:
         cluster.end()
     assert "data limit of ss-0 is 1.00 MiB. The largest keys are large, small" in refused.stderr

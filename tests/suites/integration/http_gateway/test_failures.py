@@ -94,7 +94,7 @@ def test_tokens_work_after_a_restore(cluster: LocalCluster, http: Http, reader: 
     raftudp(cluster, "backup", backup)
     cluster.marker_file.unlink()
     cluster.wipe(*cluster.names)
-    raftudp(cluster, "init", "--marker", str(cluster.marker_file))
+    raftudp(cluster, "init", "--in-memory", "--marker", str(cluster.marker_file))
     until(lambda: reader("GET /v1/keys/a").status == 401)
     http("POST /v1/codes")  # a code must not make the cluster look used
     raftudp(cluster, "restore", backup, "--marker", str(cluster.marker_file))

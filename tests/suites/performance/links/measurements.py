@@ -33,7 +33,7 @@ class Cluster:
         marker = hosts.directory / "marker"
         self._options = (f"--servers={named}", f"--key-file={key_file}", f"--marker={marker}")
         self.processes = [self._start(host) for host in REPLICAS]
-        hosts.start(CLIENT, sys.executable, "-m", "raftudp", "init", *self._options)
+        hosts.start(CLIENT, sys.executable, "-m", "raftudp", "init", "--in-memory", *self._options)
         self.run("leader")
 
     def _start(self, host: int) -> subprocess.Popen[bytes]:
