@@ -143,8 +143,9 @@ class Client(BlockingBase):
         has ended.
 
         With `keep_lease`, a key that expires still expires after this write. A key with a lease,
-        and a counter, end when they would have ended. For a key that was put with `ttl=60`, the
-        60 seconds start again. An absent key is created and never expires: add `must_exist`.
+        or with an expiry that `increment` has set, ends when it would have ended. For a key that
+        was put with `ttl=60`, the 60 seconds start again. An absent key is created and never
+        expires: add `must_exist`.
 
         With `must_exist`, raises KeyNotFound if the key is absent, and writes nothing.
         """
@@ -328,9 +329,9 @@ class Client(BlockingBase):
     ) -> int:
         """Add `by` to a counter, and return its new value. An absent key counts as 0.
 
-        With `ttl`, a key that has no expiry ends after that many seconds. Later increments don't
-        extend that time, and `lifetime` tells what is left. A key keeps its lease. If it has a
-        time to live from `put`, only a call without `ttl` starts that time again.
+        With `ttl`, a key that has no expiry ends after that many seconds. An increment never moves
+        an expiry, and `lifetime` tells what is left. Give `ttl` to each call for a counter that
+        must expire: without it, a call just after the expiry creates a permanent key.
 
         Raises InvalidValue if the value is not an integer. See
         raftudp/docs/reference/keys.md#counters.
