@@ -6,6 +6,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from raftudp import LocalCluster
+from raftudp.client.steps import AdminSteps
 from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.operations.administration.backup import back_up
 from raftudp.operations.administration.replacement import Replacement, new_name
@@ -24,7 +25,7 @@ class Administrator:
     def back_up(self) -> None:
         """The key `a` changes afterwards."""
         self.client.put("a", "saved")
-        back_up(self.client, self._file, CommandSettings(TIMEOUT_S))
+        back_up(AdminSteps(self.client), self._file, CommandSettings(TIMEOUT_S))
         self.client.put("a", "later")
 
     def restore(
