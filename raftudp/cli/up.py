@@ -130,7 +130,7 @@ def up(
 
     Commands are typed at a prompt, given with -c, or read from a pipe. The shell has all commands
     of `raftudp-shell`, and also `start`, `kill`, `pause`, `resume`, `cut`, `heal`, `forget`,
-    `recover` and `init`.
+    `recover` and `init`. An error does not end it, so the later commands of a script still run.
     """
     if no_shell and commands:
         raise click.UsageError("--no-shell and -c can't be used together; leave out one of them")

@@ -8,26 +8,26 @@ from __future__ import annotations
 
 import cmd
 import inspect
+import select
 import sys
 import threading
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import AbstractContextManager, nullcontext
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import partial
 from typing import IO, TYPE_CHECKING, Any, NoReturn, Self
 
 from raftudp.client.blocking_client import Client
 from raftudp.common.standard_streams import without_waiting
-from raftudp.common.user_text import Undecodable
 from raftudp_shell.parsing.arguments import Node, WrongUsage, first_word
 from raftudp_shell.parsing.command_lines import (
     END_OF_INPUT,
     InputLine,
+    ScriptLine,
     is_comment,
     joined_lines,
     script_line,
 )
 from raftudp_shell.parsing.command_table import add_command
-from raftudp_shell.parsing.words import Words
 from raftudp_shell.printing.command_results import ExitStatus
 from raftudp_shell.printing.output import Output, is_terminal
 from raftudp_shell.running.context import CommandCode, CommandContext, context_of
@@ -45,6 +45,8 @@ class Shell(cmd.Cmd):
     """
 
     prompt = "raftudp> "
+    keep_going = False
+    """Whether a script continues after an error. Typed commands always do."""
 
     def do_status(self, arguments: str) -> None:
         """Ask each server for its own view of the cluster.
@@ -605,7 +607,9 @@ class Shell(cmd.Cmd):
         super().__init__(completekey or "", stdin, stdout)
         self.client = client
 
+        self._to_keep_going = "add --keep-going"
         if runner is None:
+            self._to_keep_going = "set `keep_going = True` in the shell's class"
             output = Output(has_given_commands=False)
             runner = Runner(context_of(client, output).with_client(client), output)
         self._runner = runner
@@ -745,17 +749,19 @@ class Shell(cmd.Cmd):
 
     def run_all(
         self,
-        lines: Iterable[str | Words | Undecodable],
+        lines: Iterable[ScriptLine],
         place: str = "",
         *,
         is_typed: bool = False,
         stop_on_error: bool = False,
     ) -> None:
-        """Run the lines of a pipe or of `-c`, until `exit` or Ctrl-C.
+        """Run the lines of a pipe or of `-c`, until `exit`, Ctrl-C or an error.
 
         Errors name a line by `place` and its number, such as `line 3`. An interrupted script counts
         as failed. If a user types the lines (`is_typed`), Ctrl-C between them is a normal end.
-        With `stop_on_error`, a script ends as soon as `exit_status` shows a failure.
+        An error does not end typed lines, nor a script if `keep_going` is set. With
+        `stop_on_error`, a script ends as soon as `exit_status` shows a failure, even an unmet
+        condition.
         """
         # If one of these commands calls `run_all`, the lines of that call are a script.
         has_typed_input = self._has_typed_input
@@ -769,19 +775,42 @@ class Shell(cmd.Cmd):
 
     def _run_lines(
         self,
-        lines: Iterable[str | Words | Undecodable],
+        lines: Iterable[ScriptLine],
         place: str,
         *,
         is_typed: bool,
         stop_on_error: bool,
     ) -> None:
         """Run each line and those that it queues, and report a script that ends unfinished."""
-        ends_at_failure = stop_on_error and not is_typed
+        earlier_errors = self._runner.error_count
         number = 0
         rest = iter(lines)
 
+        def has_failed() -> bool:
+            if is_typed:
+                return False
+            if stop_on_error:
+                return self.exit_status is not ExitStatus.DONE
+            return not self.keep_going and self._runner.error_count > earlier_errors
+
+        def report_failure() -> None:
+            where = self._first_not_run(
+                rest, place, number, is_complete=isinstance(lines, Sequence)
+            )
+            self.cmdqueue.clear()
+            if not where:
+                return
+
+            text = f"stopped at the first failure: nothing was run {where}"
+            if not stop_on_error:
+                text += f". To continue after errors, {self._to_keep_going}"
+            self._runner.output.note(text)
+
         try:
-            if self._run_queued():
+            if self._run_queued(until=has_failed):
+                return
+            if has_failed():
+                report_failure()
                 return
 
             for number, given in enumerate(rest, start=1):
@@ -789,10 +818,10 @@ class Shell(cmd.Cmd):
                 stop = self._run_line(line)
                 if stop or self._runner.was_interrupted:
                     break
-                if self._run_queued():
+                if self._run_queued(until=has_failed):
                     break
-                if ends_at_failure and self.exit_status is not ExitStatus.DONE:
-                    self._report_early_end(rest, place, number)
+                if has_failed():
+                    report_failure()
                     return
             else:
                 self._run_line(END_OF_INPUT)
@@ -806,7 +835,7 @@ class Shell(cmd.Cmd):
         if is_unfinished:
             self._runner.end_unfinished(_numbered(place, number + 1))
 
-    def _is_signal_normal_end(self, rest: Iterator[str | Words | Undecodable]) -> bool:
+    def _is_signal_normal_end(self, rest: Iterator[ScriptLine]) -> bool:
         """Whether this is the shell of `up`, and it only waits for further lines of a pipe.
         A signal is the usual way to end it. This consumes lines.
         """
@@ -817,25 +846,27 @@ class Shell(cmd.Cmd):
             return False
         return not self._has_work(rest)
 
-    def _report_early_end(
-        self, rest: Iterator[str | Words | Undecodable], place: str, failed_number: int
-    ) -> None:
-        """Name the first command in `rest`, which is not run. If no command can be read without
-        waiting, name the one that failed.
+    def _first_not_run(
+        self, rest: Iterator[ScriptLine], place: str, failed_number: int, *, is_complete: bool
+    ) -> str:
+        """Name the first command in `rest`, or else the one that failed if more may arrive. Returns
+        an empty string if no command is left. This consumes lines.
         """
-        if not place:
-            return
+        if self.cmdqueue:
+            return "from the next queued line on"
 
-        where = f"after {place} {failed_number}"
+        place = place or "command"
         with without_waiting(self.stdin):
             for number, line in enumerate(rest, start=failed_number + 1):
                 _, _, text = self.parseline(script_line(line, "").text)
                 if text:
-                    where = f"from {place} {number} on"
-                    break
-        self._runner.output.note(f"stopped at the first failure: nothing was run {where}")
+                    return f"from {place} {number} on"
 
-    def _has_work(self, lines: Iterator[str | Words | Undecodable]) -> bool:
+        if is_complete or _has_ended(self.stdin):
+            return ""
+        return f"after {place} {failed_number}"
+
+    def _has_work(self, lines: Iterator[ScriptLine]) -> bool:
         """Whether the lines that can be read without waiting have a command other than `exit` or
         `quit`. This consumes lines.
         """
@@ -847,13 +878,17 @@ class Shell(cmd.Cmd):
         runner = self._runner
         is_typed = is_terminal(self.stdin)
         before = runner.context.ask
+        commands = joined_lines(self._prompted_lines())
         if is_typed:
+            from raftudp_shell.running.cut_lines import terminal_commands
+
+            commands = terminal_commands(self._prompted_lines(), self.stdin, encoding=None)
             runner.context = runner.context._replace(ask=partial(runner.output.ask, self.stdin))
 
         try:
             self._show_intro()
             self._has_typed_input = is_typed
-            self.run_all(joined_lines(self._prompted_lines()), "line")
+            self.run_all(commands, "line")
         finally:
             self._has_typed_input = False
             runner.context = runner.context._replace(ask=before)
@@ -892,9 +927,9 @@ class Shell(cmd.Cmd):
         self.stdout.flush()
         return stop
 
-    def _run_queued(self) -> bool:
-        """Run the lines in `cmdqueue`. Returns True if the shell ends."""
-        while self.cmdqueue:
+    def _run_queued(self, until: Callable[[], bool] = lambda: False) -> bool:
+        """Run the lines in `cmdqueue`, until a condition holds. Returns True if the shell ends."""
+        while self.cmdqueue and not until():
             if self._run_line(InputLine(self.cmdqueue.pop(0))):
                 return True
             if self._runner.was_interrupted:
@@ -918,6 +953,18 @@ class Shell(cmd.Cmd):
             if not (line := self.stdin.readline()):
                 return
             yield line.removeprefix("\N{BYTE ORDER MARK}").rstrip("\r\n")
+
+
+def _has_ended(file: IO[str]) -> bool:
+    """Whether nothing more can arrive in a file or pipe whose waiting input has been read."""
+    with suppress(AttributeError, OSError, ValueError):  # a program may have replaced `stdin`
+        if file.seekable():
+            return True
+
+        poll = select.poll()
+        poll.register(file, select.POLLIN)
+        return [events for _, events in poll.poll(0)] == [select.POLLHUP]
+    return False
 
 
 def _numbered(place: str, number: int) -> str:

@@ -262,7 +262,7 @@ class FakeCluster:
             last_log_term=2,
             cluster=self.cluster,
             uptime_s=75,
-            version="0.10.0",
+            version="0.11.13",
             membership=self.membership,
             is_dismissed=name in self.dismissed,
             is_open=self.is_open,
@@ -468,10 +468,11 @@ def run(
     places: Places = NOWHERE,
     ask: Callable[[str], str] | None = None,
 ) -> ExitStatus:
-    """Run lines as if they came from a pipe. The test captures the output."""
+    """Run lines as if from a pipe, with --keep-going. The test captures the output."""
     output = Output(as_json=as_json)
     context = context_for(cluster, processes, places=places, ask=ask, output=output)
     shell = Shell.with_context(context, output)
+    shell.keep_going = True
     shell.run_all(lines, "line")
     return shell.exit_status
 
@@ -501,12 +502,19 @@ def printed_json(capsys: Captured, cluster: FakeCluster, *lines: str, **options:
 
 
 def run_piped(
-    data: bytes, encoding: str | None = None, **before: bytes
+    data: bytes, encoding: str | None = None, *, keep_going: bool = False, **before: bytes
 ) -> tuple[ExitStatus, dict[bytes, bytes]]:
     """Run the shell with this input from a pipe. Returns its exit status and the cluster's data."""
     cluster = FakeCluster(values={key.encode(): (value, 1) for key, value in before.items()})
     with mock.patch.object(sys, "stdin", io.TextIOWrapper(io.BytesIO(data))):
-        status = run_shell(cluster, named=ADDRESSES, commands=(), as_json=False, encoding=encoding)
+        status = run_shell(
+            cluster,
+            named=ADDRESSES,
+            commands=(),
+            as_json=False,
+            encoding=encoding,
+            keep_going=keep_going,
+        )
     return status, {key: value for key, (value, _) in cluster.values.items()}
 
 

@@ -103,7 +103,7 @@ def test_sta_means_status() -> None:
         ("put k --file", "FILE is missing."),
         (
             "put --tll=30 k",
-            "'--tll=30' is not an option of 'put', which has --file, --exact, --new,",
+            "'--tll=30' is not an option of 'put', which has --file, --exact, --allow-empty,",
         ),
         ("get --hlep", "'--hlep' is not an option of 'get', which has --raw, --ttl, --revision, "),
         ("put k v --tll 30", "'--tll' is not an option of 'put'"),

@@ -55,6 +55,6 @@ def test_quotes_in_comments_and_words_open_nothing() -> None:
 def test_a_line_in_another_encoding_spoils_the_whole_command(capsys: Captured) -> None:
     """The other lines of its value are not run."""
     data = "put notes 'a\naño\ndel precious'\nput b 2\n".encode("cp1252")
-    status, values = run_piped(data)
+    status, values = run_piped(data, keep_going=True)
     assert (status, values) == (ExitStatus.WRONG_USAGE, {b"precious": b"1", b"b": b"2"})
     assert "line 1: the line was not run: in line 2 of this command, ch" in capsys.readouterr().err

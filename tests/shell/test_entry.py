@@ -27,7 +27,7 @@ def test_command_files_are_read_as_editors_save_them(encoding: str, line_end: st
 
 def test_a_legacy_code_page_writes_no_other_key(capsys: Captured) -> None:
     """The error names the line, which is not run. With --encoding it has the right text."""
-    status, values = run_piped(TEXT.encode("cp1252"))
+    status, values = run_piped(TEXT.encode("cp1252"), keep_going=True)
     assert (status, values) == (ExitStatus.WRONG_USAGE, {b"b": b"2"})
     error = " ".join(capsys.readouterr().err.split())
     assert "line 1: the line was not run: character 15 is not UTF-8 (byte 0xF1)" in error
@@ -46,7 +46,7 @@ def test_utf_16_without_a_mark_has_one_error(capsys: Captured) -> None:
 def test_invisible_characters_are_named(capsys: Captured) -> None:
     """A non-breaking space between words, and colour codes from the output of another program."""
     data = "submit\xa0read a\n\x1b[32mstatus\x1b[0m\nstop ss-1\u200b\n".encode()
-    assert run_piped(data)[0] is ExitStatus.WRONG_USAGE
+    assert run_piped(data, keep_going=True)[0] is ExitStatus.WRONG_USAGE
     error = " ".join(capsys.readouterr().err.split())
     assert "(it contains a non-breaking space (U+00A0))" in error
     assert "(it contains a colour code (escape sequence))" in error

@@ -142,12 +142,8 @@ def test_a_variable_for_colours_changes_only_colours(
         assert coloured != plain
 
 
-@pytest.mark.parametrize("value", [b"", b"\n"])
-def test_an_empty_pipe_gets_a_warning(
-    capsys: Captured, monkeypatch: pytest.MonkeyPatch, value: bytes
-) -> None:
-    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(value)))
+def test_a_line_end_is_not_empty_input(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"\n")))
     cluster = FakeCluster()
     assert run_shell(cluster, named={}, commands=["put a --file -"], as_json=False) == 0
-    assert cluster.values[b"a"][0] == value
-    assert ("standard input was empty" in capsys.readouterr().err) == (not value)
+    assert cluster.values[b"a"][0] == b"\n"

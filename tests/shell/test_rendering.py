@@ -75,7 +75,7 @@ def test_status_of_one_server(capsys: Captured) -> None:
         cluster         000102030405060708090a0b0c0d0e0f
         recovery epoch  1
         up              1m15s
-        version         0.10.0
+        version         0.11.13
         native module   not active
 
         MEMBER  ADDRESS         INSTANCE
@@ -199,8 +199,8 @@ def test_help_has_room_for_new_commands(capsys: Captured, monkeypatch: pytest.Mo
 @pytest.mark.parametrize(
     ("line", "shown"),
     [
-        ("sub w ?", "KEY           a key"),
-        ("sub w k ?", "VALUE         the new value"),
+        ("sub w ?", "KEY            a key"),
+        ("sub w k ?", "VALUE          the new value"),
         ("status ?", "ss-1     a server"),
         ("stop ss-2?", "ss-2  a server"),
         (

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.common.user_text import Undecodable
 from raftudp.limits import MIB
@@ -14,7 +14,33 @@ CHARACTERS_MAXIMUM: Final = 16 * MIB
 that a closing quote is missing. The largest allowed value is much shorter, even with each byte
 written as an escape sequence.
 """
+TERMINAL_LINE_BYTES: Final = 4_095
+"""The length at which Linux cuts a line of a terminal in line mode, without its line end."""
+CUT_CAUSE: Final = f"the terminal cuts lines at {TERMINAL_LINE_BYTES:,} bytes"
+ENCODING_ADVICE: Final = "save it as UTF-8, or name its encoding, for example --encoding cp1252"
 _COMMENT: Final = "#"
+
+
+class CutLine(NamedTuple):
+    """Stands for a line or a command whose end a terminal may have dropped."""
+
+    text: str
+    is_in_quotes: bool = False
+    """Whether a quote is open at the cut."""
+    has_dropped_lines: bool = False
+    """Whether lines waited behind it, and were dropped."""
+
+    @property
+    def problem(self) -> str:
+        """Why the command is not run, and what to do."""
+        text = f"{CUT_CAUSE}. Put a long value into a file, and name that with --file"
+        if self.has_dropped_lines:
+            text += ". The lines that were waiting were dropped, as they may belong to its value"
+        return text
+
+
+ScriptLine: TypeAlias = str | Words | Undecodable | CutLine
+"""A command that does not come from the line editor."""
 
 
 class InputLine(NamedTuple):
@@ -31,26 +57,32 @@ class InputLine(NamedTuple):
     already split. None if `text` has to be split.
     """
     problem: str = ""
-    """Why the bytes of the line can't be decoded as text. Empty if there is no error to report."""
+    """Why the line's text is damaged, and what to do. Empty if there is no error to report."""
 
 
 END_OF_INPUT: Final = InputLine("EOF")
 
 
-def script_line(given: str | Words | Undecodable, place: str) -> InputLine:
+def script_line(given: ScriptLine, place: str) -> InputLine:
     if isinstance(given, Words):
         text = " ".join(word.raw for word in given.words)
         return InputLine(text, place, is_from_script=True, words=given)
-    if isinstance(given, Undecodable):
-        problem = "" if is_comment(given.text) else given.cause
-        return InputLine(given.text, place, is_from_script=True, problem=problem)
-    return InputLine(given, place, is_from_script=True)
+    if isinstance(given, str):
+        return InputLine(given, place, is_from_script=True)
+
+    if is_comment(given.text):
+        problem = ""
+    elif isinstance(given, CutLine):
+        problem = given.problem
+    else:
+        problem = f"{given.cause}; {ENCODING_ADVICE}"
+    return InputLine(given.text, place, is_from_script=True, problem=problem)
 
 
 class CommandLines:
     """The lines of one command."""
 
-    def __init__(self, first: str | Undecodable) -> None:
+    def __init__(self, first: str | Undecodable | CutLine) -> None:
         self._texts: list[str] = []
         self._length = 0
         self._cause = ""
@@ -59,12 +91,13 @@ class CommandLines:
         self._quote = ""
         """The quote character that is still unclosed after the last line added, or an empty string.
         """
+        self._is_cut = False
         self.add(first)
 
     @property
     def are_complete(self) -> bool:
-        """Whether no quote is open."""
-        return not self._quote
+        """Whether no quote is open, or a cut line may have lost the closing one."""
+        return not self._quote or self._is_cut
 
     @property
     def are_too_long(self) -> bool:
@@ -73,8 +106,10 @@ class CommandLines:
         """
         return self._length > CHARACTERS_MAXIMUM
 
-    def add(self, line: str | Undecodable) -> None:
-        text = line.text if isinstance(line, Undecodable) else line
+    def add(self, line: str | Undecodable | CutLine) -> None:
+        text = line if isinstance(line, str) else line.text
+        if isinstance(line, CutLine):
+            self._is_cut = True
         if isinstance(line, Undecodable) and not self._cause:
             where = f"in line {len(self._texts) + 1} of this command, " if self._texts else ""
             self._cause = f"{where}{line.cause}"
@@ -83,9 +118,11 @@ class CommandLines:
         self._texts.append(text)
         self._length += len(text) + 1
 
-    def joined(self) -> str | Undecodable:
+    def joined(self) -> str | Undecodable | CutLine:
         """The whole command."""
         text = "\n".join(self._texts)
+        if self._is_cut:
+            return CutLine(text, is_in_quotes=bool(self._quote))
         return Undecodable(self._cause, text) if self._cause else text
 
 
@@ -94,7 +131,9 @@ def is_comment(text: str) -> bool:
     return text.lstrip().startswith(_COMMENT)
 
 
-def joined_lines(lines: Iterable[str | Undecodable]) -> Iterator[str | Undecodable]:
+def joined_lines(
+    lines: Iterable[str | Undecodable | CutLine],
+) -> Iterator[str | Undecodable | CutLine]:
     """Join the lines of each multi-line command, and yield the commands. An empty string follows
     for each continuation line, so that later line numbers stay right.
     """

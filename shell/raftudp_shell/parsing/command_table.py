@@ -40,7 +40,10 @@ def _detail(name: str, help_text: str, value: str | None = None) -> CommandOptio
     return CommandOption(name, help_text, value, is_in_usage=False)
 
 
-_EXACT = _detail("--exact", "with --file: keep a byte-order mark")
+_FOR_FILES = (
+    _detail("--exact", "with --file: keep a byte-order mark"),
+    _detail("--allow-empty", "with --file: accept empty input"),
+)
 _REVISION = _detail("--revision", "as it was at this revision", "N")
 _DETAILS = _detail("--details", "also show create revision, version and lease")
 _FOR_LEASES = (
@@ -151,7 +154,7 @@ _WRITE = ShellCommand(
     "write a key",
     options=(
         _file("VALUE"),
-        _EXACT,
+        *_FOR_FILES,
         _detail("--new", "only if the key is absent"),
         _detail("--must-exist", "only if the key exists; use it with --keep-lease"),
         _detail("--ttl", "delete it after TIME plus 20%: 30 (seconds), 10m, 2h", "TIME"),
@@ -182,7 +185,7 @@ _LIST = ShellCommand(
     ),
 )
 _FORMAT = _detail("--format", "jsonl, json, env, consul or etcd", "FORMAT")
-_FOR_MACHINE = (_EXACT, CommandOption("--raw", "print the result only, byte for byte"))
+_FOR_MACHINE = (*_FOR_FILES, CommandOption("--raw", "print the result only, byte for byte"))
 _LEASE = Argument("ID", ArgumentKind.LEASE, "a lease, in hexadecimal, as 'lease list' shows it")
 _LEASES = (
     ShellCommand(("lease",), (), "the same as 'lease list'"),

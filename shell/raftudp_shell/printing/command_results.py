@@ -60,6 +60,8 @@ class CommandResult(NamedTuple):
     ends_shell: bool = False
     hint: str | None = None
     """Advice that is printed last, on standard error. It is left out with `--json`."""
+    is_unmet_condition: bool = False
+    """Whether a write was not done because of its condition. That is an answer, and no error."""
 
 
 class TableLayout(NamedTuple):

@@ -13,8 +13,7 @@ from raftudp_shell.printing.command_results import ExitStatus
 EXIT_STATUS_HELP = (
     "Exit status: 0 every command succeeded, 1 a command failed, 2 wrong usage or settings, "
     "3 the outcome of a change is unknown; of several the highest. The same applies to "
-    "interactive sessions. A failed command does not stop those after it, except with "
-    "`raftudp shell --stop-on-error`."
+    "interactive sessions."
 )
 JSON_HELP = (
     "Print one JSON object on each line of standard output, and nothing else. If a command fails "

@@ -20,14 +20,14 @@ from raftudp.diagnosis.places import NOWHERE, Places, Prompt
 from raftudp.errors import TextError
 from raftudp.system.kubernetes.config_map_names import namespace_of
 from raftudp.system.network.addresses import parse_named_servers
-from raftudp_shell.parsing.command_lines import joined_lines
+from raftudp_shell.parsing.command_lines import ENCODING_ADVICE, joined_lines
 from raftudp_shell.parsing.words import Words
 from raftudp_shell.printing.command_results import ExitStatus
 from raftudp_shell.printing.output import Output
 from raftudp_shell.running.context import CommandContext, context_of
 from raftudp_shell.running.servers import Servers
 from raftudp_shell.running.signals import Ended, ending_by_signals
-from raftudp_shell.running.value_files import ENCODING_ADVICE, input_once
+from raftudp_shell.running.value_files import input_once
 from raftudp_shell.shell import Shell
 
 if TYPE_CHECKING:
@@ -53,6 +53,7 @@ def run_connected(
     encoding: str | None = None,
     program: Sequence[str] = (),
     stop_on_error: bool = False,
+    keep_going: bool = False,
 ) -> ExitStatus:
     """Run the shell with a client from `connect`, and then close the client."""
     servers, key_file, marker = connection
@@ -71,6 +72,7 @@ def run_connected(
             timeout_s=timeout_s,
             program=program,
             stop_on_error=stop_on_error,
+            keep_going=keep_going,
         )
 
 
@@ -83,6 +85,7 @@ def run_shell(
     encoding: str | None = None,
     program: Sequence[str] = (),
     stop_on_error: bool = False,
+    keep_going: bool = False,
     processes: ProcessManager | None = None,
     controls: Controls | None = None,
     places: Places = NOWHERE,
@@ -93,7 +96,9 @@ def run_shell(
     `named` maps known server names to addresses. `encoding` is the encoding of standard input, and
     is not needed for UTF-8, or UTF-16 with a byte-order mark. `processes` and `controls` enable the
     commands of `raftudp up`. `places` and `program` determine how advised commands are written.
-    With `stop_on_error`, the first failure ends the shell, also at a terminal.
+
+    A script ends at its first error, unless `keep_going` is set. With `stop_on_error`, an unmet
+    condition ends it too, and a terminal is read as a script.
     """
     start_collecting()
     if processes is not None:
@@ -120,6 +125,9 @@ def run_shell(
         return _run_terminal_as_script(context, output, encoding)
 
     shell = Shell.with_context(context, output)
+    # The end of `raftudp up` would take the cluster's data with it.
+    shell.keep_going = keep_going or processes is not None
+
     if has_screen and not commands:
         with suppress(Ended):
             names = ", ".join(context.lookups.names())
@@ -137,19 +145,14 @@ def run_shell(
     lines = read_lines(cast("Chunks", sys.stdin.buffer), encoding)
     if processes is None and not sys.stdin.isatty():  # `raftudp up` has a note of its own
         lines = _with_note_if_empty(lines, output)
-    return _run_input(shell, output, lines, stop_on_error=stop_on_error)
+    return _run_input(shell, output, lines, encoding, stop_on_error=stop_on_error)
 
 
 def _run_terminal_as_script(
     context: CommandContext, output: Output, encoding: str | None
 ) -> ExitStatus:
     """Run the lines of a terminal until the first failure, and then drop those that wait."""
-    from raftudp_shell.reading.terminal_script import (
-        LINE_BYTES_MAXIMUM,
-        CutLine,
-        TerminalScript,
-        UnfinishedLine,
-    )
+    from raftudp_shell.reading.terminal_script import TerminalScript, UnfinishedLine
 
     script = TerminalScript(sys.stdin, output)
     if context.ask is not None:  # otherwise a program reads the output
@@ -158,13 +161,9 @@ def _run_terminal_as_script(
     shell = Shell.with_context(context, output)
 
     try:
-        status = _run_input(shell, output, read_lines(script, encoding), stop_on_error=True)
-    except CutLine:
-        output.error(
-            f"a line was not run, because the terminal cuts lines at {LINE_BYTES_MAXIMUM:,} bytes."
-            " Give long values with --file, or the commands through a pipe"
+        status = _run_input(
+            shell, output, read_lines(script, encoding), encoding, stop_on_error=True
         )
-        status = max(shell.exit_status, ExitStatus.WRONG_USAGE)
     except UnfinishedLine:
         output.note("")
         output.error("the last line was not run, because the input ended before its Enter")
@@ -176,13 +175,23 @@ def _run_terminal_as_script(
 
 
 def _run_input(
-    shell: Shell, output: Output, lines: Iterator[str | Undecodable], *, stop_on_error: bool
+    shell: Shell,
+    output: Output,
+    lines: Iterator[str | Undecodable],
+    encoding: str | None,
+    *,
+    stop_on_error: bool,
 ) -> ExitStatus:
     """Run the `lines` of standard input without the line editor, and return the exit status."""
     is_typed = sys.stdin.isatty() and not stop_on_error
+    commands = joined_lines(lines)
+    if sys.stdin.isatty():
+        from raftudp_shell.running.cut_lines import terminal_commands
+
+        commands = terminal_commands(lines, sys.stdin, encoding)
 
     try:
-        shell.run_all(joined_lines(lines), "line", is_typed=is_typed, stop_on_error=stop_on_error)
+        shell.run_all(commands, "line", is_typed=is_typed, stop_on_error=stop_on_error)
     except TextError as error:
         output.error(f"standard input can't be read ({error}); {ENCODING_ADVICE}")
         return max(shell.exit_status, ExitStatus.WRONG_USAGE)

@@ -32,7 +32,7 @@ from raftudp_shell.program.session import connect, run_connected
 
 _EXAMPLES = examples(
     "raftudp shell --servers 127.0.0.1:6000,127.0.0.1:6001,127.0.0.1:6002 --key-file key",
-    "raftudp shell --stop-on-error -c 'put a 1' -c 'get a'",
+    "raftudp shell -c 'put a 1' -c 'get a'",
     "echo status | raftudp shell --servers 127.0.0.1:6000 --key-file key --json",
 )
 
@@ -55,10 +55,15 @@ _EXAMPLES = examples(
 )
 @reading_options
 @click.option(
+    "--keep-going",
+    is_flag=True,
+    help="Continue with the commands from a file, a pipe or -c after an error.",
+)
+@click.option(
     "--stop-on-error",
     is_flag=True,
-    help="End at the first command that fails, with its exit status. A terminal then has no prompt"
-    " and no line editor.",
+    help="End at the first command that fails, even by an unmet condition or at a terminal. A"
+    " terminal then has no prompt and no line editor.",
 )
 @click.argument("words", nargs=-1, metavar="[COMMAND]...")
 def main(
@@ -70,6 +75,7 @@ def main(
     encoding: str | None,
     commands: tuple[str, ...],
     as_json: bool,
+    keep_going: bool,
     stop_on_error: bool,
     words: tuple[str, ...],
 ) -> None:
@@ -77,7 +83,14 @@ def main(
 
     Commands are typed at a prompt, given as arguments or with -c, or read from a pipe. 'help' lists
     them. `raftudp-shell` is the same as `raftudp shell`.
+
+    Commands from a file, a pipe or -c end at the first error. An unmet condition is no error.
     """
+    if keep_going and stop_on_error:
+        raise click.UsageError(
+            "--keep-going and --stop-on-error can't be used together; leave out one of them"
+        )
+
     connection = ConnectionSettings(servers, None if key_file is None else str(key_file), marker)
     try:
         client_addresses(servers)  # its errors name the option
@@ -93,5 +106,6 @@ def main(
         as_json=as_json,
         encoding=encoding,
         stop_on_error=stop_on_error,
+        keep_going=keep_going,
     )
     sys.exit(status)

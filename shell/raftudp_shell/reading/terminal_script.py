@@ -17,20 +17,15 @@ from typing import IO, Any, Final
 
 from rich.cells import cell_len
 
+from raftudp_shell.parsing.command_lines import TERMINAL_LINE_BYTES
 from raftudp_shell.parsing.texts import visible
 from raftudp_shell.printing.answers import PASTE_PAUSE_S, drop_input, has_input, is_answer
 from raftudp_shell.printing.output import Output
 from raftudp_shell.printing.questions import Question
 
-LINE_BYTES_MAXIMUM: Final = 4_095
-"""The length at which Linux cuts a line of a terminal, unless a line editor reads it."""
 WAITING_LINE: Final = "This line has not run yet. Enter runs it; Ctrl-D ends the shell without it."
 _NO_KEY: Final = b"\0"
 _LINE_ENDS: Final = (b"\r", b"\n")
-
-
-class CutLine(Exception):
-    """The terminal may have dropped the end of a line."""
 
 
 class UnfinishedLine(Exception):
@@ -51,7 +46,7 @@ class TerminalScript:
         """Whether the input has ended in a line that the user did not enter."""
 
     def read1(self, _size: int = -1, /) -> bytes:
-        """Return the next line with its end. Raises `CutLine` and `UnfinishedLine`."""
+        """Return the next line with its end. Raises `UnfinishedLine`."""
         self._read_waiting(lambda: bool(self._lines))
         if not os.get_blocking(self._terminal.fileno()):
             return self._look_ahead()
@@ -60,8 +55,6 @@ class TerminalScript:
             self._wait_for_line()
 
         line = self._lines.popleft()
-        if len(line.rstrip(b"\r\n")) >= LINE_BYTES_MAXIMUM:
-            raise CutLine
         if not line and self._has_dropped_line:
             raise UnfinishedLine
         return line
@@ -160,7 +153,7 @@ class TerminalScript:
 
     def _read(self, *, is_visible: bool = False) -> None:
         """Read once. `is_visible` says that no output has followed the echo of the input."""
-        if data := os.read(self._terminal.fileno(), 2 * LINE_BYTES_MAXIMUM):
+        if data := os.read(self._terminal.fileno(), 2 * TERMINAL_LINE_BYTES):
             self._add(data)
         else:
             self._note_end(is_visible=is_visible)

@@ -32,7 +32,7 @@ from raftudp_shell.printing.output import TRACEBACK_VARIABLE, Output
 from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.replaced_cluster import places_after_restart, replacement
 from raftudp_shell.running.signals import Ended
-from raftudp_shell.running.value_files import ENCODING_ADVICE, STANDARD_INPUT, InputInterrupted
+from raftudp_shell.running.value_files import STANDARD_INPUT, InputInterrupted
 
 Implementation: TypeAlias = CommandCode | Mapping[str, CommandCode]
 """The code of a command, or that of each of its subcommands by name. The key "" stands for the
@@ -52,6 +52,8 @@ class Runner:
         """
         self.status = ExitStatus.DONE
         """The highest exit status of the commands so far."""
+        self.error_count = 0
+        """How many commands had a status other than 0, not counting unmet conditions."""
         self.was_interrupted = False
         """Whether Ctrl-C, SIGTERM or SIGHUP interrupted the latest command."""
         self.is_ended = False
@@ -148,7 +150,12 @@ class Runner:
         """
         rest = f": nothing was run from {next_place} on" if next_place else ""
         self.output.note(f"interrupted{rest}")
-        self.status = max(self.status, ExitStatus.FAILED)
+        self._record(ExitStatus.FAILED)
+
+    def _record(self, status: ExitStatus, *, is_unmet_condition: bool = False) -> None:
+        self.status = max(self.status, status)
+        if status is not ExitStatus.DONE and not is_unmet_condition:
+            self.error_count += 1
 
     def _finish(
         self, parsed: CommandCall | HelpWanted | FailedCommand, code: Implementation
@@ -160,7 +167,7 @@ class Runner:
         with self.output.as_json(parsed.as_json):
             if isinstance(parsed, CommandCall):
                 if (ended := self._follow_restart(parsed)) is not None:
-                    self.status = max(self.status, ended.status)
+                    self._record(ended.status)
                     self.output.show(self._error(ended, code), place=place)
                     return False
                 with self.output.as_data(prints_data(parsed)):
@@ -171,7 +178,7 @@ class Runner:
                 outcome = parsed
 
             result = self._error(outcome, code) if isinstance(outcome, FailedCommand) else outcome
-            self.status = max(self.status, result.status)
+            self._record(result.status, is_unmet_condition=result.is_unmet_condition)
 
             if isinstance(parsed, CommandCall) and parsed.command.words == ("recover",):
                 self._note_own_recovery(result)
@@ -243,7 +250,7 @@ class Runner:
         empty line.
         """
         if self.line.problem:
-            message = f"the line was not run: {self.line.problem}; {ENCODING_ADVICE}"
+            message = f"the line was not run: {self.line.problem}"
             return FailedCommand(message, ExitStatus.WRONG_USAGE)
 
         # Words that the user's own shell has split are not split again, unless the line changed.

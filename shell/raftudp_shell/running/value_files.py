@@ -9,14 +9,14 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, nullcontext
 from typing import BinaryIO, TypeAlias
 
-from raftudp.common.user_files import chunks_of
+from raftudp.common.user_files import chunks_of, read_at_most
 from raftudp.common.user_text import decode
 from raftudp.errors import NotDone, TextError
 from raftudp.limits import VALUE_BYTES_MAXIMUM
+from raftudp_shell.parsing.command_lines import CUT_CAUSE
 from raftudp_shell.running.signals import Ended
 
 STANDARD_INPUT = "-"
-ENCODING_ADVICE = "save it as UTF-8, or name its encoding, for example --encoding cp1252"
 FILES_SHOWN_MAXIMUM = 50
 _READ_BYTES = 2 * VALUE_BYTES_MAXIMUM + 4
 """The maximum number of bytes read from a value's file. It is about twice the largest value,
@@ -63,7 +63,7 @@ def read_chunks(
     awaiting_input: AwaitingInput,
 ) -> Iterator[bytes]:
     """Yield up to `size` bytes of the file `name` (`-` for standard input) in chunks. Raises
-    `NotDone` if the file can't be read, and `InputInterrupted`.
+    `NotDone` if the file can't be read or a terminal has cut a line, and `InputInterrupted`.
 
     `read_input` is None if the shell reads its commands from standard input.
     """
@@ -77,7 +77,7 @@ def read_chunks(
     try:
         if name == STANDARD_INPUT and read_input is not None:
             with awaiting_input(name):
-                yield from chunks_of(read_input(), size)
+                yield from _whole_chunks(read_input(), size)
         else:
             path = Path(name).expanduser()
             with (
@@ -87,12 +87,31 @@ def read_chunks(
                 # that is pasted meanwhile.
                 release_terminal() if file.isatty() else nullcontext(),
             ):
-                yield from chunks_of(file, size)
+                yield from _whole_chunks(file, size)
     except (KeyboardInterrupt, Ended) as interruption:
         raise InputInterrupted from interruption
     except (OSError, RuntimeError, ValueError) as error:  # no home directory; a null character
         why = error.strerror if isinstance(error, OSError) else str(error)
         raise NotDone(f"{name} can't be read ({why}); nothing was written") from None
+
+
+def _whole_chunks(file: BinaryIO, size: int) -> Iterator[bytes]:
+    """Yield up to `size` bytes of a file. Raises `NotDone` if a terminal has cut a line."""
+    if not file.isatty():
+        yield from chunks_of(file, size)
+        return
+
+    from raftudp_shell.running.cut_lines import has_cut_line
+
+    # All is read first, or the user's own shell would run the rest of the paste.
+    data = read_at_most(file, size)
+    if has_cut_line(data, file):
+        raise NotDone(
+            f"a line of the input is too long: {CUT_CAUSE}; nothing was written. Name a file, or"
+            " give the input through a pipe"
+        )
+    if data:
+        yield data
 
 
 def read_value(
@@ -103,18 +122,29 @@ def read_value(
     awaiting_input: AwaitingInput,
     *,
     is_exact: bool = False,
+    allows_empty: bool = False,
 ) -> bytes:
     """Read a value from a file or standard input. Unless `is_exact` is set, text with a byte-order
-    mark is converted to plain UTF-8. `say` gets a note about such a conversion, and a warning about
-    an empty file, as after a failed command in a pipe.
+    mark is converted to plain UTF-8. `say` gets a note about such a conversion.
+
+    Raises `NotDone` for an empty value unless `allows_empty` is set, because that is what a failed
+    command leaves in a pipe or a file.
     """
     data = b"".join(read_chunks(name, read_input, _READ_BYTES, release_terminal, awaiting_input))
     value = data if is_exact else as_utf8(data)
     if len(value) > VALUE_BYTES_MAXIMUM:
         raise NotDone(f"{name} is larger than a value may be (1.5 MiB); nothing was written")
-    if not data:
-        source = "standard input" if name == STANDARD_INPUT else name
-        say(f"Warning: {source} was empty, so the value is empty")
+    if not value and not allows_empty:
+        source = name
+        advice = "Check the command that wrote it"
+        if name == STANDARD_INPUT:
+            source = "standard input"
+            advice = "Check the command before the pipe; `kubectl exec` and `docker exec` need -i"
+        raise NotDone(
+            f"{source} is empty, so nothing was sent. {advice}. If it is meant to be empty, add"
+            " --allow-empty"
+        )
+
     if value != data:
         say(
             f"{name} is text with a byte-order mark; it is stored as UTF-8 without the mark."

@@ -117,6 +117,7 @@ def test_a_script_runs_queued_lines_and_goes_on_after_eof(other: Client) -> None
 
     buffer = io.StringIO()
     shell = Playing(other, stdout=buffer)
+    shell.keep_going = True
     shell.run_all(["play greet Ada", "EOF", "greet Grace"])
     assert buffer.getvalue() == "hello Ada\nhello Grace\n" and shell.exit_status == 2
 

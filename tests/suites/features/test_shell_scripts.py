@@ -521,3 +521,53 @@ def test_stop_on_error_keeps_the_terminals_modes_after_bg_and_fg(
 
         assert other.get("a").value == b"13"
         assert bash.getecho()
+
+
+def test_a_missing_key_does_not_end_a_script_of_conditional_writes(
+    other: Client, settings: dict[str, str]
+) -> None:
+    script = b"put absent 1 --must-exist\nput b 2\n"
+
+    done = run([sys.executable, "-m", "raftudp", "shell"], input=script, env=settings, check=False)
+
+    assert done.returncode == 1
+    assert [item.key for item in other.list()] == [b"b"]
+
+
+def test_the_prompt_refuses_a_line_that_was_cut_before_it_started(
+    other: Client, settings: dict[str, str]
+) -> None:
+    # The shell starts when the terminal has the whole line.
+    waiting = "import select; select.select([0], [], [])"
+    script = f'"$1" -c "{waiting}"; exec "$1" -m raftudp shell'
+    command = ["-c", script, "sh", sys.executable]
+
+    with TerminalProcess("sh", command, env=settings, timeout=4 * TIMEOUT_S) as terminal:
+        terminal.setecho(False)
+        terminal.sendline(f"put a {'x' * 5_000}")
+        terminal.expect("4,095|done")
+        terminal.sendline("put b 2\nexit")
+        terminal.expect(pexpect.EOF)
+
+    assert [item.key for item in other.list()] == [b"b"]
+
+
+@pytest.mark.parametrize(
+    "arguments", [["-m", "raftudp", "shell", "--json"], ["-c", OWN_SHELL]], ids=len
+)
+@pytest.mark.parametrize("value", ["'{}'", "'{}\ndel b\n'", "'first\n{}\ndel b\n'"], ids=len)
+def test_no_line_of_a_cut_value_runs_as_a_command(
+    other: Client, settings: dict[str, str], arguments: list[str], value: str
+) -> None:
+    """The shell does not wait for a closing quote, which may have been cut off."""
+    other.put("b", "2")
+    command = ["-c", '"$@" | cat', "sh", sys.executable, *arguments]
+
+    with TerminalProcess("sh", command, env=settings, timeout=4 * TIMEOUT_S) as terminal:
+        terminal.setecho(False)
+        terminal.sendline(f"put a {value.format('x' * 5_000)}")
+        terminal.expect_exact("4,095")
+        terminal.sendline("put c 3\nexit")
+        terminal.expect(pexpect.EOF)
+
+    assert [item.key for item in other.list()] == [b"b", b"c"]

@@ -19,7 +19,10 @@ FULL = "standard output can't be written (No space left on device)"
 CLOSED = "standard output can't be written (Bad file descriptor)"
 
 UP = "raftudp up --base-port {port} --replicas 1 -c 'submit write k v' -c 'submit read k'"
-NOBODY = "raftudp_shell --servers 127.0.0.1:{port} --timeout 0.1 -c 'submit read k' -c servers"
+NOBODY = (
+    "raftudp_shell --servers 127.0.0.1:{port} --timeout 0.1 --keep-going"
+    " -c 'submit read k' -c servers"
+)
 SIMULATE = "raftudp simulate --seeds 1 --seconds 1 --jobs 1"
 LARGE = """
 import os, sys

@@ -163,7 +163,7 @@ def test_status_does_not_redirect_the_shell(replaced: Neighbours) -> None:
     shell = ["shell", *places(real), "--timeout", FAILING_S]
 
     plain = call(*shell, "-c", "put shell 1")
-    diagnosed = call(*shell, "-c", "status", "-c", "put shell 1")
+    diagnosed = call(*shell, "--keep-going", "-c", "status", "-c", "put shell 1")
     print(plain.stderr, diagnosed.stdout, diagnosed.stderr)
 
     assert b"shell" not in contents(other)

@@ -10,7 +10,13 @@ import click
 
 from raftudp.diagnosis.environment import programs_directory
 from raftudp.diagnosis.places import Prompt
-from raftudp_shell.parsing.command_lines import END_OF_INPUT, InputLine
+from raftudp_shell.parsing.command_lines import (
+    END_OF_INPUT,
+    TERMINAL_LINE_BYTES,
+    CutLine,
+    InputLine,
+    script_line,
+)
 from raftudp_shell.printing.answers import is_answer
 from raftudp_shell.printing.questions import LINES_DROPPED, Question
 from raftudp_shell.reading.prompt.editor import LineCancelled, LineEditor
@@ -89,6 +95,9 @@ class TerminalSession:
             self._runner.was_interrupted = False
             self._keyboard.discard()
 
+        if cut := self._take_cut_line():
+            return script_line(cut, place="")
+
         while True:
             try:
                 text = self._editor.read(prompt)
@@ -106,6 +115,22 @@ class TerminalSession:
                 self._is_leaving = False
                 self._history.add(text)
                 return InputLine(text)
+
+    def _take_cut_line(self) -> CutLine | None:
+        """Remove the next line if the terminal has cut it before the editor took over. The lines
+        that wait behind it are dropped, because they may belong to its value.
+        """
+        was_full = self._terminal.was_full
+        self._terminal.was_full = False
+        if not was_full:
+            return None
+
+        waiting = self._keyboard.take_waiting()
+        line, _, rest = "".join(key.data for key in waiting).partition("\n")
+        if len(line.encode(errors="replace")) < TERMINAL_LINE_BYTES:
+            self._keyboard.restore(waiting)
+            return None
+        return CutLine(line, has_dropped_lines=bool(rest.strip()))
 
     def interrupt(self) -> bool:
         """Handle Ctrl-C outside the editor and commands: discard queued input, and start a new

@@ -6,6 +6,7 @@ its line ends, and cut its lines at 4,095 bytes.
 
 from __future__ import annotations
 
+import fcntl
 import os
 import select
 import signal
@@ -17,6 +18,7 @@ from contextlib import contextmanager, suppress
 from types import FrameType
 from typing import Final
 
+from raftudp_shell.parsing.command_lines import TERMINAL_LINE_BYTES
 from raftudp_shell.printing.terminal_settings import foreground_settings
 from raftudp_shell.running.signals import Ended
 
@@ -36,6 +38,10 @@ class PromptTerminal:
         self.has_echo = bool(self._original[tty.LFLAG] & termios.ECHO)
         """Whether the terminal's echo was on when the session began. If not, as under Emacs and
         some scripts, the shell does not show typed text either.
+        """
+        self.was_full = False
+        """Whether the terminal's buffer was full when it left line mode. Only then can the next
+        line have been cut, as after a paste while the program started.
         """
         self._is_taken = False
 
@@ -102,6 +108,11 @@ class PromptTerminal:
         self._is_taken = True
         self.set_mode(has_signals=True)
         self._control(_BRACKETED_PASTE_ON)
+
+        with suppress(OSError):  # the next read notices that the terminal is closed
+            waiting = fcntl.ioctl(self.descriptor, termios.FIONREAD, bytes(4))
+            is_full = int.from_bytes(waiting, sys.byteorder) >= TERMINAL_LINE_BYTES
+            self.was_full = is_full and bool(self._original[tty.LFLAG] & termios.ICANON)
 
     def _release(self) -> None:
         self._is_taken = False

@@ -16,10 +16,12 @@ def call(
     *,
     file: str | None = None,
     exact: bool = False,
+    allow_empty: bool = False,
     raw: bool = False,
 ) -> CommandResult:
     """Run `call COMMAND|--file FILE [--raw]`, which sends a command to the user's state machine."""
-    reply = context.client.call(given_value(context, command, file, exact=exact))
+    data = given_value(context, command, file, exact=exact, allow_empty=allow_empty)
+    reply = context.client.call(data)
     return _result("call", reply, f"done: {shown_value(reply)}" if reply else "done", raw=raw)
 
 
@@ -29,11 +31,13 @@ def ask(
     *,
     file: str | None = None,
     exact: bool = False,
+    allow_empty: bool = False,
     raw: bool = False,
     stale: bool = False,
 ) -> CommandResult:
     """Run `ask QUERY|--file FILE [--raw] [--stale]`, which queries the user's state machine."""
-    reply = context.client.ask(given_value(context, query, file, exact=exact), stale=stale)
+    data = given_value(context, query, file, exact=exact, allow_empty=allow_empty)
+    reply = context.client.ask(data, stale=stale)
     return _result("ask", reply, shown_value(reply), raw=raw)
 
 

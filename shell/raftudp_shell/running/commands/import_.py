@@ -22,6 +22,7 @@ from raftudp.limits import (
 )
 from raftudp.operations.administration.backup_file import FIRST_BYTES
 from raftudp_shell.parsing.arguments import CommandCall, WrongUsage
+from raftudp_shell.parsing.command_lines import ENCODING_ADVICE
 from raftudp_shell.parsing.texts import bytes_of, counted
 from raftudp_shell.parsing.words import quoted
 from raftudp_shell.printing.command_results import DONE, NOT_DONE, CommandResult, FailedCommand
@@ -29,7 +30,7 @@ from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.import_plan import ImportPlan
 from raftudp_shell.running.key_files.formats import KeyFile, check_format, read_keys
 from raftudp_shell.running.many_changes import make_changes, summary_of_counts
-from raftudp_shell.running.value_files import ENCODING_ADVICE, STANDARD_INPUT, read_chunks
+from raftudp_shell.running.value_files import STANDARD_INPUT, read_chunks
 
 if TYPE_CHECKING:
     from raftudp_shell.running.staged_keys import StagedKeys

@@ -118,6 +118,7 @@ def write(
     *,
     file: str | None = None,
     exact: bool = False,
+    allow_empty: bool = False,
     new: bool = False,
     must_exist: bool = False,
     ttl: str | None = None,
@@ -129,7 +130,7 @@ def write(
     if new and must_exist:
         raise WrongUsage("give only one of --new and --must-exist")
 
-    data = given_value(context, value, file, exact=exact)
+    data = given_value(context, value, file, exact=exact, allow_empty=allow_empty)
     hint = None
     if not expiry and not new:  # this write removes a time to live that the key may have
         hint = expiry_hint(context, bytes_of(key))
@@ -212,7 +213,9 @@ def _expiry(ttl: str | None, lease: str | None, *, keep_lease: bool) -> dict[str
     return {}
 
 
-def given_value(context: CommandContext, typed: str, file: str | None, *, exact: bool) -> bytes:
+def given_value(
+    context: CommandContext, typed: str, file: str | None, *, exact: bool, allow_empty: bool
+) -> bytes:
     """Return the contents of `file` if `--file` was given, or else the typed value as bytes."""
     if file is not None:
         return read_value(
@@ -222,6 +225,7 @@ def given_value(context: CommandContext, typed: str, file: str | None, *, exact:
             context.release_terminal,
             context.awaiting_input,
             is_exact=exact,
+            allows_empty=allow_empty,
         )
     if exact:
         raise WrongUsage("--exact needs --file: a typed value is always stored exactly")
@@ -303,7 +307,7 @@ def _not_written(
 def _not_done(operation: str, key: str, value: bytes, reason: str) -> CommandResult:
     text = f"not done: {key} {reason}"
     fields = submit_fields(operation, bytes_of(key), value, None, NOT_DONE)
-    return CommandResult(Unwrapped(text), [fields], ExitStatus.FAILED)
+    return CommandResult(Unwrapped(text), [fields], ExitStatus.FAILED, is_unmet_condition=True)
 
 
 def delete(

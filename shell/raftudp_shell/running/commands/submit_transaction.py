@@ -48,7 +48,8 @@ def run(context: CommandContext, *texts: str) -> CommandResult:
     transacted = context.client.transact(parts.expect, parts.put, parts.delete)
     if not transacted.done:
         text = "not done: a condition is not met, and nothing was changed"
-        return CommandResult(text, [_fields(None, NOT_DONE)], ExitStatus.FAILED)
+        fields = _fields(None, NOT_DONE)
+        return CommandResult(text, [fields], ExitStatus.FAILED, is_unmet_condition=True)
     text = f"done: {counted(parts.changes)} changed  (revision {transacted.revision})"
     return CommandResult(text, [_fields(transacted.revision, DONE)], hint=hint)
 
