@@ -6,7 +6,8 @@ not know. See raftudp/core/consensus/README.md#feature-levels.
 To add a level, add its constant, raise `LEVEL_SUPPORTED`, and name the level in the `Declaration`
 of each new command. An existing cluster moves to the new level when a client requests that level.
 `client.session.feature_gate` makes the request before the first command that needs the level.
-A new cluster starts at the highest level that all its members support.
+A level that only changes what a command means has no such request: `raftudp level raise` must say
+what changes. A new cluster starts at the highest level that all its members support.
 """
 
 from __future__ import annotations
@@ -38,5 +39,9 @@ LASTING_TIMES: Final = 10
 """The feature level from which a change of leader does not restart long times to live, and a
 counter can expire without a lease. No command of a client needs this level.
 """
-LEVEL_SUPPORTED: Final = LASTING_TIMES
+FIXED_EXPIRY: Final = 11
+"""The feature level from which an `Increment` never moves an expiry. No command needs this level,
+so an existing cluster gets it only through `raftudp level raise`.
+"""
+LEVEL_SUPPORTED: Final = FIXED_EXPIRY
 """The highest feature level that this version of raftudp can read."""

@@ -446,6 +446,10 @@ ADVANCES_KEPT = 64
 remembers. Watches and repeated writes need them to translate between log indexes and revisions.
 """
 LEASE_ID_BYTES = 8
+LEASE_MARGIN_US = 250_000
+"""The extra time that the leader waits before it lets a lease, or the time window of a counter,
+expire. etcd looks for expired leases twice a second, so it waits this much longer on average.
+"""
 LEASE_TTL_MS_MAXIMUM = 9_000_000_000_000
 """The longest time to live of a lease, as in etcd."""
 MACHINE_NAME_BYTES_MAXIMUM = 64

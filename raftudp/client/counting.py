@@ -28,8 +28,9 @@ from raftudp.core.store.keys.counters import from_receipt
 from raftudp.core.store.keys.intervals import range_after
 from raftudp.core.store.keys.items import Item
 from raftudp.errors import ClientError, InvalidRequest, InvalidValue, LeaseNotFound, NotDone
+from raftudp.feature_level import FIXED_EXPIRY
 from raftudp.formats.wire.client_messages import LifetimeAnswer
-from raftudp.limits import COUNTER_MAXIMUM, RESERVED_PREFIX, TTL_MS_MINIMUM
+from raftudp.limits import COUNTER_MAXIMUM, LEASE_MARGIN_US, RESERVED_PREFIX, TTL_MS_MINIMUM
 
 _USED_METHODS: Final = frozenset({"get", "compare_and_set"})
 _INTEGER: Final = re.compile(rb"\s*-?\d{1,4000}\s*")
@@ -99,7 +100,8 @@ async def _attempt(
 
     number = int(before or 0) + by
     write = partial(client.compare_and_set, key, before, b"%d" % number)
-    if not (ttl_ms and (lease_ms := await _new_lease_ms(client, item, ttl_ms, left))):
+    lease_ms = await _new_lease_ms(client, item, ttl_ms, left)
+    if not lease_ms:
         return number if await awaited(write(keep_lease=True, timeout=left.seconds())) else CONFLICT
 
     lease = new_lease_id()
@@ -119,20 +121,25 @@ async def _attempt(
 async def _new_lease_ms(
     client: ClientBase, item: Item | None, ttl_ms: int, left: ContendedCall
 ) -> int:
-    """Return the time to live, in milliseconds, of the lease that `increment` with `ttl` must
-    attach to the key. Returns 0 if the key has a lease, or an expiry set by an increment.
+    """Return the time to live, in milliseconds, of the lease that the key needs to expire as it
+    would after the `Increment` command. Returns 0 if a write with `keep_lease` achieves that.
 
-    Each write would restart a time to live that `put` has set. For such a key, the lease gets the
-    remaining time instead of `ttl_ms`.
+    Such a write restarts a time to live that `put` has set. So that key gets a lease for its
+    remaining time.
     """
     if item is None:
         return ttl_ms
     if item.lease:
         return 0
+
     found = await calls.run(client, calls.lifetime(item.key), LifetimeAnswer, left.seconds())
+    if found.left_us is None:
+        return ttl_ms
     if found.is_window:
         return 0
-    return ttl_ms if found.left_us is None else max(found.left_us // 1_000, TTL_MS_MINIMUM)
+    if not ttl_ms and found.level < FIXED_EXPIRY:
+        return 0  # the command restarts the time too
+    return max((found.left_us - LEASE_MARGIN_US) // 1_000, TTL_MS_MINIMUM)
 
 
 async def _revoke(client: ClientBase, lease: int, left: ContendedCall) -> None:

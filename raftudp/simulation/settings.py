@@ -96,7 +96,8 @@ FAULTS: Final = (
 - stopping: a process is told to stop, stops gracefully, and restarts empty.
 - transfers: leadership is transferred.
 - twins: a second, empty pod answers under the name of a running one.
-- updates: some servers run the previous release. They are upgraded and rolled back at any time.
+- updates: some servers run the previous release. They are upgraded and rolled back at any time, and
+  an administrator tries to raise the feature level to the newest one.
 """
 
 HARMLESS: Final = ("crowds", "long-round-trips", "slow-syncs")

@@ -23,7 +23,7 @@ from raftudp.core.consensus.vocabulary import Cluster, EntryKind
 from raftudp.core.store.keys.leases import lease_id
 from raftudp.core.store.keys.records import key_value_of
 from raftudp.errors import MachineError
-from raftudp.feature_level import SERVING_LEVEL
+from raftudp.feature_level import FLOOR, SERVING_LEVEL
 from raftudp.formats.encoding.records import decode_command
 from raftudp.formats.wire.envelope import KeyRing
 from raftudp.limits import VOTERS_MAXIMUM
@@ -608,7 +608,7 @@ class World:
                 if process.runs_previous_release and process.shutdown is None:
                     process.stop(leaves=False)
                 elif process.has_stop_timed_out and process.state.log.level < SERVING_LEVEL:
-                    self.administrators.raise_level()  # it can't be updated without a loss
+                    self.administrators.raise_level(FLOOR)  # it can't be updated without a loss
             self.schedule.run_until(self.schedule.now_us + SLICE_US)
 
         if self.checks.recoveries > recoveries and not is_lost:

@@ -11,8 +11,9 @@ import pytest
 from raftudp.core.store.commands import Put
 from raftudp.core.store.keys.commands import PutKey, RevokeLease, Txn
 from raftudp.errors import NotDone, OutcomeUnknown, StoreFull
+from raftudp.feature_level import FIXED_EXPIRY, LASTING_TIMES
 from tests.in_memory_async_client import InMemoryAsyncClient, failing, no_fault
-from tests.in_memory_cluster import one_replica
+from tests.in_memory_cluster import InMemoryCluster, one_replica
 
 
 @pytest.fixture
@@ -46,6 +47,33 @@ def test_a_conflict_loses_no_count_and_leaves_no_unused_lease(
     assert run(client.increment("n", ttl=ttl)) == 11
     assert client.replicas.value(b"n") == b"11"
     assert run(client.leases()) == ([run(client.get("n")).lease] if ttl else [])
+
+
+@pytest.mark.parametrize("way", ["command", "subclass", "long number"])
+@pytest.mark.parametrize("ttl", [None, 600])
+def test_the_loop_and_the_command_leave_the_same_time(run: Any, way: str, ttl: Any) -> None:
+    """One client sees the level rise. Only below it does a call without `ttl` restart the time."""
+    replicas = InMemoryCluster(1).run_version(LASTING_TIMES).create_cluster()
+    client = InMemoryAsyncClient(replicas, 60)
+    if way == "subclass":
+        client.get = client.get
+
+    def moved_s() -> float:
+        run(client.put("n", "9" * 30 if way == "long number" else "0", ttl=50))
+        for _ in range(3):
+            replicas.run(10_000_000)
+            run(client.increment("n", ttl=ttl))
+        return run(client.lifetime("n")) - 30
+
+    assert moved_s() == pytest.approx(0 if ttl else 30, abs=0.1)
+
+    replicas.run_version(FIXED_EXPIRY).raise_level(FIXED_EXPIRY)
+    assert moved_s() == pytest.approx(0, abs=0.1)
+
+    run(client.put("n", "9" * 30))
+    run(client.increment("n"))
+    assert run(client.lifetime("n")) is None
+    run(client.close())
 
 
 def test_a_lease_that_ends_before_the_write_is_replaced(client: Any, run: Any) -> None:

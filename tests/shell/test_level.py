@@ -1,12 +1,26 @@
 """What `level raise` says before it asks."""
 
+import pytest
+
 from raftudp.client.results import FeatureLevel
 from tests.shell.fakes import Captured, FakeCluster, run
 
+LEASES = "lease=counter.lease"
+SLIDING = "keep_lease=True"
 
-def test_the_question_names_the_break_of_counters(capsys: Captured) -> None:
+
+@pytest.mark.parametrize(
+    ("level", "newest", "named"),
+    [(9, 10, [LEASES]), (9, 11, [LEASES, SLIDING]), (10, 11, [SLIDING])],
+)
+def test_the_question_names_only_the_changes_that_are_ahead(
+    capsys: Captured, level: int, newest: int, named: list[str]
+) -> None:
     cluster = FakeCluster()
     asked = []
-    cluster.feature_level = lambda: FeatureLevel(9, 10, (), ())
+    cluster.feature_level = lambda: FeatureLevel(level, newest, (), ())
+
     run(cluster, "level raise", ask=lambda question: asked.append(question) or "no")
-    assert asked and "lease=counter.lease" in "".join((*asked, *capsys.readouterr()))
+
+    text = "".join((*asked, *capsys.readouterr()))
+    assert asked and [change for change in (LEASES, SLIDING) if change in text] == named

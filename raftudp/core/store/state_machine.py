@@ -75,7 +75,7 @@ from raftudp.core.store.user_machine.own_machine import OwnMachine
 from raftudp.core.store.user_machine.runner import MachineOutOfMemory, MachineRunner
 from raftudp.core.store.work import CHANGE_WORK, STEP_WORK, Stepwise, finish, work_of
 from raftudp.errors import DecodeError
-from raftudp.feature_level import LASTING_TIMES, SERVING_LEVEL
+from raftudp.feature_level import FIXED_EXPIRY, LASTING_TIMES, SERVING_LEVEL
 from raftudp.limits import (
     COMMAND_BYTES_MAXIMUM,
     KEY_MEMORY_BYTES,
@@ -298,8 +298,12 @@ class ReplicatedState:
         self._advance(index)
         self._parts = CommandParts()
         raise_level(self.store, index, self.level, level)
-        self.level = max(self.level, level)
-        self.store.has_windows = self.level >= LASTING_TIMES
+        self._set_level(max(self.level, level))
+
+    def _set_level(self, level: int) -> None:
+        self.level = level
+        self.store.has_windows = level >= LASTING_TIMES
+        self.store.increments_keep_expiry = level >= FIXED_EXPIRY
 
     @property
     def revision(self) -> int:
@@ -528,10 +532,9 @@ class ReplicatedState:
         assert self.last_applied == 0
         has_versions = self.store.counts_versions = format_at(level).has_versions
         self.store.finish_loading(self.store.changed_at if has_versions else index)
-        self.store.has_windows = level >= LASTING_TIMES
         self.own_machine.finish_loading()
         self.last_applied = index
-        self.level = level
+        self._set_level(level)
 
     def swap(self, other: ReplicatedState) -> None:
         """Swap the complete state with `other`, in constant time. Neither may be frozen."""

@@ -270,6 +270,10 @@ class LifetimeAnswer(NamedTuple):
     """Whether the key's time to live was set by `Increment`, as for the window of a rate limit. A
     write with `keep_lease` does not restart such a time.
     """
+    level: int = 0
+    """The feature level of the store, which says whether an increment restarts the key's own time
+    to live. 0 if the key has no such time, or if the replica is of release 0.11.
+    """
 
 
 class AskAnswer(NamedTuple):

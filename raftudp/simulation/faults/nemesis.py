@@ -10,6 +10,7 @@ from collections.abc import Callable, Collection, Sequence
 from random import Random
 from typing import Final
 
+from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.simulation.environment.disk import IO_ERROR, NO_SPACE
 from raftudp.simulation.environment.event_queue import EventQueue
 from raftudp.simulation.faults.entry_interrupter import EntryInterrupter
@@ -240,8 +241,14 @@ class Nemesis:
 
     def _update(self, processes: list[Process]) -> None:
         """Restart a random replica. It gets the previous release in 30% of the cases, and otherwise
-        the current one.
+        the current one. In some cases an administrator tries to raise the feature level instead,
+        which succeeds only if all members are upgraded.
         """
+        is_upgraded = not any(process.runs_previous_release for process in processes)
+        if self._random.random() < (0.5 if is_upgraded else 0.1):
+            self._administrators.raise_level(LEVEL_SUPPORTED)
+            return
+
         victim = self._random.choice(processes)
         if self._random.random() < 0.3:
             self._pods.outdated.add(victim.name)

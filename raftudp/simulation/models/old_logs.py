@@ -28,6 +28,10 @@ LEVEL_OF_WINDOWS: Final = 10
 """The lowest feature level at which a counter that expires needs no lease. Below it, such a counter
 gets a lease.
 """
+LEVEL_OF_FIXED_EXPIRY: Final = 11
+"""The lowest feature level at which no increment restarts a time to live. Below it, an increment
+without a time of its own restarts the time that a put has set.
+"""
 _LEVELS: Final[dict[type, int]] = {
     Transaction: 1,
     **dict.fromkeys((PutWithTtl, RenewTtl, ExpireKey), 2),

@@ -61,6 +61,7 @@ from raftudp.simulation.clients.clients import Done
 from raftudp.simulation.clients.watchers import Watched
 from raftudp.simulation.models.keyspace_model import KeyspaceModel
 from raftudp.simulation.models.old_logs import (
+    LEVEL_OF_FIXED_EXPIRY,
     LEVEL_OF_REVISIONS,
     LEVEL_OF_VERSIONS,
     LEVEL_OF_WINDOWS,
@@ -241,7 +242,8 @@ class Model:
             return
 
         if renewed_at is not None:
-            self._renewals[key] = renewed_at if is_timed or key in self._windows else index
+            stays = self._level >= LEVEL_OF_FIXED_EXPIRY or is_timed or key in self._windows
+            self._renewals[key] = renewed_at if stays else index
         elif is_timed and not self.keyspace.keys[key].lease:
             self._renewals[key] = index
             self._windows.add(key)

@@ -12,6 +12,7 @@ from raftudp.core.store.keys.key_value_store import KeyValueStore
 from raftudp.core.store.keys.leases import Leases
 from raftudp.core.store.keys.slices import RecordsSlice
 from raftudp.core.store.keys.times_to_live import TimeToLive
+from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.core.store.work import Stepwise
 from raftudp.server.replica.expiry.ttl_expiry import LeaseExpiry
 from raftudp.server.replica.requests.keyspace_requests import KeyspaceRequests
@@ -20,6 +21,7 @@ from raftudp.simulation.planted_bugs.planting import SHORT, bug, replaces
 QUIET: Final = SHORT._replace(faults=(), uses_keyspace=True)
 _load = KeyValueStore.load
 _position_of = ChangeHistory.position_of
+_set_level = ReplicatedState._set_level
 
 
 @bug(
@@ -79,3 +81,23 @@ def _check_first_key(self: Leases, lease: int, prefixes: Prefixes) -> Stepwise[b
 def _wait_too_short(self: LeaseExpiry, lease: TimeToLive) -> int:
     """The leader lets a lease expire after a tenth of its time to live."""
     return lease.ttl_ms * 100
+
+
+@bug("increment-moves-expiry", ["keyspace", "store", "watch"], settings=QUIET._replace(seconds=10))
+@replaces(ReplicatedState, "_set_level")
+def _always_restart(self: ReplicatedState, level: int) -> None:
+    """An increment restarts the time to live from a put, also at feature level 11."""
+    _set_level(self, level)
+    self.store.increments_keep_expiry = False
+
+
+@bug(
+    "old-increment-keeps-expiry",
+    ["keyspace", "store", "watch"],
+    settings=QUIET._replace(seconds=10, faults=("updates",)),
+)
+@replaces(ReplicatedState, "_set_level")
+def _never_restart(self: ReplicatedState, level: int) -> None:
+    """The rule of feature level 11 also applies to the entries before that level."""
+    _set_level(self, level)
+    self.store.increments_keep_expiry = True

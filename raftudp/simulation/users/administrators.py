@@ -112,12 +112,12 @@ class Administrators:
         if len(self.running) < OPERATORS_MAXIMUM:
             self.start_operator(work)
 
-    def raise_level(self) -> None:
-        """Start a command that raises the log's feature level to this release's minimum, if all
-        members support that level. Does nothing while another command is running.
+    def raise_level(self, level: int) -> None:
+        """Start a command that raises the log's feature level to `level`, if all members support
+        that level. Does nothing while another command is running.
         """
         if not self.running:
-            self.start_operator(lambda operator: operator.raise_to_floor(timeout=TIMEOUT_S))
+            self.start_operator(lambda operator: operator.raise_level(level, timeout=TIMEOUT_S))
 
     def dismissed(self) -> tuple[str, ...]:
         """Names that were removed from the cluster."""

@@ -15,6 +15,7 @@ from raftudp.client import keys as api
 from raftudp.client.keys.keyspace import renewed_in_log
 from raftudp.client.results import Changes, Executed, Value
 from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.commands import PutWithTtl
 from raftudp.core.store.keys.commands import (
     AdvanceRevision,
     DeletePrefix,
@@ -26,7 +27,7 @@ from raftudp.core.store.keys.commands import (
 )
 from raftudp.core.store.keys.counters import from_receipt
 from raftudp.errors import ClientError
-from raftudp.server.replica.expiry.ttl_expiry import LEASE_MARGIN_US
+from raftudp.limits import LEASE_MARGIN_US, TTL_MS_MINIMUM
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.instance_state import Moment
 from raftudp.simulation.checks.rising_revisions import Told
@@ -219,6 +220,11 @@ class KeyspaceUser(CoroutineCaller):
     async def _increment(self) -> None:
         random = self._random
         key = random.choice((*KEYS[:2], *COUNTERS))
+        if key in COUNTERS and random.random() < 0.5:
+            # The feature level decides whether an increment restarts this time.
+            timed = PutWithTtl(key, b"0", TTL_MS_MINIMUM, 0, None)
+            await self._result_of(timed, self._timeout_s)
+
         by = random.choice((1, 1, -7, 9 * 10**17))
         lease = random.choice((0, random.getrandbits(32) + 1))
         command = Increment(key, by, lease, 1_000 * LEASE_S if lease else 0)

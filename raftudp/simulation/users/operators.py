@@ -18,7 +18,6 @@ from raftudp.client.requests import Administer, Question
 from raftudp.client.results import Administered, Reported, Value
 from raftudp.core.consensus.vocabulary import Cluster, Membership
 from raftudp.errors import ClientError
-from raftudp.feature_level import FLOOR
 from raftudp.formats.wire.admin_messages import (
     CreateCluster,
     DiagnosisAnswer,
@@ -252,11 +251,9 @@ class Operator(SimulatedCaller):
         self._await(asked.values())
         return {server: self._answers.pop(each) for server, each in asked.items()}
 
-    def raise_to_floor(self, *, timeout: float) -> Administered:
-        """Raise the log's feature level to `FLOOR`, the highest level that the previous release
-        supports.
-        """
-        return self._administer(Administer(None, RaiseLevel(FLOOR)), timeout)
+    def raise_level(self, level: int, *, timeout: float) -> Administered:
+        """Raise the log's feature level to `level`."""
+        return self._administer(Administer(None, RaiseLevel(level)), timeout)
 
     def create_cluster(
         self, server: str, cluster: Cluster, membership: Membership, *, timeout: float

@@ -6,18 +6,19 @@ import sys
 
 import pytest
 
-from raftudp.core.store.commands import Outcome, Put, PutWithTtl
+from raftudp.core.store.commands import Command, ExpireKey, Outcome, Put, PutWithTtl
 from raftudp.core.store.keys.commands import Failure, GrantLease, Increment, PutKey, Txn
 from raftudp.core.store.keys.counters import from_receipt
 from raftudp.core.store.keys.times_to_live import TimeToLive
-from raftudp.feature_level import COUNTERS, LASTING_TIMES
+from raftudp.feature_level import COUNTERS, FIXED_EXPIRY, LASTING_TIMES
 from raftudp.limits import COUNTER_MAXIMUM, KEY_MEMORY_BYTES, LOCK_PREFIX, VALUE_BYTES_MAXIMUM
 from tests.core.store.applying import apply, read_all, write
 from tests.core.store.keyspace_programs import through_stream
-from tests.core.store.restoring import run, state_with
+from tests.core.store.restoring import BEGIN, SWITCH, backup_of, run, state_with
 
 ADD = Increment(b"n", 1)
 TIMED = Increment(b"n", 1, 7, 5_000)
+EXPIRING = PutWithTtl(b"n", b"1", 9_000, None, None)
 
 
 def test_it_needs_its_level() -> None:
@@ -77,9 +78,43 @@ def test_no_write_restarts_a_window() -> None:
 
 @pytest.mark.parametrize("level", [COUNTERS, LASTING_TIMES])
 @pytest.mark.parametrize("add", [ADD, TIMED._replace(lease=0), TIMED._replace(ttl_ms=0)])
-def test_a_plain_increment_restarts_the_time_of_a_put(add: Increment, level: int) -> None:
-    state = state_with(PutWithTtl(b"n", b"1", 9_000, None, None), add, level=level)
+def test_in_old_logs_an_increment_restarts_the_time_of_a_put(add: Increment, level: int) -> None:
+    state = state_with(EXPIRING, add, level=level)
     assert state.get(b"n").value == b"2"
+    assert state.ttls.get(b"n") == TimeToLive(state.last_applied, 9_000)
+
+
+@pytest.mark.parametrize("add", [ADD, TIMED, TIMED._replace(lease=0), TIMED._replace(ttl_ms=0)])
+def test_an_increment_keeps_the_expiry_of_a_put(add: Increment) -> None:
+    """The time began before the level rose. An expiry that is already on its way still applies."""
+    state = state_with(EXPIRING, level=LASTING_TIMES)
+    before = state.ttls.get(b"n")
+    state.apply_level(state.last_applied + 1, FIXED_EXPIRY)
+
+    run(state, add)
+    assert state.get(b"n").value == b"2" and state.ttls.get(b"n") == before
+
+    apply(state, Command(bytes(16), 0, 0, 0, ExpireKey(b"n", before.renewed_at)))
+    assert state.get(b"n") is None
+
+
+@pytest.mark.parametrize("level", [LASTING_TIMES, FIXED_EXPIRY])
+def test_the_rule_of_a_level_outlasts_a_snapshot_and_a_restore(level: int) -> None:
+    saved = state_with(EXPIRING, level=level)
+    loaded = through_stream(read_all(saved.freeze()), saved.last_applied, level)
+    backup = backup_of(state_with(EXPIRING, level=FIXED_EXPIRY))
+    restored = state_with(BEGIN, backup, SWITCH, level=level)
+
+    for state in (loaded, restored):
+        before = state.ttls.get(b"n")
+        run(state, ADD)
+        assert state.get(b"n").value == b"2"
+        assert (state.ttls.get(b"n") == before) == (level == FIXED_EXPIRY)
+
+
+def test_a_write_that_keeps_the_time_of_a_counter_from_a_put_restarts_it() -> None:
+    keeping = Txn((), (PutKey(b"n", b"5", keeps_lease=True),))
+    state = state_with(EXPIRING, ADD, keeping, level=FIXED_EXPIRY)
     assert state.ttls.get(b"n") == TimeToLive(state.last_applied, 9_000)
 
 

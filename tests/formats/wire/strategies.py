@@ -479,7 +479,7 @@ answers = st.one_of(
     calls,
     st.builds(w.CalledBatch, st.lists(calls, min_size=1, max_size=3).map(tuple)),
     st.builds(w.AskAnswer, integers, integers, statuses, values),
-    st.builds(w.LifetimeAnswer, integers, st.none() | integers, keys, st.booleans()),
+    st.builds(w.LifetimeAnswer, integers, st.none() | integers, keys, st.booleans(), integers),
     st.builds(w.RequestRefused, tuples_of(integers), reasons, hints, st.none() | hints),
     st.builds(
         w.StatusAnswer,

@@ -11,8 +11,13 @@ from raftudp.errors import DecodeError
 from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
 from raftudp.formats.wire.codec import decode_request, encode_answer, encode_request
-from raftudp.limits import BODY_BYTES_MINIMUM, INTEGER_MAXIMUM, LEASE_TTL_MS_MAXIMUM
-from raftudp.server.replica.expiry.ttl_expiry import LEASE_MARGIN_US, LeaseExpiry
+from raftudp.limits import (
+    BODY_BYTES_MINIMUM,
+    INTEGER_MAXIMUM,
+    LEASE_MARGIN_US,
+    LEASE_TTL_MS_MAXIMUM,
+)
+from raftudp.server.replica.expiry.ttl_expiry import LeaseExpiry
 from raftudp.server.replica.received import ReceivedRequest
 from raftudp.server.replica.requests import read_requests
 from raftudp.server.replica.scheduling.log_work import LogWork

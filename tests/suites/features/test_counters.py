@@ -76,11 +76,14 @@ def test_the_lease_of_a_counter_leads_to_lifetime(other: Client) -> None:
 
 def test_a_busy_counter_expires(counter: Any, other: Client, done: Any) -> None:
     other.put("timed", "1", ttl=1)
+    other.compare_and_set("plain", None, "1", ttl=1)
     done(counter.increment("new", ttl=1))
-    busy = {"timed", "new"}
+    busy = {"timed": 60, "plain": None, "new": 60}
 
     def have_expired() -> bool:
-        busy.difference_update([key for key in busy if done(counter.increment(key, ttl=60)) == 1])
+        for key, ttl in list(busy.items()):
+            if done(counter.increment(key, ttl=ttl)) == 1:
+                del busy[key]
         return not busy
 
     wait_until(have_expired)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import time
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
@@ -176,6 +177,39 @@ def test_old_times_outlast_a_leader_after_the_level_is_raised(
         for key, whole_s in {"expiring": 1.2 * HOUR_S, "hourly": HOUR_S}.items():
             assert 15 < whole_s - client.lifetime(key) < time.monotonic() - raised_s, key
         assert client.compare().equal
+
+
+def test_an_increment_restarts_a_time_until_the_level_is_raised(tmp_path: Path) -> None:
+    """The recipe for a counter that must slide works at both levels."""
+
+    def restarts_time(add: Callable[[], object]) -> bool:
+        client.put("n", "0", ttl=200)
+        wait_until(lambda: client.lifetime("n") < 239)
+        began_s = time.monotonic()
+        add()
+        return client.lifetime("n") + (time.monotonic() - began_s) > 239.99
+
+    def increment() -> None:
+        assert client.increment("n") == 1
+
+    def slide() -> None:
+        assert client.update("n", lambda n: str(int(n) + 1), keep_lease=True).value == b"1"
+
+    with (
+        cluster_of(PREVIOUS, "disk", tmp_path, 1) as cluster,
+        cluster.client(timeout=LONG_TIMEOUT_S) as client,
+    ):
+        assert restarts_time(slide)
+        roll(cluster, client, NEW)
+        assert restarts_time(increment) and restarts_time(slide)
+        assert level_of(client) == FLOOR
+
+        client.raise_feature_level()
+        client.put("n", "0", ttl=200)
+        wait_until(lambda: client.lifetime("n") < 239)
+        increment()
+        assert client.lifetime("n") < 239
+        assert restarts_time(slide)
 
 
 def test_a_release_refuses_a_directory_with_a_level_that_it_lacks(tmp_path: Path) -> None:

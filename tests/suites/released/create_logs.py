@@ -2,8 +2,11 @@
 
     python -m tests.suites.released.create_logs VERSION COMMIT HIGHEST_LEVEL
 
-This version draws the commands, and the release applies them. `files/logs.json.xz` also has the
-receipts of 0.5.0. This script wrote it as it was at commit d7a7ac58.
+This version draws the commands, and the code of COMMIT applies them. For a feature level that is
+not released yet, COMMIT is HEAD.
+
+`files/logs.json.xz` also has the receipts of 0.5.0. This script wrote it as it was at commit
+d7a7ac58.
 """
 
 from __future__ import annotations

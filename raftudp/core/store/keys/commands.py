@@ -201,7 +201,8 @@ class Increment(NamedTuple):
     """Add `by` to the decimal integer stored under `key` (see `counters`). An absent key counts as
     0.
 
-    The key keeps its lease or its own time to live, as with `PutKey.keeps_lease`.
+    The key keeps its lease or its own time to live, and ends when it would have ended. Below
+    feature level 11, an increment without `ttl_ms` restarts the time as `PutKey.keeps_lease` does.
     """
 
     key: bytes
@@ -214,8 +215,7 @@ class Increment(NamedTuple):
     """
     ttl_ms: int = 0
     """The time to live for a counter that has no expiry yet, such as the window of a rate limit
-    (`TimeToLive.is_window`). It applies only if both this field and `lease` are nonzero. Such an
-    increment does not restart an existing time to live.
+    (`TimeToLive.is_window`). It applies only if both this field and `lease` are nonzero.
     """
 
 

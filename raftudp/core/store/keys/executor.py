@@ -542,7 +542,8 @@ class KeyspaceExecutor:
         lease = 0 if record is None else lease_of(record)
         has_own_time = store.ttls.records.get(key) is not None
         if not (new_lease and ttl_ms):
-            self._restart_own_time(key, index)
+            if not store.increments_keep_expiry:
+                self._restart_own_time(key, index)
         elif store.has_windows:
             if not (lease or has_own_time):
                 store.ttls.begin(key, index, ttl_ms, is_window=True)

@@ -65,6 +65,10 @@ class KeyValueStore:
         """Whether a counter can have its own time to live (`TimeToLive.is_window`). False below
         feature level 10, where a counter that expires gets a lease.
         """
+        self.increments_keep_expiry = False
+        """Whether an `Increment` never restarts a time to live. False below feature level 11, where
+        one without `ttl_ms` acts like `PutKey.keeps_lease`.
+        """
 
         self.revisions = Revisions()
         self.changed_at = 0
@@ -331,6 +335,7 @@ class KeyValueStore:
         new = KeyValueStore(self._history_limits, self.clock)
         new.counts_versions = True
         new.has_windows = self.has_windows
+        new.increments_keep_expiry = self.increments_keep_expiry
         new.finish_loading(index)
         return new
 

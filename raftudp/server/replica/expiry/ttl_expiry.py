@@ -25,7 +25,14 @@ from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.core.store.work import CHANGE_WORK, COMMAND_WORK, PASSED_PER_KEY, STEP_WORK
 from raftudp.formats.encoding.records import encode_command
 from raftudp.formats.wire.client_messages import RenewalAnswer, RenewLeases
-from raftudp.limits import IDENTIFIER_BYTES, LEASE_ID_BYTES, LOCK_PREFIX, SMALL_WORK, SYSTEM_PREFIX
+from raftudp.limits import (
+    IDENTIFIER_BYTES,
+    LEASE_ID_BYTES,
+    LEASE_MARGIN_US,
+    LOCK_PREFIX,
+    SMALL_WORK,
+    SYSTEM_PREFIX,
+)
 from raftudp.server.replica.expiry.unapplied import UnappliedCommands
 from raftudp.server.replica.scheduling.alarms import NOW, Alarm
 from raftudp.server.replica.scheduling.log_work import LogWork
@@ -48,10 +55,6 @@ MARGIN_DIVISOR: Final = 5
 fifth longer, because its clock may be faster than the client's. Programs that set the clock may
 change its rate by up to a twelfth. If they do so on both machines, in opposite directions, one
 clock is faster by 2/11.
-"""
-LEASE_MARGIN_US: Final = 250_000
-"""The extra time that the leader waits before it lets a lease, or the time window of a counter,
-expire. etcd looks for expired leases twice a second, so it waits this much longer on average.
 """
 TAKEOVER_US: Final = 1_000_000
 """The time that a new leader adds to each lease, as etcd does, because clients could not renew

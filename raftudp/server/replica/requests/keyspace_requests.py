@@ -49,11 +49,12 @@ from raftudp.formats.wire.client_messages import (
 )
 from raftudp.limits import (
     CALL_RESULT_BYTES_MAXIMUM,
+    LEASE_MARGIN_US,
     LIST_BYTES_MAXIMUM,
     LIST_ITEMS_MAXIMUM,
     SMALL_WORK,
 )
-from raftudp.server.replica.expiry.ttl_expiry import LEASE_MARGIN_US, LeaseExpiry, leader_command
+from raftudp.server.replica.expiry.ttl_expiry import LeaseExpiry, leader_command
 from raftudp.server.replica.scheduling.log_work import LogWork
 
 PROPOSAL: Final = "revisions"

@@ -597,7 +597,9 @@ class Reads:
         if (left_us := self._ttl_expiry.left_us(one.key, now_us)) is not None:
             ttl = self._state_machine.ttls.get(one.key)
             is_window = ttl is not None and ttl.is_window
-            self._responses.add(origin, LifetimeAnswer(one.request, left_us, is_window=is_window))
+            level = self._state_machine.level
+            answer = LifetimeAnswer(one.request, left_us, is_window=is_window, level=level)
+            self._responses.add(origin, answer)
             return COMMAND_WORK
         # The names of the system's keys are hidden from applications.
         end = SYSTEM_PREFIX if one.key < SYSTEM_PREFIX else ABOVE_ALL_KEYS

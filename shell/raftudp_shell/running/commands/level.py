@@ -8,17 +8,28 @@ from raftudp.common.sentences import listed
 from raftudp.diagnosis.advice import LEFT_BEHIND
 from raftudp.diagnosis.level_figure import outdated
 from raftudp.errors import NotDone
-from raftudp.feature_level import LASTING_TIMES
+from raftudp.feature_level import FIXED_EXPIRY, LASTING_TIMES
 from raftudp_shell.parsing.arguments import CommandCall
 from raftudp_shell.printing.command_results import DONE, CommandResult, FailedCommand
 from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.servers import require_answers
 
-_COUNTERS_CHANGE = (
-    "It breaks programs that use the lease of a counter: a new counter has none, so a key that is"
-    " written with `lease=counter.lease` never expires. And `increment` with `ttl` gives a"
-    " permanent key that expiry. See raftudp/docs/reference/changelog.md"
-)
+_CHANGES = {
+    LASTING_TIMES: (
+        "It breaks programs that use the lease of a counter: a new counter has none, so a key that"
+        " is written with `lease=counter.lease` never expires. And `increment` with `ttl` gives a"
+        " permanent key that expiry. See raftudp/docs/reference/changelog.md"
+    ),
+    FIXED_EXPIRY: (
+        "An increment will not restart the time to live that `put`, `compare_and_set` or `renew`"
+        " has set, so a busy counter will expire too. If a counter must live while it is used,"
+        " first replace its `increment(key)` with this call, which works before and after:\n"
+        "  client.update(key, lambda n: str(int(n) + 1), keep_lease=True)\n"
+        "If a counter must always expire, give each `increment` a `ttl`: without one, it creates a"
+        " permanent key after the expiry. See raftudp/docs/reference/keys.md#counters"
+    ),
+}
+"""What each feature level changes for programs, which get no error from it."""
 
 
 def run(context: CommandContext) -> CommandResult:
@@ -50,9 +61,9 @@ def raise_level(context: CommandContext, *, yes: bool = False) -> CommandResult:
         f"This raises the feature level to {level}, and can't be undone. Afterwards no replica can"
         " be downgraded to a version without that level."
     )
-    if (found.level or 0) < LASTING_TIMES <= level:
-        warning += f"\n{_COUNTERS_CHANGE}"
-    context.confirm("\n".join((warning, *_obstacles(found))), "level raise", is_given=yes)
+    changes = [text for since, text in _CHANGES.items() if (found.level or 0) < since <= level]
+    question = "\n".join((warning, *changes, *_obstacles(found)))
+    context.confirm(question, "level raise", is_given=yes)
 
     context.client.raise_feature_level()
     return CommandResult(f"done: the cluster has the feature level {level}", fields)
