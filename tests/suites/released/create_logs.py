@@ -89,7 +89,12 @@ def draw(random: Random, machine: ReplicatedState) -> Any:
         c.RenewTtl(key, expected(key) or b"", 2 * ttl_ms),
         c.ExpireKey(key, renewed_at(machine.ttls.get(key))),
     )
+    counter = choice(KEYS[:2])
     newer = (
+        # Random keys rarely have both a number and a time to live.
+        k.Increment(counter, 1)
+        if machine.ttls.get(counter)
+        else c.PutWithTtl(counter, b"1", ttl_ms, None, None),
         k.PlainPut(key, value),
         k.GrantLease(lease, ttl_ms),
         k.Increment(key, choice((1, -7, 9 * 10**17)), *choice(((0, 0), (lease, ttl_ms)))),
@@ -153,7 +158,8 @@ def draw_log(seed: int, highest_level: int) -> list[entries.Entry]:
         entries.apply(machine, log[-1])
 
     add("command", encode_command(c.Command(CLIENT, 0, 0, 0, c.OpenSession())))
-    for level in sorted({0, *random.choices(range(highest_level + 1), k=3), highest_level}):
+    earlier = random.choices(range(highest_level + 1), k=2)
+    for level in sorted({0, *earlier, max(highest_level - 1, 0), highest_level}):
         if level:
             add("part", b"incomplete")
             add("level", level)
