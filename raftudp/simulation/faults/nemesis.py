@@ -26,6 +26,7 @@ NAMES: Final = tuple(f"ss-{i}" for i in range(9))
 PAUSE_US_MAXIMUM: Final = 1_500_000
 CLOG_US_MAXIMUM: Final = 1_000_000
 PARTITION_US_MAXIMUM: Final = 3_000_000
+RAISE_US_MAXIMUM: Final = 1_000_000
 JUMP_US_MAXIMUM: Final = 1_000_000
 SYNC_US_MAXIMUM: Final = 2_000_000
 ROUND_TRIP_US_MAXIMUM: Final = 1_000_000
@@ -241,12 +242,10 @@ class Nemesis:
 
     def _update(self, processes: list[Process]) -> None:
         """Restart a random replica. It gets the previous release in 30% of the cases, and otherwise
-        the current one. In some cases an administrator tries to raise the feature level instead,
-        which succeeds only if all members are upgraded.
+        the current one. Sometimes an administrator finishes the upgrade instead.
         """
-        is_upgraded = not any(process.runs_previous_release for process in processes)
-        if self._random.random() < (0.5 if is_upgraded else 0.1):
-            self._administrators.raise_level(LEVEL_SUPPORTED)
+        if self._random.random() < 0.25:
+            self._finish_upgrade()
             return
 
         victim = self._random.choice(processes)
@@ -255,6 +254,23 @@ class Nemesis:
         else:
             self._pods.outdated.discard(victim.name)
         victim.stop(leaves=False)
+
+    def _finish_upgrade(self) -> None:
+        """Upgrade all replicas, and try to raise the feature level until a log has the newest one.
+        Some attempts come too early, and the leader must refuse them.
+        """
+        processes = self._pods.running()
+        is_raised = any(one.state.log.level == LEVEL_SUPPORTED for one in processes)
+        if is_raised or not self._is_active:
+            return
+
+        self._pods.outdated.clear()
+        for process in processes:
+            if process.runs_previous_release and process.shutdown is None:
+                process.stop(leaves=False)
+
+        self._administrators.raise_level(LEVEL_SUPPORTED)
+        self._schedule.after(self._random.randrange(RAISE_US_MAXIMUM) + 1, self._finish_upgrade)
 
     def _resize_paths(self, processes: list[Process]) -> None:
         """Change the largest datagram size of the path between two servers, or of all paths from
