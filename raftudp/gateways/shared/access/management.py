@@ -165,7 +165,8 @@ def remove_one_token(client: Client, name: str, *, is_old: bool) -> None:
             )
         return encode_record(replace(record, hashes=(record.hashes[-1 if is_old else 0],)))
 
-    client.update(_checked_key(name), remove)
+    # With `keep_lease=False`, this is a plain compare-and-set, which a pending restore allows.
+    client.update(_checked_key(name), remove, keep_lease=False)
 
 
 def remove_token(client: Client, name: str) -> None:
