@@ -120,7 +120,8 @@ class LoginRecords:
         def merge(value: bytes | None) -> bytes | None:
             return value if self._learn(name, value) == self[name] else encode_logins(self[name])
 
-        item = await self._client.update(_key_of(name), merge)
+        # With `keep_lease=False`, this is a plain compare-and-set, which a pending restore allows.
+        item = await self._client.update(_key_of(name), merge, keep_lease=False)
         if item is None or decode_logins(item.value) == self[name]:
             self._unsaved.discard(name)
 
