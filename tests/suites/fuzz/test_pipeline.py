@@ -19,7 +19,13 @@ from raftudp.core.store.commands import Put
 from raftudp.formats.wire.admin_messages import ChallengeAnswer, ChallengeRequest
 from raftudp.formats.wire.client_messages import WriteAnswer
 from raftudp.formats.wire.codec import decode_answer, encode_message, encode_request
-from raftudp.formats.wire.envelope import DatagramDecryptor, DatagramEncryptor, KeyRing, Kind
+from raftudp.formats.wire.envelope import (
+    CLIENT_NAME,
+    DatagramDecryptor,
+    DatagramEncryptor,
+    KeyRing,
+    Kind,
+)
 from raftudp.limits import DATAGRAM_BYTES_MAXIMUM
 from raftudp.server.runtime.transport.datagram_transport import DatagramTransport
 from raftudp.system.network.addresses import AddressBook
@@ -117,7 +123,7 @@ class ReplicaAccess:
         return bytes(datagram[: self._random.choice([None, len(datagram) // 2])])
 
     def _seal_request(self, body: bytes) -> bytes:
-        me = ServerId("", ATTACKER)
+        me = ServerId(CLIENT_NAME, ATTACKER)
         name = self._random.choice(["", self.node.identity.name])
         receiver = ServerId(name, ANY_INSTANCE)
         return self._encryptor.encrypt(Kind.REQUEST, me, receiver, None, body)

@@ -21,7 +21,13 @@ from raftudp.core.consensus.replication_messages import AppendEntries
 from raftudp.core.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
 from raftudp.formats.wire.client_messages import Hello, StatusAnswer
 from raftudp.formats.wire.codec import encode_message, encode_request
-from raftudp.formats.wire.envelope import DatagramDecryptor, DatagramEncryptor, KeyRing, Kind
+from raftudp.formats.wire.envelope import (
+    CLIENT_NAME,
+    DatagramDecryptor,
+    DatagramEncryptor,
+    KeyRing,
+    Kind,
+)
 from raftudp.limits import DATAGRAM_BYTES_MAXIMUM
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, until_timeout
 from tests.suites.integration.writers import Writers, check_nothing_lost
@@ -122,7 +128,7 @@ class Attacker:
         return question
 
     def _request(self, body: bytes) -> bytes:
-        me = ServerId("", self._process)
+        me = ServerId(CLIENT_NAME, self._process)
         anybody = ServerId("", ANY_INSTANCE)
         return self._encryptor.encrypt(Kind.REQUEST, me, anybody, None, body)
 

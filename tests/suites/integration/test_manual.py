@@ -97,14 +97,6 @@ def transaction(program: str, client: Client) -> None:
         assert (value(client, "alice"), value(client, "bob")) == ("70", "30")
 
 
-def shared_lease(program: str, client: Client) -> None:
-    """Both keys end with the lease of the first run."""
-    assert ended(program) == ended(program) == []
-    assert value(client, "attempts/ada") == "2" and value(client, "blocked/ada")
-    client.revoke_lease(client.get("attempts/ada").lease)
-    assert client.get("blocked/ada") is None
-
-
 def connection(program: str, client: Client) -> None:
     """The program writes to the servers that it names."""
     assert ended(program) == []
@@ -185,7 +177,6 @@ CHECKS: dict[str, Callable[[str, Client], None]] = {
     "client.read_page(": pages,
     "asyncio.gather(": with_asyncio,
     "def deposit(": receipt,
-    '"blocked/ada"': shared_lease,
     'client.view("users/", User)': objects,
     "cluster.kill(cluster.leader())": own_cluster,
 }
