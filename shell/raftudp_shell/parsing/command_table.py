@@ -259,6 +259,7 @@ _MORE = (
             _FORMAT,
             _detail("--encoding", "of the file, if it is not Unicode: cp1252", "NAME"),
             _detail("--system", "also import records of tokens, and locks"),
+            _detail("--permanent", "let --yes remove the expiry of keys"),
         ),
         changes_state=True,
     ),
@@ -292,6 +293,10 @@ _MORE = (
         ("revert",),
         (_KEY, Argument("REVISION", ArgumentKind.NUMBER, "as 'history KEY' shows it")),
         "give a key an earlier value again",
+        options=(
+            _detail("--keep-lease", "a key that expires keeps its expiry"),
+            _detail("--permanent", "a key that expires loses its expiry"),
+        ),
         changes_state=True,
     ),
     ShellCommand(

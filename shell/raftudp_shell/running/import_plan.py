@@ -78,19 +78,20 @@ class ImportPlan:
         """The bytes that the import adds and frees, as the leader counts them for its data limit.
         """
 
-    def compare(self, *, has_system: bool, dry_run: bool, yes: bool) -> None:
+    def compare(self, *, has_system: bool, dry_run: bool, is_confirmed: bool) -> None:
         """Compare the file's keys with the cluster, and count the changes. Unless this is a dry
-        run, also record the writes in `StagedKeys`.
+        run, also record the writes in `StagedKeys`. `is_confirmed`: the user has already agreed to
+        remove expiries.
         """
         for batch in self._batches(has_system=has_system):
             # A key that changes is written anyway. Its time to live matters only to a user who has
-            # yet to confirm the import.
+            # yet to agree to its removal.
             asked = [
                 key
                 for key, value, _, item in batch
                 if item is not None
                 and not item.lease
-                and (dry_run or not yes or item.value == value)
+                and (dry_run or not is_confirmed or item.value == value)
                 and not is_protected(key, b"")
             ]
             changes = self._changes_in(batch, many_keys.keys_with_ttl(self._client, asked))

@@ -169,7 +169,7 @@ def test_an_import_finds_each_time_to_live_with_few_questions(
     (tmp_path / "f").write_text("".join(f"{key}=1\n" for key in keys))
     asked = Mock(wraps=calls.lifetime)
     monkeypatch.setattr(calls, "lifetime", asked)
-    shell(f"import '{tmp_path}/f' --yes")
+    shell(f"import '{tmp_path}/f' --yes --permanent")
     assert "removed from 3 keys, such as 'k0300'" in shell.errors and asked.call_count < 200
     assert many_keys.keys_with_ttl(client, (item.key for item in client.list("k"))) == {
         b"k0600-not-imported"

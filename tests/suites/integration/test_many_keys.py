@@ -108,7 +108,7 @@ def test_an_imported_key_stays(client: Client, capsys: Captured) -> None:
     client.put("k150", "1", ttl=600)
     client.put(LOCK, "1 me", ttl=600)
     Path("f").write_text(json.dumps(keys))
-    assert shell(client, "import f --yes --system") == 0
+    assert shell(client, "import f --yes --permanent --system") == 0
     assert capsys.readouterr().out == "done: 0 added, 1 changed, 200 unchanged\n"
     assert client.lifetime("k150") is None
     assert client.lifetime(LOCK) is not None
@@ -125,7 +125,7 @@ def test_an_import_leaves_a_worker_its_claim(client: Client) -> None:
     with client.lease(ttl=60) as lease:
         for key in keys:
             client.put(key, "same", lease=lease)
-        assert shell(client, "import f --yes") == 0
+        assert shell(client, "import f --yes --permanent") == 0
         assert [client.lifetime(key) is not None for key in keys] == [True, True, False]
 
 

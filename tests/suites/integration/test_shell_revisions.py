@@ -192,7 +192,7 @@ def test_export_and_import_treat_leases_as_times_to_live(client: Client, shell: 
     assert "'leased': the key has a lease" in shell.errors
     client.put("changed", "2", lease=lease)
     assert "lease or time to live is removed from 3 keys" in shell("import f --dry-run")
-    shell("import f --yes")
+    shell("import f --yes --permanent")
     assert [client.lifetime(key) for key in ("leased", "timed", "changed")] == [None] * 3
 
 

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from raftudp.client.inspection.json_fields import JsonObject, text_or_base64
-from raftudp.client.results import Change, Listing
+from raftudp.client.results import Change, Listing, Swapped, Transacted
 from raftudp.core.store.keys.items import Item
 from raftudp.errors import ChangesLost, NotDone
 from raftudp_shell.parsing.arguments import CommandCall, WrongUsage
@@ -27,7 +27,6 @@ from raftudp_shell.printing.reserved_keys import check_printable
 from raftudp_shell.running.commands.watch import watch_position
 from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.key_hints import looks_like_folder, prefix_hint
-from raftudp_shell.running.lifetimes import expiry_hint
 
 if TYPE_CHECKING:
     from raftudp.client.blocking_client import Client
@@ -86,12 +85,21 @@ def run(context: CommandContext, key: str) -> CommandResult:
     return CommandResult(history.reach if history.begins_after else None, hint=hint)
 
 
-def revert(context: CommandContext, key: str, revision: str) -> CommandResult:
+def revert(
+    context: CommandContext,
+    key: str,
+    revision: str,
+    *,
+    keep_lease: bool = False,
+    permanent: bool = False,
+) -> CommandResult:
     """Run `revert KEY REVISION`, which gives a key its state at that revision again. This is a new
     change, so it can be reverted too.
     """
     if not re.fullmatch("[0-9]{1,19}", revision):
         raise WrongUsage(f"REVISION is a number that 'history' shows, not '{revision}'")
+    if keep_lease and permanent:
+        raise WrongUsage("give only one of --keep-lease and --permanent")
 
     name = bytes_of(key)
     history = _read(context.client, name)
@@ -106,18 +114,32 @@ def revert(context: CommandContext, key: str, revision: str) -> CommandResult:
 
     value = values[int(revision)]
     latest = history.changes[-1]
-    expect = {name: None if latest.value is None else latest.revision}
-    put = {} if value is None else {name: value}
-    hint = expiry_hint(context, name) if put else None
-    transacted = context.client.transact(expect, put, [] if put else [name])
-    if not transacted.done:
+    expected = None if latest.value is None else latest.revision
+    expires = value is not None and context.client.lifetime(name) is not None
+    if expires and not (keep_lease or permanent):
+        raise NotDone(
+            f"not done: {visible(key)} expires. Add --keep-lease to keep its expiry, or --permanent"
+            " to remove it"
+        )
+
+    keeps_expiry = expires and keep_lease
+    changed: Swapped | Transacted
+    if value is None:
+        changed = context.client.transact({name: expected}, {}, [name])
+    elif keeps_expiry:
+        changed = context.client.compare_and_set(name, expected, value, keep_lease=True)
+    else:
+        changed = context.client.transact({name: expected}, {name: value}, [])
+    if not changed:
         raise NotDone(f"not done: another client has just changed {visible(key)}. {to_see}")
 
-    if put and any(one.lease for one in history.changes if one.revision == int(revision)):
-        hint = hint or "The key had a lease at that revision. Now it has none, and never expires."
+    hint = None
+    had_lease = any(one.lease for one in history.changes if one.revision == int(revision))
+    if value is not None and had_lease and not keeps_expiry:
+        hint = "The key had a lease at that revision. Now it has none, and never expires."
     state = "is deleted" if value is None else f"= {beginning_of(value)}"
-    text = Unwrapped(f"done: {key} {state}  (revision {transacted.revision})")
-    fields = submit_fields("revert", name, value, transacted.revision, DONE)
+    text = Unwrapped(f"done: {key} {state}  (revision {changed.revision})")
+    fields = submit_fields("revert", name, value, changed.revision, DONE)
     return CommandResult(text, [fields], hint=hint)
 
 

@@ -52,6 +52,7 @@ def run(
     format: str | None = None,  # noqa: A002 (the name of the option)
     encoding: str | None = None,
     system: bool = False,
+    permanent: bool = False,
 ) -> CommandResult:
     """Run `import FILE [--yes] [--dry-run] ...`, which previews the changes, asks for confirmation,
     and writes the file's keys.
@@ -72,7 +73,7 @@ def run(
             staged = stack.enter_context(staged_keys(start))
             found = _read(context, file, encoding, format, staged)
             plan = ImportPlan(context.client, staged)
-            plan.compare(has_system=system, dry_run=dry_run, yes=yes)
+            plan.compare(has_system=system, dry_run=dry_run, is_confirmed=yes and permanent)
         except sqlite3.Error as error:
             raise NotDone(
                 f"nothing was imported from {source}: its keys can't be kept in a temporary file"
@@ -88,6 +89,11 @@ def run(
             left_out = counted(plan.left_out)
             context.say(f"Left out: {left_out} of locks or tokens. --system imports them too.")
         _check_values_exist(context, source, found, plan)
+        if plan.expiring.count and yes and not (permanent or dry_run):
+            raise NotDone(
+                f"nothing was imported from {source}: the import would remove the lease or time to"
+                f" live from {plan.expiring}. Remove such keys from the file, or add --permanent"
+            )
         return _import(context, file, staged, plan, yes=yes, dry_run=dry_run)
 
 
