@@ -134,6 +134,7 @@ def test_keys_are_completed_one_segment_at_a_time() -> None:
 def test_the_next_prompt_offers_the_keys_of_a_new_client(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("PromptTerminal", "Keyboard", "SharedHistory", "LineEditor"):
         monkeypatch.setattr(session, name, mock.Mock())
+    session.PromptTerminal.return_value.was_full = False
     monkeypatch.setattr("raftudp_shell.running.context.settings_of", lambda _: (NOWHERE, 10))
     shell = Shell.with_context(context_for(FakeCluster(values=dict(KEYS))), Output())
     terminal = session.TerminalSession(shell._runner, lambda _: None)
