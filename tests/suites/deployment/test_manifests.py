@@ -225,8 +225,10 @@ def test_the_overlay_adds_only_volumes(
     assert environment_of(pod)["RAFTUDP_DATA_DIRECTORY"] == "/data"
     assert {"name": "raft", "mountPath": "/data"} in pod["containers"][0]["volumeMounts"]
     assert "volumeClaimTemplates" not in plain["spec"]
-    others = [[one for one in those if one["kind"] != "StatefulSet"] for those in (base, volumes)]
-    assert others[0] == others[1]
+
+    changed = [(one["kind"], one["metadata"]["name"]) for one in volumes if one not in base]
+    assert sorted(changed) == [("Job", "raftudp-founding"), ("StatefulSet", "ss")]
+    assert len(volumes) == len(base)
 
 
 def test_the_single_file_has_the_options() -> None:
