@@ -144,10 +144,9 @@ class Client(BlockingBase):
 
         With `keep_lease`, a key that expires still expires after this write. A key with a lease,
         or with an expiry that `increment` has set, ends when it would have ended. For a key that
-        was put with `ttl=60`, the 60 seconds start again. An absent key is created and never
-        expires: add `must_exist`.
+        was put with `ttl=60`, the 60 seconds start again.
 
-        With `must_exist`, raises KeyNotFound if the key is absent, and writes nothing.
+        With `keep_lease` or `must_exist`, an absent key raises KeyNotFound, and is not written.
         """
         return run_blocking(
             methods.put,

@@ -295,9 +295,14 @@ def expectation(content: Expected) -> bytes | int:
     return in_bytes(content)
 
 
-def absent(key: str | bytes) -> KeyNotFound:
-    """Build the error for a write that requires `key` to exist, but found it absent."""
-    return KeyNotFound(f"not done: the key {key!r} is absent. It may have expired")
+def absent(key: str | bytes, *, needs_lease: bool = False) -> KeyNotFound:
+    """Build the error for a write that requires `key` to exist, but found it absent. `needs_lease`
+    means that the write was to keep the key's expiry.
+    """
+    text = f"not done: the key {key!r} is absent. It may have expired"
+    if needs_lease:
+        text += ". To create it, write it with a time to live or a lease, or with neither"
+    return KeyNotFound(text)
 
 
 def store(address: str, prefix: str | bytes) -> ListKeys:

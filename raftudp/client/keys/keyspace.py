@@ -249,6 +249,10 @@ class Keyspace:
         `within` is as for `txn`.
         """
         calls.check_one_lifetime(None, lease, keep_lease)
+        # An expired key would come back, and never expire.
+        needs_lease = keep_lease and expected is NO_CONDITION
+        must_exist = must_exist or needs_lease
+
         txn = transactions.put_with_lease(
             key, value, lease, keep_lease, expected, must_exist=must_exist
         )
@@ -256,7 +260,7 @@ class Keyspace:
         if receipt.failure:
             raise error_of(receipt.failure)
         if must_exist and not receipt.succeeded[0]:
-            raise calls.absent(key)
+            raise calls.absent(key, needs_lease=needs_lease)
         return Swapped(receipt.succeeded[0], receipt.revision, request_id)
 
     async def transact(self, changes: Transaction, lease: int, timeout: float | None) -> Transacted:

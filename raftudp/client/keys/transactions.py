@@ -72,8 +72,6 @@ def put_with_lease(
         keeps_lease = bool(keep_lease) and content != 0
         return Txn((matches(name, content),), (put._replace(keeps_lease=keeps_lease),))
 
-    if keep_lease:
-        return Txn((), (Txn((matches(name, 0),), (put,), (put._replace(keeps_lease=True),)),))
     return Txn((), (put,))
 
 

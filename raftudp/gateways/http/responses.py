@@ -14,6 +14,7 @@ from raftudp.errors import (
     Compacted,
     FutureRevision,
     InvalidRequest,
+    KeyNotFound,
     LeaseNotFound,
     OutcomeUnknown,
     RestoreInProgress,
@@ -35,7 +36,7 @@ It is sent as part of the first event, because some libraries mishandle an event
 """
 
 
-def http_error(error: ClientError, *, with_reason: bool) -> HttpError:
+def http_error(error: ClientError, *, with_reason: bool) -> HttpError:  # noqa: PLR0911  # one for each status
     """Convert a ClientError to an HttpError. Messages about the cluster's state name servers and
     addresses, so they are passed on only if `with_reason` is set. The message about a running
     restore is always passed on.
@@ -46,6 +47,9 @@ def http_error(error: ClientError, *, with_reason: bool) -> HttpError:
             return HttpError(400, str(error))
         case CallRejected():
             return HttpError(422, str(error))
+        case KeyNotFound():
+            text = "the key is absent, so it has no expiry to keep. It may have expired"
+            return HttpError(404, f"{text}. To create it, write it without keep_lease")
         case LeaseNotFound():
             text = "there is no such lease: it has expired or was revoked. Grant a new one"
             return HttpError(404, f"{text} with POST /v1/leases")

@@ -156,7 +156,7 @@ _WRITE = ShellCommand(
         _file("VALUE"),
         *_FOR_FILES,
         _detail("--new", "only if the key is absent"),
-        _detail("--must-exist", "only if the key exists; use it with --keep-lease"),
+        _detail("--must-exist", "only if the key exists"),
         _detail("--ttl", "delete it after TIME plus 20%: 30 (seconds), 10m, 2h", "TIME"),
         *_FOR_LEASES,
     ),

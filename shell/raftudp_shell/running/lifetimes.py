@@ -25,7 +25,7 @@ such as 1h12m after `--ttl 1h`. Leases and counters get no such extra time.
 """
 _STAYS: Final = (
     "The key had a lease or a time to live, and now never expires. To prevent that, use"
-    " 'put --keep-lease --must-exist'."
+    " 'put --keep-lease'."
 )
 EXPIRY_HINT_TIMEOUT_S: Final = 0.3
 """Timeout of the request before a write that checks whether the write will remove a key's expiry.

@@ -69,6 +69,12 @@ def test_a_write_can_keep_the_lifetime(
     assert [item["key"] for item in http("GET /v1/keys")["items"]] == ["c", "d"]
 
 
+def test_an_absent_key_has_no_lifetime_to_keep(http: Served, world: GatewayWorld) -> None:
+    answer = http("PUT /v1/keys/expired?keep_lease", b"1")
+    assert answer.status == 404 and b"without keep_lease" in answer.body
+    assert world.store.value(b"expired") is None
+
+
 def test_conditions_hold_with_a_lease(http: Served, world: GatewayWorld, lease: str) -> None:
     """The ETag of such a write is that of the key."""
     put = f"PUT /v1/keys/a?lease={lease}"

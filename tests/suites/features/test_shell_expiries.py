@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from raftudp import Client
+from raftudp import Client, KeyNotFound
 from raftudp_shell.shell import Shell
 
 
@@ -40,3 +40,14 @@ def test_revert_needs_a_choice(
     Shell(other).onecmd(f"revert a {first} {option}")
     assert other.get("a").value == b"1"
     assert (other.lifetime("a") is None) == (option == "--permanent")
+
+
+def test_keep_lease_does_not_bring_an_expired_key_back(
+    other: Client, capsys: pytest.CaptureFixture[str]
+) -> None:
+    with pytest.raises(KeyNotFound, match="To create it"):
+        other.put("session", "1", keep_lease=True)
+    Shell(other).onecmd("put session 1 --keep-lease")
+
+    assert "is absent" in capsys.readouterr().err
+    assert other.get("session") is None

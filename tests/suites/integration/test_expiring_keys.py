@@ -112,7 +112,7 @@ def test_must_exist_in_the_shell(client: Client, shell: Shell) -> None:
     assert client.get("b") is None
 
 
-@pytest.mark.parametrize("option", ["", "--json", "--new"])
+@pytest.mark.parametrize("option", ["--new", "--new --json"])
 def test_keep_lease_says_that_it_has_created_a_key(
     client: Client, shell: Shell, option: str
 ) -> None:

@@ -102,7 +102,7 @@ def lease_of(client: Client, key: str) -> int:
 
 
 def test_a_put_sets_keeps_or_drops_a_lease(cluster: LocalCluster) -> None:
-    """`keep_lease` also keeps a time to live, and creates an absent key without either."""
+    """`keep_lease` also keeps a time to live."""
     client = cluster.client(timeout=TIMEOUT_S)
     blocking(client.keys.grant(600, 3))
     written = client.put("a", "1", lease=3)
@@ -110,9 +110,7 @@ def test_a_put_sets_keeps_or_drops_a_lease(cluster: LocalCluster) -> None:
     written = client.put("a", "2", keep_lease=True)
     assert client.get("a") == (b"a", b"2", written.revision) and lease_of(client, "a") == 3
     client.put("a", "3")
-    client.put("new", "", keep_lease=True)
-    assert lease_of(client, "a") == lease_of(client, "new") == 0
-    assert client.lifetime("new") is None
+    assert lease_of(client, "a") == 0
     client.put("timed", "1", ttl=600)
     client.put("timed", "2", keep_lease=True)
     assert client.lifetime("timed")

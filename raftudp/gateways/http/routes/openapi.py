@@ -252,8 +252,7 @@ _LIFETIME: Final = (
     _parameter(
         "keep_lease",
         _FLAG,
-        "Instead of ttl: the key keeps its lease or time to live. Add `If-Match: *`. Otherwise an"
-        " absent key is created, and never expires.",
+        "Instead of ttl: the key keeps its lease or time to live. An absent key gives 404.",
     ),
 )
 _LEASE_IN_PATH: Final = _parameter("lease", _LEASE_ID, "The ID of the lease.", "path")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from contextlib import suppress
 from typing import Any
 
 from raftudp.client.inspection.json_fields import JsonObject, number_fields
@@ -140,8 +139,6 @@ def write(
             return _create(context, key, data, expiry)
         if must_exist:
             return _replace(context, key, data, expiry, hint)
-        if keep_lease:
-            return _write_keeping_lease(context, key, data)
         written = context.client.put(bytes_of(key), data, **expiry)
     return _written("write", key, data, written.revision, hint)
 
@@ -155,7 +152,10 @@ def _create(
         return _not_written(context, "write", key, data, "exists already. To see its value")
 
     if "keep_lease" in expiry:
-        _warn_of_no_lease(context, key, "Use --lease or --ttl")
+        context.say(
+            f"Warning: {visible(key)} was absent, so it had no lease to keep. It was created, and"
+            " never expires. Use --lease or --ttl."
+        )
     return _written("write", key, data, created.revision, hint=None)
 
 
@@ -168,31 +168,6 @@ def _replace(
     except KeyNotFound:
         return _not_done("write", key, data, "is absent. It may have expired")
     return _written("write", key, data, written.revision, hint)
-
-
-def _write_keeping_lease(context: CommandContext, key: str, data: bytes) -> CommandResult:
-    """Write a key and keep its lease, or create the key and warn that it has none.
-
-    These are two requests, so that the shell knows which one happened. Both fail if another client
-    creates the key between them, and are then repeated.
-    """
-    name = bytes_of(key)
-    while True:
-        with suppress(KeyNotFound):
-            written = context.client.put(name, data, keep_lease=True, must_exist=True)
-            return _written("write", key, data, written.revision, hint=None)
-
-        created = context.client.compare_and_set(name, None, data, keep_lease=True)
-        if created:
-            _warn_of_no_lease(context, key, "To fail instead, add --must-exist")
-            return _written("write", key, data, created.revision, hint=None)
-
-
-def _warn_of_no_lease(context: CommandContext, key: str, advice: str) -> None:
-    context.say(
-        f"Warning: {visible(key)} was absent, so it had no lease to keep. It was created, and"
-        f" never expires. {advice}."
-    )
 
 
 def _expiry(ttl: str | None, lease: str | None, *, keep_lease: bool) -> dict[str, Any]:
