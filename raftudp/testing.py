@@ -7,9 +7,9 @@ pytest does. The word PYTEST_DONT_REWRITE in this docstring keeps pytest from wa
 
 from __future__ import annotations
 
-import logging
 import os
 import threading
+import warnings
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, suppress
 from pathlib import Path
@@ -26,7 +26,6 @@ from raftudp.operations.local.local_cluster import LocalCluster, is_of_this_proc
 READY_TIMEOUT_S: Final = 3.0
 """How long to wait for the shared cluster to become ready before it is replaced."""
 DELETIONS_AT_A_TIME: Final = 1_000
-_LOG: Final = logging.getLogger(__name__)
 
 
 class _SharedCluster:
@@ -61,10 +60,11 @@ class _SharedCluster:
         if not changed or ("RAFTUDP_SERVERS" in changed and self.own_servers):
             return False
 
-        _LOG.warning(
-            "this test has changed %s, but a Client() without servers still uses the shared cluster"
-            " and its key. For other servers or another key, write Client(servers, key_file=...)",
-            ", ".join(changed),
+        warnings.warn(
+            f"this test has changed {', '.join(changed)}, but a Client() without servers still uses"
+            " the shared cluster and its key. For other servers or another key, write"
+            " Client(servers, key_file=...)",
+            stacklevel=1,
         )
         return True
 

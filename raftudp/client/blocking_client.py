@@ -213,7 +213,8 @@ class Client(BlockingBase):
     ) -> Swapped:
         """Write a key if it has the value `expected`, or that revision if `expected` is a number.
         None means that the key must be absent. The result is false if the key was different. `ttl`,
-        `lease` and `keep_lease` are as for `put`.
+        `lease` and `keep_lease` are as for `put`, but None with `keep_lease` creates a permanent
+        key.
         """
         return run_blocking(
             methods.compare_and_set,

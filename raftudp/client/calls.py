@@ -301,7 +301,7 @@ def absent(key: str | bytes, *, needs_lease: bool = False) -> KeyNotFound:
     """
     text = f"not done: the key {key!r} is absent. It may have expired"
     if needs_lease:
-        text += ". To create it, write it with a time to live or a lease, or with neither"
+        text += ". To create it, leave out keep_lease, and add ttl or lease if it must expire"
     return KeyNotFound(text)
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import timedelta
-from functools import partial
+from functools import lru_cache, partial
 from itertools import islice
 from typing import Any, Final, TypeVar
 
@@ -282,6 +282,8 @@ async def update(
     between the read and the write.
     """
     options = {"keep_lease": True} if keep_lease else {}
+    # A slow function would lose each time to a client that keeps writing the same value.
+    changed = lru_cache(maxsize=1)(function)
 
     async def attempt(left: ContendedCall) -> Item | Conflict | None:
         item = await awaited(client.get(key, timeout=left.seconds()))
@@ -290,7 +292,7 @@ async def update(
 
         before = None if item is None else item.value
         try:
-            wanted = function(before)
+            wanted = changed(before)
         except StopIteration as error:
             raise StoppedIteration(error) from error
         if wanted is None and item is not None:

@@ -109,6 +109,7 @@ def test_overwritten_variables_do_not_lead_to_the_real_cluster(
 
     assert [item.key for item in other.list()] == [b"real"]
     assert "6 passed" in output, output
+    assert "still uses the shared cluster" in output
 
 
 @pytest.mark.parametrize(

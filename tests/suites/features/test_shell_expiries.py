@@ -48,6 +48,8 @@ def test_keep_lease_does_not_bring_an_expired_key_back(
     with pytest.raises(KeyNotFound, match="To create it"):
         other.put("session", "1", keep_lease=True)
     Shell(other).onecmd("put session 1 --keep-lease")
+    assert "leave out --keep-lease" in capsys.readouterr().err
 
-    assert "is absent" in capsys.readouterr().err
+    Shell(other).onecmd("put session 1 --keep-lease --new")
+    assert "no lease to keep" in capsys.readouterr().err
     assert other.get("session") is None

@@ -112,15 +112,6 @@ def test_must_exist_in_the_shell(client: Client, shell: Shell) -> None:
     assert client.get("b") is None
 
 
-@pytest.mark.parametrize("option", ["--new", "--new --json"])
-def test_keep_lease_says_that_it_has_created_a_key(
-    client: Client, shell: Shell, option: str
-) -> None:
-    """Also to a script."""
-    shell(f"put a 1 --keep-lease {option}")
-    assert client.get("a") and "never expires" in shell.errors
-
-
 @pytest.mark.parametrize("option", ["--lease ''", "--lease=", "--lease", "--lease 0", "--ttl ''"])
 def test_an_empty_variable_writes_no_key(client: Client, shell: Shell, option: str) -> None:
     """It does not mean that the key stays."""

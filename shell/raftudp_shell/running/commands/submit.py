@@ -128,6 +128,8 @@ def write(
     expiry = _expiry(ttl, lease, keep_lease=keep_lease)
     if new and must_exist:
         raise WrongUsage("give only one of --new and --must-exist")
+    if new and keep_lease:
+        raise WrongUsage("a new key has no lease to keep: replace --keep-lease by --lease or --ttl")
 
     data = given_value(context, value, file, exact=exact, allow_empty=allow_empty)
     hint = None
@@ -139,7 +141,13 @@ def write(
             return _create(context, key, data, expiry)
         if must_exist:
             return _replace(context, key, data, expiry, hint)
-        written = context.client.put(bytes_of(key), data, **expiry)
+        try:
+            written = context.client.put(bytes_of(key), data, **expiry)
+        except KeyNotFound:
+            raise KeyNotFound(
+                f"not done: {visible(key)} is absent. It may have expired. To create it, leave out"
+                " --keep-lease, and add --ttl or --lease if it must expire"
+            ) from None
     return _written("write", key, data, written.revision, hint)
 
 
@@ -151,11 +159,6 @@ def _create(
     if not created:
         return _not_written(context, "write", key, data, "exists already. To see its value")
 
-    if "keep_lease" in expiry:
-        context.say(
-            f"Warning: {visible(key)} was absent, so it had no lease to keep. It was created, and"
-            " never expires. Use --lease or --ttl."
-        )
     return _written("write", key, data, created.revision, hint=None)
 
 
