@@ -190,6 +190,8 @@ def restore_command(
         return
 
     mode = None if leases is None else LeaseMode(leases)
+    if TOKENS in include and TOKEN_RECORD_PREFIX.decode() in keep:
+        raise click.UsageError(f"Give either {KEEP_TOKENS} or --include {TOKENS}.")
     options = RestoreOptions(keys_only, mode, _kept_prefixes(keep), resume, include)
     output = Output(as_json=as_json)
     save_current = save_current or new_name(Path("stdin") if str(file) == STANDARD_STREAM else file)

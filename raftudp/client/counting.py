@@ -32,7 +32,8 @@ from raftudp.feature_level import FIXED_EXPIRY
 from raftudp.formats.wire.client_messages import LifetimeAnswer
 from raftudp.limits import COUNTER_MAXIMUM, LEASE_MARGIN_US, RESERVED_PREFIX, TTL_MS_MINIMUM
 
-_USED_METHODS: Final = frozenset({"get", "compare_and_set"})
+_WRITING_METHODS: Final = frozenset({"compare_and_set"})
+_USED_METHODS: Final = _WRITING_METHODS | {"get"}
 _INTEGER: Final = re.compile(rb"\s*-?\d{1,4000}\s*")
 
 
@@ -99,8 +100,15 @@ async def _attempt(
         raise InvalidValue(text, calls.in_bytes(key))
 
     number = int(before or 0) + by
-    write = partial(client.compare_and_set, key, before, b"%d" % number)
     lease_ms = await _new_lease_ms(client, item, ttl_ms, left)
+
+    # A write of the same value may bring another expiry, which the new lease must not replace. An
+    # override gets the value all the same, because it may not expect a revision.
+    expected: bytes | int | None = before
+    if lease_ms and item is not None and not overrides_any(client, _WRITING_METHODS):
+        expected = item.revision
+
+    write = partial(client.compare_and_set, key, expected, b"%d" % number)
     if not lease_ms:
         return number if await awaited(write(keep_lease=True, timeout=left.seconds())) else CONFLICT
 

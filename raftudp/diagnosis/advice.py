@@ -608,7 +608,7 @@ _WITHOUT_DISKS = (
     " --data-directory."
 )
 NOT_CREATED_WITHOUT_DISKS = NOT_CREATED._replace(
-    step=_WITHOUT_DISKS,
+    step=f"{_WITHOUT_DISKS} Then leave out --in-memory, which accepts that risk.",
     purpose="To create a cluster that keeps its data only in memory",
     command=lambda it: commands.init(it, "--in-memory"),
 )

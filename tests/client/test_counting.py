@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from raftudp.core.store.commands import Put
-from raftudp.core.store.keys.commands import PutKey, RevokeLease, Txn
+from raftudp.core.store.keys.commands import Increment, PutKey, RevokeLease, Txn
 from raftudp.errors import NotDone, OutcomeUnknown, StoreFull
 from raftudp.feature_level import FIXED_EXPIRY, LASTING_TIMES
 from tests.in_memory_async_client import InMemoryAsyncClient, failing, no_fault
@@ -113,3 +113,23 @@ def test_contention_ends_with_advice(client: Any, run: Any) -> None:
     client._raftudp_now_s = lambda: 0
     with pytest.raises(NotDone, match=r"too much contention.*more keys"):
         run(client.increment("n"))
+
+
+def test_a_reset_to_the_same_value_keeps_its_own_expiry(client: Any, run: Any) -> None:
+    async def reset(operation: object) -> None:
+        if is_write(operation):
+            client.before = no_fault
+            client.replicas.write(Put(b"n", b"0"))
+
+    run(client.put("n", "0", ttl=60))
+    client.before = reset
+
+    assert run(client.increment("n")) == 1
+    assert run(client.lifetime("n")) is None
+
+
+def test_a_window_gets_no_lease(client: Any, run: Any) -> None:
+    client.replicas.write(Increment(b"n", 1, 7, 60_000))
+
+    assert run(client.increment("n")) == 2
+    assert run(client.get("n")).lease == 0 and run(client.lifetime("n"))

@@ -141,7 +141,9 @@ def test_overrides_that_change_keys(client: Any, run: Any, has_lifetime: bool) -
     """Their `compare_and_set` knows neither `keep_lease` nor revisions."""
     run(client.put("own/permanent", "1"))
     run(client.put("own/timed", "1", ttl=600))
-    get, compare_and_set, lifetime = client.get, client.compare_and_set, client.lifetime
+    get = client.get
+    compare_and_set = client.compare_and_set
+    lifetime = client.lifetime
     client.get = lambda key, timeout: get("own/" + key)
     client.compare_and_set = lambda key, old, new, timeout: compare_and_set(
         "own/" + key, old.decode(), new

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import time
 from pathlib import Path
 from typing import Any
 
@@ -85,7 +84,7 @@ def test_a_rotation_passes_on_the_lifetime(
     """Also from a token that has expired, and again from its successor."""
     day_s = 86_400
     now_s = 2_000_000_000
-    monkeypatch.setattr(time, "time", lambda: now_s)
+    monkeypatch.setattr("time.time", lambda: now_s)
     add_token(client, "app", RIGHTS, now_s + 90 * day_s)
 
     for _ in range(2):

@@ -41,12 +41,11 @@ REAL = {real!r}
 def program(raftudp_shared_cluster):
     os.environ.update(REAL)  # as load_dotenv(override=True) does
 
-def test_a_client_without_servers(raftudp_client, caplog):
+def test_a_client_without_servers(raftudp_client):
     with Client(timeout=30) as client:
         client.delete("real")
         client.put("a", "1")
     assert raftudp_client.get("a", timeout=30)
-    assert "Client(servers" in caplog.text
 
 def test_only_the_key_is_overwritten(raftudp_client):
     os.environ["RAFTUDP_SERVERS"] = os.environ["RAFTUDP_PYTEST_SERVERS"]

@@ -210,6 +210,8 @@ def test_a_removed_token_returns_only_on_request(run: Program) -> None:
     restore = f"restore tuesday --yes {run.client.cluster_id.hex()}"
 
     assert "--include tokens" in run(restore, status=1)
+    both = f"{restore} --keep raftudp/system/tokens/ --include tokens"
+    assert "Give either" in run(both, status=2)
     run(f"{restore} --keep raftudp/system/tokens/")
     assert run.client.get("guarded").value == b"old" and "leaked" not in run("access list")
 

@@ -23,8 +23,10 @@ _CHANGES = {
     FIXED_EXPIRY: (
         "An increment will not restart the time to live that `put`, `compare_and_set` or `renew`"
         " has set, so a busy counter will expire too. If a counter must live while it is used,"
-        " first replace its `increment(key)` with this call, which works before and after:\n"
-        "  client.update(key, lambda n: str(int(n) + 1), keep_lease=True)\n"
+        " first replace each `increment(key)` of it with these calls, which work before and"
+        " after:\n"
+        '  client.compare_and_set(key, None, "0", ttl=SECONDS)\n'
+        "  int(client.update(key, lambda n: str(int(n) + 1), keep_lease=True).value)\n"
         "If a counter must always expire, give each `increment` a `ttl`: without one, it creates a"
         " permanent key after the expiry. See raftudp/docs/reference/keys.md#counters"
     ),
