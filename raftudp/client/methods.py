@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import timedelta
-from functools import lru_cache, partial
+from functools import partial
 from itertools import islice
 from typing import Any, Final, TypeVar
 
@@ -282,19 +282,24 @@ async def update(
     between the read and the write.
     """
     options = {"keep_lease": True} if keep_lease else {}
-    # A slow function would lose each time to a client that keeps writing the same value.
-    changed = lru_cache(maxsize=1)(function)
+    latest: tuple[bytes | None, str | bytes | Deletion | None] | None = None
+    """The argument and the result of the latest call of `function`."""
 
     async def attempt(left: ContendedCall) -> Item | Conflict | None:
+        nonlocal latest
         item = await awaited(client.get(key, timeout=left.seconds()))
         if keep_lease and item is None:
             raise calls.absent(key)
 
         before = None if item is None else item.value
-        try:
-            wanted = changed(before)
-        except StopIteration as error:
-            raise StoppedIteration(error) from error
+        # A slow function would lose each time to a client that keeps writing the same value.
+        if latest is None or latest[0] != before:
+            try:
+                latest = before, function(before)
+            except StopIteration as error:
+                raise StoppedIteration(error) from error
+
+        _, wanted = latest
         if wanted is None and item is not None:
             raise _returned_none(key)
         value = None if wanted is None or wanted is DELETE else in_bytes(wanted)

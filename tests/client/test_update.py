@@ -97,13 +97,17 @@ def test_no_choice_is_needed_if_no_value_is_written(client: Any, run: Any) -> No
 
 
 def test_a_rewrite_of_the_same_value_does_not_repeat_the_function(client: Any, run: Any) -> None:
+    given = []
+
     def slow(value: bytes) -> bytes:
+        given.append(value)
         client.replicas.write(calls.put("a", "1", None))
         return value + b"0"
 
     run(client.put("a", "1"))
 
     assert run(client.update("a", slow)).value == b"10"
+    assert given == [b"1"]
 
 
 def test_an_expiry_that_is_set_just_before_the_write_stays(client: Any, run: Any) -> None:

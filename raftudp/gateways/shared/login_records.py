@@ -120,7 +120,7 @@ class LoginRecords:
         def merge(value: bytes | None) -> bytes | None:
             return value if self._learn(name, value) == self[name] else encode_logins(self[name])
 
-        # With `keep_lease=False`, this is a plain compare-and-set, which a pending restore allows.
+        # `keep_lease=False` makes it a compare-and-set, which may use the reserve of a full store.
         item = await self._client.update(_key_of(name), merge, keep_lease=False)
         if item is None or decode_logins(item.value) == self[name]:
             self._unsaved.discard(name)
