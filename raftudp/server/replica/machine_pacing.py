@@ -15,7 +15,7 @@ from raftudp.formats.wire.client_messages import RefusalReason
 from raftudp.server.replica.admin.skip_requests import SkipRequests
 from raftudp.server.replica.applier import AT_ONCE, Applier
 from raftudp.server.replica.requests.write_requests import WriteRequests
-from raftudp.server.replica.scheduling.retries import RETRY_US_MINIMUM, next_pause_us
+from raftudp.server.replica.scheduling.retries import RETRY_US_MINIMUM, RetryPause
 
 
 class MachinePacing:
@@ -36,7 +36,7 @@ class MachinePacing:
         self._applier = applier
         self._reported = EntriesApplied(0, has_failed=False)
         self._failed_at: Index = 0
-        self._retry_us = self._retry_interval_us = 0
+        self._pause = RetryPause()
         self._skip_requests: SkipRequests | None = None
         self.next_deadline_us = NEVER
         """When `advance` must be called at the latest."""
@@ -63,13 +63,14 @@ class MachinePacing:
         work = 0
         entries, is_skipped = self._applicable()
         handover: list[Input] = []
+        may_apply = not self.stopped_at or self._pause.is_over(now_us)
 
         if is_skipped:
             with store.skipping_next():
                 self._applier.apply(entries, AT_ONCE, now_us)
             work = self._applier.work
             self._writes.refuse_pending(now_us)  # clients send the calls again that were left out
-        elif entries and (not self.stopped_at or now_us >= self._retry_us):
+        elif entries and may_apply:
             try:
                 self._applier.apply(entries, allowance, now_us)
             except MachineOutOfMemory:
@@ -78,7 +79,7 @@ class MachinePacing:
 
         self.next_deadline_us = NEVER
         if self._applicable().entries:
-            self.next_deadline_us = self._retry_us if self.stopped_at else now_us
+            self.next_deadline_us = self._pause.deadline_us if self.stopped_at else now_us
         work += self._continue_skip_check(allowance - work, now_us)
 
         # A retry that has begun may succeed, so the core must not append a SKIP entry meanwhile.
@@ -120,8 +121,9 @@ class MachinePacing:
         """
         is_repeated = bool(self.stopped_at)
         self._failed_at = self._state_machine.last_applied + 1
-        self._retry_interval_us = next_pause_us(self._retry_interval_us if is_repeated else 0)
-        self._retry_us = now_us + self._retry_interval_us
+        if not is_repeated:
+            self._pause = RetryPause()
+        self._pause.note_failure(now_us)
 
         status = self._server.status(now_us)
         if not is_repeated or self._server.snapshot_head(self._failed_at).term == status.term:

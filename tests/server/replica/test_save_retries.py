@@ -8,10 +8,12 @@ from unittest.mock import Mock
 import pytest
 
 from raftudp.core.store.commands import Call
+from raftudp.core.store.user_machine import own_machine
 from raftudp.formats.wire.admin_messages import StartMachine
 from raftudp.formats.wire.client_messages import Backup, BackupBlock
 from raftudp.server.replica.snapshots.compaction import Compaction
-from tests.core.store.words_machine import Words
+from raftudp.server.replica.snapshots.save_retries import SaveRetries
+from tests.core.store.words_machine import Words, in_use
 from tests.in_memory_cluster import ELECTION_US, InMemoryClient, InMemoryCluster
 
 SECOND = 1_000_000
@@ -87,3 +89,44 @@ def test_a_backup_succeeds_after_a_failed_save(
 
     cluster.run(SECOND)
     assert client.ask(leader, request, BackupBlock).data
+
+
+@pytest.mark.parametrize(
+    ("duration_ms", "expected_s"),
+    [(50, [1, 2, 4]), (300, [3, 6, 12]), (5_000, [50, 60, 60]), (90_000, [60, 60, 60])],
+)
+def test_the_pause_follows_a_slow_save_and_is_ten_times_as_long(
+    monkeypatch: pytest.MonkeyPatch, duration_ms: int, expected_s: list[int]
+) -> None:
+    cluster = InMemoryCluster(1, machine=Words).create_cluster()
+    client = cluster.connect()
+    client.command(cluster.leader(), StartMachine())
+    attempts_us = []
+
+    def save(_machine: Words) -> bytes:
+        attempts_us.append(cluster.now_us)
+        cluster.now_us += duration_ms * 1_000
+        raise MemoryError
+
+    monkeypatch.setattr(Words, "save", save)
+    while len(attempts_us) < 4:
+        client.send(cluster.leader(), Backup(1, b"a" * 16, 0))
+        cluster.run(SECOND // 10)
+
+    ends_us = [began_us + duration_ms * 1_000 for began_us in attempts_us]
+    pauses_s = [(attempts_us[one + 1] - ends_us[one]) // SECOND for one in range(3)]
+    assert pauses_s == expected_s
+
+
+def test_calls_do_not_end_the_pause(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(own_machine, "COMMANDS_UNTIL_RETRY", 2)
+    machine = in_use().machine.own_machine
+    save = Mock(side_effect=OSError)
+    monkeypatch.setattr(Words, "save", save)
+    retries = SaveRetries()
+
+    for now_us in range(5):
+        assert not retries.is_savable(machine, now_us)
+        machine.apply(b"a")
+
+    assert save.call_count == 1

@@ -4,8 +4,9 @@ that waits for it.
 
 from __future__ import annotations
 
+from raftudp.core.consensus.state import NEVER
 from raftudp.core.store.user_machine.own_machine import OwnMachine
-from raftudp.server.replica.scheduling.retries import next_pause_us
+from raftudp.server.replica.scheduling.retries import RetryPause
 
 
 class SaveRetries:
@@ -16,20 +17,26 @@ class SaveRetries:
     """
 
     def __init__(self) -> None:
-        self._pause_us = 0
-        self._retry_us = 0
+        self._pause = RetryPause()
+
+    @property
+    def deadline_us(self) -> int:
+        """When `note_time` must be called."""
+        return self._pause.deadline_us if self._pause.is_measuring else NEVER
+
+    def note_time(self, now_us: int) -> None:
+        """Learn when a failed `save` has ended."""
+        self._pause.note_time(now_us)
 
     def is_savable(self, machine: OwnMachine, now_us: int) -> bool:
-        """Like `OwnMachine.is_savable`, but it also tries again when the pause is over."""
-        is_due = now_us >= self._retry_us
-        if is_due:
-            machine.allow_save()
+        """Like `OwnMachine.is_savable`, but time ends the pause, and calls do not."""
+        if not self._pause.is_over(now_us):
+            return False
 
+        machine.allow_save()
         if machine.is_savable():
-            self._pause_us = self._retry_us = 0
+            self._pause = RetryPause()
             return True
 
-        if is_due:
-            self._pause_us = next_pause_us(self._pause_us)
-            self._retry_us = now_us + self._pause_us
+        self._pause.note_failure(now_us)
         return False

@@ -124,7 +124,9 @@ class SnapshotWork:
         )
         if is_reading or self._incoming.has_retired:
             return NOW
-        return NEVER if self._stream is None else self._save_us
+
+        save_us = NEVER if self._stream is None else self._save_us
+        return min(save_us, self._save_retries.deadline_us)
 
     def without_excess_pieces(
         self, addressed_messages: Sequence[AddressedMessage]
@@ -146,6 +148,7 @@ class SnapshotWork:
         """Do the next step of a snapshot, backup or digest, or free a part of an unused store.
         Returns the units of work used.
         """
+        self._save_retries.note_time(now_us)
         if self.backups.with_log and self.backups.is_wanted:
             self._back_up(now_us)  # without a quorum, the core may take no step for long
 
