@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 from raftudp.common.user_text import decode_chunks
 from raftudp.core.store.keys.items import Item
 from raftudp.errors import NoAnswer
-from raftudp.limits import VALUE_BYTES_MAXIMUM
+from raftudp.limits import LOCK_PREFIX, VALUE_BYTES_MAXIMUM
 from raftudp_shell.running.commands import import_
 from raftudp_shell.running.key_files.formats import FORMATS, lines_in, read_keys
 from tests.shell.fakes import Captured, FakeCluster, run
@@ -41,6 +41,7 @@ def encoded(keys: dict[str, str]) -> dict[bytes, bytes]:
 @pytest.mark.parametrize("name", FORMATS)
 @given(st.dictionaries(BYTES, BYTES, max_size=4))
 @example({b"key": b"a", b"value": b"b"})
+@example({b"a": b"C:\repo", b"b": b".\tx\r", b"c": b"\\host\nx\r", b"d": b"u:\t\xff"})
 @example({b"flags": b"0", b"key": b"a", b"value": b"ZGI="})
 @example({b"key": b"a", b"value": b"b", b"z": b"c"})
 @example({b"header": b"\xff", b"kvs": b"[]", b"base64": b'{"base64": ""}', b"export": b"a"})
@@ -53,8 +54,8 @@ def test_any_keys_come_back(name: str, keys: dict[bytes, bytes]) -> None:
 @pytest.mark.parametrize(
     ("text", "keys"),
     [
-        ("# c\n\n export A = 1 # c\nB=\nC=#f a=b", {"A": "1", "B": "", "C": "#f a=b"}),
-        ("A='x\n#y\\n' # c\rB=\"\\n\\d$A\"\r", {"A": "x\n#y\\n", "B": "\n\\d$A"}),
+        ("# c\n\n export A = 1 # c\nB=\nC=f a=b", {"A": "1", "B": "", "C": "f a=b"}),
+        ("A='x\n#y\\n' # c\rB=\"\\n$A\"\r", {"A": "x\n#y\\n", "B": "\n$A"}),
         ("A=1\n\ufeffB=2\n\ufeff# c\n\ufeff\n", {"A": "1", "B": "2"}),
         ('{"key":"a","value":"1"}\n\ufeff{"key":"b","value":"\ufeff"}', {"a": "1", "b": "\ufeff"}),
         ('{"key": "a", "value": "1"}', {"a": "1"}),
@@ -127,13 +128,10 @@ def test_the_user_says_whether_a_list_has_base64(name: str, value: bytes) -> Non
         ('A="one \\\ntwo"', {"A": "one two"}, ""),
         ("A=1 # see C:\\\n  B=C:\\\n", {"A": "1", "B": "C:\\"}, ""),
         ('; note\ndeclare -x A="1"\nB=2\nexport B', {"A": "1", "B": "2"}, ""),
-        ("A=`x\nB=pa$$word", {"A": "`x", "B": "pa$$word"}, ""),
-        ("A=`red #1`\nB=`x\nC=y`", {"A": "red #1", "B": "x\nC=y"}, "'A', 'B': the backticks"),
+        ("A=`x\nB=pa$word", {"A": "`x", "B": "pa$word"}, ""),
         ("A=C:\\temp\\\nB=1", {"A": "C:\\temp\\", "B": "1"}, "'A': the backslash at the end"),
         ("A=1\nDEBUG\n", {"A": "1"}, "'DEBUG': left out"),
-        ('A="C:\\temp\\new"', {"A": "C:\temp\new"}, "'A': in double quotes, \\t is read as a tab"),
         ("A=${HOST}:80\nB='${HOST}'", {"A": "${HOST}:80", "B": "${HOST}"}, "'A': the value is"),
-        ("A=$'x\\n'", {"A": "$'x\\n'"}, "'A': $'...' of bash"),
         ("A=1\nA=2\nB=1\nB=1", {"A": "2", "B": "1"}, "'A': the file has different values"),
         ('{"key":"a","value":"1","region":"eu"}', {"a": "1"}, "'region': not imported"),
         ('[{"key":"a","flags":7,"value":""}]', {"a": ""}, "'a': the flags of Consul"),
@@ -156,27 +154,126 @@ def test_a_file_is_read_as_it_was_meant_or_with_a_warning(
 
 
 @pytest.mark.parametrize(
-    ("value", "warnings"),
+    ("written", "cause"),
     [
-        (r"https\://example.com", ["the backslashes"]),
-        (r"M\u00fcller", ["the backslashes"]),
-        (r"Secret\!23", ["the backslashes"]),
-        (r"C\:\\temp", ["the backslashes"]),
-        (r"$HOME/My\ Files", ["the backslashes", "the value is stored as it is written"]),
-        (r"HOST\NAME", []),
-        (r"^(a|b)\.example\.com$", []),
-        (r"C:\$Recycle.Bin\uface", []),
-        (r"-Dhome=C:\temp\ -Dx", []),
-        (r"\\host\$share", []),
-        (r"a\\:b", []),
+        ("$$2y$$10$$abcdef", "$$"),
+        ('"pa$$word"', "$$"),
+        (r'"a\\$$"', "$$"),
+        ("pass#word", "#"),
+        ("#fff # white", "#"),
+        ("`hostname`", "backticks"),
+        ("`x\nC=y`", "backticks"),
+        (r"$'x\n'", "$'...'"),
+        (r"https\://example.com", "without quotes"),
+        (r"M\u00fcller", "without quotes"),
+        (r"Secret\!23", "without quotes"),
+        (r"C\:\\temp", "without quotes"),
+        (r"$HOME/My\ Files", "without quotes"),
+        (r'"C:\temp\new"', "in double quotes"),
+        (r'"C:\repos"', "in double quotes"),
+        (r'".\node_modules"', "in double quotes"),
+        (r'"C:\Users\bob"', "in double quotes"),
+        (r'"C:\x64"', "in double quotes"),
+        (r'"\\host\share"', "in double quotes"),
+        (r'"\bword\b"', "in double quotes"),
+        (r'"^\d+\t"', "in double quotes"),
+        (r'"a\0101"', "in double quotes"),
+        (r'"it\'s"', "in double quotes"),
+        (r'"M\u00fcller"', "in double quotes"),
+        (r"'it\'s a\\b'", "python-dotenv"),
     ],
 )
-def test_an_unquoted_value_keeps_its_backslashes(value: str, warnings: list[str]) -> None:
-    found = read(f"A={value}\n")
+def test_an_ambiguous_value_is_refused(written: str, cause: str) -> None:
+    """The error names the key, the cause and the quotes, but not the value, which may be secret."""
+    with pytest.raises(ValueError, match=r"^'A': ") as refusal:
+        read(f"B=1\nA={written}\n")
 
-    assert found.values == encoded({"A": value})
-    for line, warning in zip(found.warnings, warnings, strict=True):
-        assert line.startswith(f"Warning: 'A': {warning}")
+    message = str(refusal.value)
+    assert cause in message
+    assert "single quotes" in message
+    assert written not in message
+
+
+@pytest.mark.parametrize(
+    ("written", "value"),
+    [
+        ("'pa$$word'", "pa$$word"),
+        (r'"pa\$\$word"', "pa$$word"),
+        (r'"a\$$"', "a$$"),
+        ("$2y$10$abcdef", "$2y$10$abcdef"),
+        ("5 # in $$, see #1", "5"),
+        (" # fill in", ""),
+        ('"#fff"', "#fff"),
+        (r"'C:\temp\new'", r"C:\temp\new"),
+        (r'"C:\\temp\\new"', r"C:\temp\new"),
+        (r'"C:\Users\Me"', r"C:\Users\Me"),
+        (r'"^\d+\.\w$"', r"^\d+\.\w$"),
+        (r'"{\"a\": 1}"', '{"a": 1}'),
+        (r'"-----BEGIN KEY-----\nabc+/\n"', "-----BEGIN KEY-----\nabc+/\n"),
+        (r'"a:\n  b: 1\nc: 2"', "a:\n  b: 1\nc: 2"),
+        (r'"a:\r\n  b: 1"', "a:\r\n  b: 1"),
+        (r'"u:\t\x00"', "u:\t\0"),
+        (r'"\r\u200b\U0001fae8"', "\r\u200b\U0001fae8"),
+    ],
+)
+def test_a_value_whose_spelling_shows_its_meaning_is_read(written: str, value: str) -> None:
+    """The last ones are from exports, whose Python may not have known the newest characters."""
+    assert read(f"A={written}\n") == (encoded({"A": value}), [])
+
+
+def test_a_refusal_names_several_keys_and_writes_nothing(tmp_path: Path, capsys: Captured) -> None:
+    file = tmp_path / "f"
+    file.write_text("HASH=$$2y$$10\nPORT=80\nPASSWORD=\"pa$$word\"\nCOLOUR=#fff\nEXACT='a$$b'\n")
+    cluster = FakeCluster()
+
+    assert run(cluster, f"import '{file}' --yes") == 1
+
+    error = capsys.readouterr().err
+    assert "'HASH', 'PASSWORD': Compose reads $$" in error
+    assert "'COLOUR': Node" in error
+    assert "EXACT" not in error
+    assert not cluster.values
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        r"HOST\NAME",
+        r"^(a|b)\.example\.com$",
+        r"C:\$Recycle.Bin\uface",
+        r"-Dhome=C:\temp\ -Dx",
+        r"\\host\$share",
+        r"a\\:b",
+    ],
+)
+def test_an_unquoted_path_or_pattern_keeps_its_backslashes(value: str) -> None:
+    assert read(f"A={value}\n") == (encoded({"A": value}), [])
+
+
+@pytest.mark.parametrize(
+    "states",
+    [
+        {"a": "new", **dict.fromkeys("bcdefghi", "changed"), "j": "same", "k": "new"},
+        {"a": "same"},
+    ],
+)
+def test_a_dry_run_lists_each_key(tmp_path: Path, capsys: Captured, states: dict[str, str]) -> None:
+    """The list is sorted, and leaves out locks as the import does."""
+    present = {"changed": (b"old", 1), "same": (b"1", 1)}
+    values = {key.encode(): present[state] for key, state in states.items() if state != "new"}
+    cluster = FakeCluster(values=dict(values))
+    file = tmp_path / "f"
+    file.write_text(json.dumps(dict.fromkeys([*reversed(states), f"{LOCK_PREFIX.decode()}a"], "1")))
+
+    assert run(cluster, f"import '{file}' --dry-run") == 0
+    *lines, _ = capsys.readouterr().out.split("\n", len(states))
+    assert [line.split() for line in lines] == [[state, key] for key, state in states.items()]
+
+    assert run(cluster, f"import '{file}' --dry-run --json") == 0
+    result = json.loads(capsys.readouterr().out)
+    assert result["items"] == [{"key": key, "state": state} for key, state in states.items()]
+    assert (result["unchanged"], result["outcome"]) == (1, "not done")
+    assert cluster.values == values
 
 
 def test_an_env_file_of_version_0_4_is_read_as_before() -> None:

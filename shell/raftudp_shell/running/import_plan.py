@@ -79,9 +79,9 @@ class ImportPlan:
         """
 
     def compare(self, *, has_system: bool, dry_run: bool, is_confirmed: bool) -> None:
-        """Compare the file's keys with the cluster, and count the changes. Unless this is a dry
-        run, also record the writes in `StagedKeys`. `is_confirmed`: the user has already agreed to
-        remove expiries.
+        """Compare the file's keys with the cluster, and count the changes. Also record the writes
+        in `StagedKeys`, or in a dry run the state of each key. `is_confirmed`: the user has already
+        agreed to remove expiries.
         """
         for batch in self._batches(has_system=has_system):
             # A key that changes is written anyway. Its time to live matters only to a user who has
@@ -95,7 +95,9 @@ class ImportPlan:
                 and not is_protected(key, b"")
             ]
             changes = self._changes_in(batch, many_keys.keys_with_ttl(self._client, asked))
-            if not dry_run:
+            if dry_run:
+                self._staged.add_states(_states_in(batch, {row for row, _, _ in changes}))
+            else:
                 self._staged.add_changes(changes)
 
     def _batches(self, *, has_system: bool) -> Iterator[_Batch]:
@@ -158,6 +160,18 @@ class ImportPlan:
         if not (item.lease and job_id) or len(item.key) == KEY_BYTES_MAXIMUM:
             return False
         return self._client.get(queue + b"/running/" + job_id) is not None
+
+
+def _states_in(batch: _Batch, written_rows: set[int]) -> list[tuple[bytes, str]]:
+    states = []
+    for key, _, row, item in batch:
+        if item is None:
+            states.append((key, "new"))
+        elif row in written_rows:
+            states.append((key, "changed"))
+        else:
+            states.append((key, "same"))
+    return states
 
 
 class _PresentItems:

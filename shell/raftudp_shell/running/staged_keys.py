@@ -24,6 +24,7 @@ _TABLES: Final = """
     PRAGMA cache_size = -8192;  -- KiB
     CREATE TABLE wanted (key BLOB PRIMARY KEY, value BLOB);
     CREATE TABLE changes (number INTEGER, growth INTEGER, present BLOB);
+    CREATE TABLE states (key BLOB, state TEXT);
     BEGIN;
 """
 
@@ -86,6 +87,14 @@ class StagedKeys:
         current value in the cluster or None.
         """
         replace_rows(self._database, "changes", changes)
+
+    def add_states(self, states: Sequence[tuple[bytes, str]]) -> None:
+        """Record the next keys of a dry run, each with the result of its comparison."""
+        replace_rows(self._database, "states", states)
+
+    def states(self) -> Iterator[tuple[bytes, str]]:
+        """Return the keys and states of a dry run, in the order in which they were recorded."""
+        return self._database.execute("SELECT key, state FROM states ORDER BY rowid")
 
     def changes(self, *, is_growing: bool | None) -> Iterator[ConditionalChange]:
         """Return the planned writes in order. `is_growing` selects those that add bytes to the

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from raftudp.client.inspection.data_use import DataUse, data_use
-from raftudp.client.inspection.json_fields import JsonObject
+from raftudp.client.inspection.json_fields import JsonObject, text_or_base64
 from raftudp.common.sizes import size_text
 from raftudp.common.sqlite import NO_SQLITE, has_sqlite
 from raftudp.common.user_text import decode_chunks, is_encoding
@@ -23,9 +23,16 @@ from raftudp.limits import (
 from raftudp.operations.administration.backup_file import FIRST_BYTES
 from raftudp_shell.parsing.arguments import CommandCall, WrongUsage
 from raftudp_shell.parsing.command_lines import ENCODING_ADVICE
-from raftudp_shell.parsing.texts import bytes_of, counted
+from raftudp_shell.parsing.texts import bytes_of, counted, text_of, visible
 from raftudp_shell.parsing.words import quoted
-from raftudp_shell.printing.command_results import DONE, NOT_DONE, CommandResult, FailedCommand
+from raftudp_shell.printing.command_results import (
+    DONE,
+    NOT_DONE,
+    CommandResult,
+    FailedCommand,
+    LongResult,
+)
+from raftudp_shell.printing.long_results import joined, with_items
 from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.import_plan import ImportPlan
 from raftudp_shell.running.key_files.formats import KeyFile, check_format, read_keys
@@ -116,9 +123,12 @@ def _import(
     added = plan.added.keys
     changed = plan.changed.keys
     counts = dict(zip(_COUNTS, (added, changed, keys - added - changed), strict=True))
-    objects = [
-        {"operation": "import", "file": file, **counts, "outcome": NOT_DONE if dry_run else DONE}
-    ]
+    fields: JsonObject = {"operation": "import", "file": file, **counts}
+    if dry_run:
+        context.show(_listing(staged, {**fields, "outcome": NOT_DONE}))
+        objects = []
+    else:
+        objects = [{**fields, "outcome": DONE}]
 
     if not added + changed:
         known = ", which the cluster has already" if keys else ""
@@ -134,7 +144,7 @@ def _import(
     if plan.locks.count:
         preview += f"\n  Imported locks never expire: {plan.locks}. 'unlock NAME' frees one."
     if dry_run:
-        return CommandResult(preview, objects)
+        return CommandResult(preview)
 
     if yes:
         if context.shows_routine or plan.locks.count:  # the preview warns about locks
@@ -146,6 +156,13 @@ def _import(
 
     text = ", ".join(f"{count:,} {name}" for name, count in counts.items())
     return CommandResult(f"done: {text}", objects)
+
+
+def _listing(staged: StagedKeys, fields: JsonObject) -> LongResult:
+    """List each key of a dry run with its state. It shows no values, which may be secret."""
+    lines = (f"{state:8} {visible(text_of(key))}\n" for key, state in staged.states())
+    items = ({"key": text_or_base64(key), "state": state} for key, state in staged.states())
+    return LongResult(lambda _: joined(lines), with_items(fields, items, {}))
 
 
 def _read(

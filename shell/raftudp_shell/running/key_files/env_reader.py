@@ -1,17 +1,18 @@
 """Reads `.env` files in the dialects of shells, systemd, Compose, python-dotenv and Node.
 
-If the dialects disagree and the file does not show which is meant, there is a warning or an error.
-The usual dotenv libraries can't be used, because they support no binary values and expand
-variables. This reader takes `\\xHH` in double quotes as a byte, and leaves `$NAME` unchanged.
+A file is refused if the dialects disagree about a value and its spelling does not show which is
+meant. python-dotenv can't do this job: it reads only its own dialect, and does not report how a
+value was quoted. It also lacks `\\xHH`, with which `export` writes binary values.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
-from typing import Final
+from collections.abc import Callable, Sequence
+from typing import Final, NamedTuple
 
 from raftudp_shell.parsing.texts import bytes_of, unescaped
+from raftudp_shell.running.key_files import env_ambiguities
 from raftudp_shell.running.key_files.file_warnings import FileWarnings, shown_name
 from raftudp_shell.running.key_files.other_formats import other_format
 from raftudp_shell.running.key_files.text_window import TextWindow
@@ -53,34 +54,27 @@ before the apostrophe and reopened after it, as in `'it'\\''s'` or `'it'"'"'s'`.
 """
 _JOINED_PART = re.compile(r"""'([^']*)'|\\'|"'\"""")
 _ESCAPE = re.compile(
-    r"""\\(["\\$`])|(\\\n)|\\(?:[nrt']|x[\da-fA-F]{2}|u[\da-fA-F]{4}|U[\da-fA-F]{8})"""
+    r"""\\(["\\$`])|(\\\n)|\\(?:[nrt]|x[\da-fA-F]{2}|u[\da-fA-F]{4}|U[\da-fA-F]{8})"""
 )
 _BACKSLASH_AND_NEXT = re.compile(r"\\(.)", re.DOTALL)
-_WINDOWS_PATH = re.compile(r"(?:[A-Za-z]:|\.\.?|%\w+%|\\\\[\w.-]+)\\(?!\\)")
-_DRIVE = re.compile(r"\b[A-Za-z]:\\")
 _VARIABLE = re.compile(r"\$(?:[{(]|[A-Z_]{2})")
-_FOREIGN_ESCAPE = re.compile(r"""\\(?:[ !"#$&',:;<=>`]|u[\da-fA-F]{4})""")
-"""Matches an escape of a `.properties` file or of a shell. Those that are usual in a regular
-expression or a name, such as `\\.` and `\\N`, are left out.
-"""
 
 _NO_ENTRY: Final = "NAME=VALUE is expected. A value with several lines needs quotes"
 _NO_VALUE: Final = "left out, because the line has no = and no value."
-_BACKTICKS: Final = "the backticks are read as quotes, as Node does. No command is run."
 _LAST_BACKSLASH: Final = (
     "the backslash at the end of the line is kept, and the next line is another key. To continue"
     " the value there, indent that line."
 )
-_PATH_WITH_ESCAPES: Final = (
-    "in double quotes, \\t is read as a tab and \\n as a line end. If the value is a path or a"
-    " pattern, put it in single quotes."
-)
 _NOT_REPLACED: Final = "the value is stored as it is written: $NAME and $(...) are not replaced."
-_KEPT_BACKSLASHES: Final = (
-    "the backslashes are stored too. If they are escapes of a shell or of a .properties file, write"
-    " the value without them."
-)
-_BASH_QUOTES: Final = "$'...' of bash is stored as it is written. Use double quotes in its place."
+
+
+class _Value(NamedTuple):
+    text: str
+    end: int
+    """The index of the end of the entry."""
+    warnings: Sequence[str] = ()
+    ambiguity: str = ""
+    """The reason why another value may be meant, or ''."""
 
 
 def read_env(
@@ -90,8 +84,9 @@ def read_env(
     warnings: FileWarnings,
 ) -> None:
     """Parse a `.env` file, and call `add` with each key and value. Raises ValueError, with the line
-    number, for an invalid entry.
+    number, for an invalid entry. After the last entry, it raises ValueError for ambiguous values.
     """
+    ambiguities = FileWarnings()
     has_keys = False
     alone: dict[str, int] = {}
     """Maps each name that has appeared only without `=` and a value to its first line number."""
@@ -114,17 +109,21 @@ def read_env(
         name = found[1]
         try:
             name = _name_of(name)
-            value, end, problems = _value_at(text, found.end())
-            add(bytes_of(name), bytes_of(value))
+            value = _value_at(text, found.end())
+            add(bytes_of(name), bytes_of(value.text))
         except ValueError as error:
             raise ValueError(f"line {window.line()}, key {shown_name(name)}: {error}") from None
 
-        _end_entry(window, end)
+        _end_entry(window, value.end)
         has_keys = True
         alone.pop(name, None)
-        for problem in problems:
+        for problem in value.warnings:
             warnings.add(problem, name)
+        if value.ambiguity:
+            ambiguities.add(value.ambiguity, name)
 
+    if refusals := ambiguities.lines(label=""):
+        raise ValueError("\n".join(refusals))
     if alone and not has_keys:  # a list of words is no .env file
         raise ValueError(f"line {min(alone.values())}: {_NO_ENTRY}")
     for name in alone:
@@ -162,23 +161,28 @@ def _name_of(word: str) -> str:
     return word[1:-1] if word.startswith("'") else word
 
 
-def _value_at(text: str, start: int) -> tuple[str, int, list[str]]:
-    """Parse the value at index `start`. Returns the value, the index of its end, and warnings."""
+def _value_at(text: str, start: int) -> _Value:
+    """Parse the value at index `start`."""
     if value := _SIMPLE_VALUE.match(text, start):
-        return value[0].strip(" \t"), value.end(), []
+        return _Value(value[0].strip(" \t"), value.end())
     # The exact text comes first, so that 'C:\temp\' ends at its second quote, as in a shell.
     if value := _IN_SINGLE_QUOTES.match(text, start):
-        return value[1][1:-1], value.end(), []
+        return _Value(value[1][1:-1], value.end())
     if value := _IN_DOUBLE_QUOTES.match(text, start):
         inner = value[1][1:-1]
-        return _in_double_quotes(inner), value.end(), _double_quotes_problems(inner)
+        has_variable = _VARIABLE.search(_BACKSLASH_AND_NEXT.sub("", inner))
+        problems = [_NOT_REPLACED] if has_variable else []
+        ambiguity = env_ambiguities.in_double_quotes(inner)
+        return _Value(_in_double_quotes(inner), value.end(), problems, ambiguity)
     if value := _WITH_ESCAPED_QUOTE.match(text, start):
-        return re.sub(r"\\([\\'])", r"\1", value[1][1:-1]), value.end(), []
+        inner = value[1][1:-1]
+        ambiguity = env_ambiguities.with_escaped_quote(inner)
+        return _Value(inner.replace("\\'", "'"), value.end(), ambiguity=ambiguity)
     if value := _WITH_JOINED_QUOTE.match(text, start):
         joined = _JOINED_PART.sub(lambda part: "'" if part[1] is None else part[1], value[1])
-        return joined, value.end(), []
+        return _Value(joined, value.end())
     if value := _IN_BACKTICKS.match(text, start):
-        return value[1][1:-1], value.end(), [_BACKTICKS]
+        return _Value(value[1][1:-1], value.end(), ambiguity=env_ambiguities.BACKTICKS)
     if quote := _BEGINS_WITH_QUOTE.match(text, start):
         advice = ". Put a path that ends in a backslash in single quotes"
         is_path = _rest_of_line(text, start).rstrip().endswith('\\"')
@@ -188,8 +192,8 @@ def _value_at(text: str, start: int) -> tuple[str, int, list[str]]:
     return _plain_value_at(text, start)
 
 
-def _plain_value_at(text: str, start: int) -> tuple[str, int, list[str]]:
-    """Parse an unquoted value. Returns the value, the index of its end, and warnings.
+def _plain_value_at(text: str, start: int) -> _Value:
+    """Parse an unquoted value.
 
     Shells and systemd continue a value after a backslash at the end of the line. python-dotenv and
     Node don't, so `DIR=C:\\temp\\` is usual in their files.
@@ -212,23 +216,9 @@ def _plain_value_at(text: str, start: int) -> tuple[str, int, list[str]]:
         start = end + 1
 
     value = "".join([*parts, part]).strip(" \t")
-    if value.startswith("$'") and value.endswith("'"):
-        return value, end, [_BASH_QUOTES]
-
-    if _has_foreign_escape(value):
-        problems.append(_KEPT_BACKSLASHES)
     if _VARIABLE.search(value):
         problems.append(_NOT_REPLACED)
-    return value, end, problems
-
-
-def _has_foreign_escape(value: str) -> bool:
-    """Whether an unquoted value has an escape of another format, and is no path of Windows."""
-    if _WINDOWS_PATH.match(value) or _DRIVE.search(value):
-        return False
-
-    without_pairs = value.replace("\\\\", "")
-    return _FOREIGN_ESCAPE.search(without_pairs) is not None
+    return _Value(value, end, problems, env_ambiguities.without_quotes(value))
 
 
 def _in_double_quotes(inner: str) -> str:
@@ -236,14 +226,3 @@ def _in_double_quotes(inner: str) -> str:
     sequences, such as `\\d`, stay.
     """
     return _ESCAPE.sub(lambda match: match[1] or ("" if match[2] else unescaped(match[0])), inner)
-
-
-def _double_quotes_problems(inner: str) -> list[str]:
-    """Return a warning if a double-quoted value looks like a path or pattern whose backslashes are
-    read as escapes, or has a variable that is not replaced.
-    """
-    escaped = set(_BACKSLASH_AND_NEXT.findall(inner))
-    has_unknown = bool(escaped - set("nrtxuU\"'\\$`\n"))
-    if escaped & set("nrt") and (has_unknown or _WINDOWS_PATH.match(inner)):
-        return [_PATH_WITH_ESCAPES]
-    return [_NOT_REPLACED] if _VARIABLE.search(_BACKSLASH_AND_NEXT.sub("", inner)) else []

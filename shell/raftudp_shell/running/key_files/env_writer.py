@@ -10,6 +10,7 @@ import re
 from typing import Final
 
 from raftudp_shell.parsing.texts import text_of, visible
+from raftudp_shell.running.key_files.env_ambiguities import looks_like_path
 from raftudp_shell.running.key_files.file_warnings import FileWarnings
 
 _VARIABLE_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
@@ -21,6 +22,8 @@ _NOT_TEXT = re.compile("[\0\r\udc80-\udcff]")
 environment variable can contain; CR, which readers change to LF; and the surrogates that stand for
 bytes that are not valid UTF-8.
 """
+_ESCAPE = re.compile(r"\\.")
+_CODES: Final = {r"\t": r"\x09", r"\n": r"\x0a", r"\r": r"\x0d"}
 
 _NO_NAME: Final = (
     "other programs skip or refuse a name unless it has only letters, digits and _, and begins"
@@ -88,4 +91,7 @@ def _written(text: str) -> tuple[str, str]:
 
 def _escaped(text: str) -> str:
     """Return the text in double quotes, with the escape sequences of `--escapes`."""
-    return '"' + visible(_SPECIAL.sub(r"\\\g<0>", text)) + '"'
+    inner = visible(_SPECIAL.sub(r"\\\g<0>", text))
+    if looks_like_path(inner):  # `import` refuses "C:\repo"
+        inner = _ESCAPE.sub(lambda match: _CODES.get(match[0], match[0]), inner)
+    return f'"{inner}"'

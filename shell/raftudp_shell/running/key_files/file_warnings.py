@@ -31,13 +31,13 @@ class FileWarnings:
             if len(places) < EXAMPLES:
                 places.append(shown_name(name))
 
-    def lines(self) -> list[str]:
-        """The warnings, in the order in which they first occurred."""
+    def lines(self, label: str = "Warning: ") -> list[str]:
+        """The warnings, each after `label`, in the order in which they first occurred."""
         lines = []
         for reason, places in self._places.items():
             others = self._counts[reason] - len(places)
             names = ", ".join(places) + (f" and {others:,} more" if others else "")
-            lines.append(f"Warning: {names}: {reason}" if names else f"Warning: {reason}")
+            lines.append(f"{label}{names}: {reason}" if names else f"{label}{reason}")
         return lines
 
 

@@ -128,7 +128,7 @@ def read_keys(
     """Parse the text in `pieces`, whose lines end with LF, and put its keys into `values`. `name`
     is the format; if it is None, the format is detected from the beginning of the text.
 
-    Raises ValueError, which names the line and the key. `check` can raise it for a key and value.
+    Raises ValueError, which names the line or the key. `check` can raise it for a key and value.
     """
     window = TextWindow(pieces)
     warnings = FileWarnings()
