@@ -97,6 +97,12 @@ def transaction(program: str, client: Client) -> None:
         assert (value(client, "alice"), value(client, "bob")) == ("70", "30")
 
 
+def sliding_counter(program: str, client: Client) -> None:
+    """Each run counts, and the key still expires."""
+    assert ended(program) == ended(program) == []
+    assert value(client, "visits/ada") == "2" and client.lifetime("visits/ada")
+
+
 def connection(program: str, client: Client) -> None:
     """The program writes to the servers that it names."""
     assert ended(program) == []
@@ -177,6 +183,7 @@ CHECKS: dict[str, Callable[[str, Client], None]] = {
     "client.read_page(": pages,
     "asyncio.gather(": with_asyncio,
     "def deposit(": receipt,
+    '"visits/ada"': sliding_counter,
     'client.view("users/", User)': objects,
     "cluster.kill(cluster.leader())": own_cluster,
 }

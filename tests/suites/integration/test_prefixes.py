@@ -37,7 +37,7 @@ def test_du(cluster: LocalCluster) -> None:
     """The largest come first, a prefix can span pages, and the total has all keys."""
     lines = ("du --count 4", "du app/", "du id --length 2", "du --separators _ --count 1", "du no")
     lines += ("du --count 0", "d absent")
-    done = call("shell", *where(cluster), "--json", *(f"-c{line}" for line in lines))
+    done = call("shell", *where(cluster), "--json", "--keep-going", *(f"-c{x}" for x in lines))
     *results, wrong, deleted = map(json.loads, done.stdout.splitlines())
     assert [[(one["prefix"], one["keys"]) for one in each["prefixes"]] for each in results] == [
         [("/registry/", 1), ("app/", 2), ("raftudp/", 1), ("user:", 2)],

@@ -25,6 +25,7 @@ from tests.suites.integration.emulator import PROMPT, Emulator, marked, unmarked
 from tests.suites.integration.prompt_picture import PICTURE, picture
 from tests.suites.integration.up_process import environment, wait_until_gone
 
+OF_REVERT = " [--keep-lease] [--permanent]"
 UP = "\x1b[A"
 DOWN = "\x1b[B"
 LEFT = "\x1b[D"
@@ -181,8 +182,8 @@ def test_a_dumb_terminal(shell: Open) -> None:
 def test_hints_and_the_menu(shell: Open) -> None:
     """They disappear after Enter. The arrow keys select from the menu."""
     window = shell()
-    window.expect("revert", f"{PROMPT}revert KEY REVISION")
-    window.expect(" a ", f"{PROMPT}revert a REVISION")
+    window.expect("revert", f"{PROMPT}revert KEY REVISION{OF_REVERT}")
+    window.expect(" a ", f"{PROMPT}revert a REVISION{OF_REVERT}")
     window.expect(
         f"{CTRL_U}w\t",
         f"{PROMPT}w",
@@ -227,7 +228,7 @@ def test_typing_goes_on_without_a_cluster(shell: Open) -> None:
 def test_size_zero_then_a_narrow_window_without_colours(shell: Open) -> None:
     """Lines wrap, also at a wide character. Hints and help are shortened."""
     window = shell({"NO_COLOR": "1"}, size=(0, 0))
-    window.expect("revert", f"{PROMPT}revert KEY REVISION")
+    window.expect("revert", f"{PROMPT}revert KEY REVISION{OF_REVERT}")
     window.run(f"{CTRL_U}clear\r")
     window.expect("", "raftudp>")
     window.process.setwinsize(24, 20)
@@ -243,12 +244,12 @@ def test_size_zero_then_a_narrow_window_without_colours(shell: Open) -> None:
 def test_the_prompt_survives_a_wrong_cursor_position(shell: Open) -> None:
     """Terminals differ in the width of emoji, and in what a resize does to the line."""
     window = shell()
-    window.expect("revert ab", f"{PROMPT}revert ab REVISION")
+    window.expect("revert ab", f"{PROMPT}revert ab REVISION{OF_REVERT}")
     window.screen.cursor_back(4)
-    window.expect(BACKSPACE, f"{PROMPT}revert a REVISION")
+    window.expect(BACKSPACE, f"{PROMPT}revert a REVISION{OF_REVERT}")
     window.screen.erase_in_line(2)
     window.process.setwinsize(24, 60)
-    window.expect("c", f"{PROMPT}revert ac REVISION")
+    window.expect("c", f"{PROMPT}revert ac REVISION{OF_REVERT}")
 
 
 def test_search_and_entries_of_several_lines(shell: Open, client: Client) -> None:
@@ -339,7 +340,7 @@ def test_a_silent_pod_need_not_be_started(shell: Open) -> None:
 def test_signals(shell: Open, number: int) -> None:
     """SIGINT clears the line. The others end the shell, which restores the terminal."""
     window = shell()
-    window.expect("revert", f"{PROMPT}revert KEY REVISION")
+    window.expect("revert", f"{PROMPT}revert KEY REVISION{OF_REVERT}")
     window.process.kill(signal.SIGINT)
     window.expect("", f"{PROMPT}revert", "raftudp>")
     window.process.kill(number)

@@ -58,7 +58,8 @@ def test_each_read_has_the_numbers_of_a_key(cluster: LocalCluster) -> None:
 
     items = [client.get("numbers"), *client.list("numbers"), *asyncio.run(read())]
     assert set(map(numbers, items)) == {(written, created, 2, lease)}
-    assert numbers(client.update("numbers", lambda _: "3")) == numbers(client.get("numbers"))
+    updated = client.update("numbers", lambda _: "3", keep_lease=False)
+    assert numbers(updated) == numbers(client.get("numbers"))
 
 
 def test_reads_at_an_earlier_revision(cluster: LocalCluster) -> None:

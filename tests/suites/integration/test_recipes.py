@@ -41,7 +41,7 @@ def test_the_pages_need_no_internal_terms() -> None:
     """And this file knows each of their recipes."""
     for recipe in RECIPES.values():
         assert not re.findall("(?i)marker|epoch|session", recipe.page.read_text()), recipe.page
-    assert len(RECIPES) == 18
+    assert len(RECIPES) == 17
 
 
 def test_the_nightly_job_is_repeated_until_it_is_done(

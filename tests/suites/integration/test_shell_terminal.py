@@ -111,7 +111,7 @@ def test_a_session(terminal: Terminal, tmp_path: Path) -> None:
     assert "submit compare KEY OLD NEW" in terminal.run("?")
     assert "read a key" in terminal.run("submit ?")
     assert terminal.run("sub ? k v") == terminal.run("submit ?")
-    assert "KEY           a key" in terminal.run("sub w ?")
+    assert "KEY            a key" in terminal.run("sub w ?")
     assert "ss-1     a server" in terminal.run("status ?")
     assert "is ambiguous: status, start, store or stop" in terminal.run("st")
     assert "'nonsense' is unknown" in terminal.run("nonsense")
