@@ -20,9 +20,8 @@ def request_link(url: str, token: str) -> str:
     try:
         parts = urlsplit(url)
         is_valid = parts.hostname and parts.port != 0  # `port` raises ValueError above 65,535
-        connect = {"http": HTTPConnection, "https": HTTPSConnection}[parts.scheme]
-        connection = connect(parts.netloc, timeout=HTTP_TRANSFER_TIMEOUT_S)
-    except (ValueError, KeyError, HTTPException):
+        connection = _connection(parts.scheme, parts.netloc)
+    except (ValueError, HTTPException):
         is_valid = False
     if not is_valid:
         raise ConfigurationError(f"--url {url!r} is not valid: write http://HOST:PORT")
@@ -61,3 +60,16 @@ def request_link(url: str, token: str) -> str:
                 f"{url} is not a raftudp gateway: give its address with --url, and write https://"
                 " if it has a certificate"
             )
+
+
+def _connection(scheme: str, address: str) -> HTTPConnection:
+    """A connection that is not open yet. Raises ValueError for an unknown scheme."""
+    if scheme == "http":
+        return HTTPConnection(address, timeout=HTTP_TRANSFER_TIMEOUT_S)
+    if scheme != "https":
+        raise ValueError(scheme)
+
+    # SSL_CERT_FILE may have only an intermediate authority. Python 3.13 accepts that by default.
+    context = ssl.create_default_context()
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    return HTTPSConnection(address, timeout=HTTP_TRANSFER_TIMEOUT_S, context=context)

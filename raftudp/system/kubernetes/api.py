@@ -27,6 +27,7 @@ SERVICE_ACCOUNT: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 HOST_VARIABLE: Final = "KUBERNETES_SERVICE_HOST"
 PORT_VARIABLE: Final = "KUBERNETES_SERVICE_PORT"
 TIMEOUT_S: Final = 5.0
+FORBIDDEN: Final = 403
 NOT_FOUND: Final = 404
 CONFLICT: Final = 409
 DELETED: Final = "DELETED"
@@ -202,7 +203,7 @@ class KubernetesApi:
 
     def _trust(self) -> ssl.SSLContext:
         """Build a TLS context that trusts only the cluster's certificate authority. It checks the
-        chain, host name and dates.
+        chain, host name and dates. The authority may be an intermediate one.
 
         The strict X.509 checks of Python 3.13 are turned off. They require extensions, such as the
         Authority Key Identifier, that the certificates of many running clusters lack and that prove
@@ -214,6 +215,7 @@ class KubernetesApi:
             raise KubernetesError(f"the service account's ca.crt can't be used ({error})") from None
         context = ssl.create_default_context(cadata="".join(block.text() for block in blocks))
         context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # the default from Python 3.13 on
         return context
 
     def _mounted(self, name: str) -> str:

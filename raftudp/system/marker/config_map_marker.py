@@ -17,7 +17,7 @@ from contextlib import contextmanager
 from typing import Final
 
 from raftudp.errors import FoundingError, KubernetesError
-from raftudp.system.kubernetes.api import KubernetesApi, Object, object_path
+from raftudp.system.kubernetes.api import FORBIDDEN, KubernetesApi, Object, object_path
 from raftudp.system.kubernetes.pod_names import set_and_ordinal
 from raftudp.system.kubernetes.replica_pods import read_stateful_set
 from raftudp.system.marker.content import MarkerContent, content_read, content_to_json
@@ -60,7 +60,11 @@ class ConfigMapMarker:
                 return self._api.create(kind_path, self._owned(_with(fresh, content), content))
             if self._content(found) is not None:
                 return False
-            return self._api.replace(self._path, self._owned(_with(found, content), content))
+            is_written = self._api.replace(self._path, _with(found, content))
+
+        if is_written:
+            self.keep_with_data()
+        return is_written
 
     def replace(self, expected: MarkerContent, content: MarkerContent) -> bool:
         """Change the marker if the content is `expected` and is not changed at the same time."""
@@ -74,15 +78,23 @@ class ConfigMapMarker:
         """Make the replicas' StatefulSet the owner of the ConfigMap if it has no volumes, so that
         Kubernetes deletes the marker together with the in-memory data. `create` does this too, but
         a stored marker may have no owner. If another command changes the ConfigMap at the same
-        time, nothing is done.
+        time, or the account may not change its owners, nothing is done.
         """
         with self._explaining():
             found = self._api.read(self._path)
             content = self._content(found)
-            if found is not None and content is not None:
-                owned = self._owned(found, content)
+            if found is None or content is None:
+                return
+
+            owned = self._owned(found, content)
+            try:
                 if owned != found:
                     self._api.replace(self._path, owned)
+            except KubernetesError as error:
+                # With the admission plugin OwnerReferencesPermissionEnforcement, as on OpenShift,
+                # only an account that may delete an existing object may change its owners.
+                if error.status != FORBIDDEN:
+                    raise
 
     def _owned(self, found: Object, content: MarkerContent) -> Object:
         """A copy of the ConfigMap, owned by the StatefulSet of the members if that StatefulSet has

@@ -65,6 +65,35 @@ def write_plain_chain(
     return files
 
 
+def write_intermediate_chain(directory: Path) -> tuple[Path, Path, Path]:
+    """An intermediate authority without its root, and a server's certificate and key."""
+    root_key, authority_key, server_key = (
+        ec.generate_private_key(ec.SECP256R1()) for _ in range(3)
+    )
+    issuer_id = x509.AuthorityKeyIdentifier.from_issuer_public_key
+    authority = (
+        _unsigned("intermediate", "root", authority_key)
+        .add_extension(x509.BasicConstraints(ca=True, path_length=None), True)
+        .add_extension(
+            x509.KeyUsage(True, False, False, False, False, True, True, False, False), True
+        )
+        .add_extension(x509.SubjectKeyIdentifier.from_public_key(authority_key.public_key()), False)
+        .add_extension(issuer_id(root_key.public_key()), False)
+        .sign(root_key, hashes.SHA256())
+    )
+    certificate = (
+        _unsigned("server", "intermediate", server_key, ADDRESS)
+        .add_extension(issuer_id(authority_key.public_key()), False)
+        .sign(authority_key, hashes.SHA256())
+    )
+
+    files = directory / "intermediate.crt", directory / "server.crt", directory / "server.key"
+    files[0].write_bytes(authority.public_bytes(serialization.Encoding.PEM))
+    files[1].write_bytes(certificate.public_bytes(serialization.Encoding.PEM))
+    files[2].write_bytes(_private_bytes(server_key))
+    return files
+
+
 def _unsigned(
     name: str, issuer: str, key: ec.EllipticCurvePrivateKey, address: str = "", until: int = 2120
 ) -> x509.CertificateBuilder:
@@ -109,6 +138,8 @@ class ApiServer(ThreadingHTTPServer):
         """The paths of all watches so far."""
         self.before_change = lambda: None
         """Called before an object is changed, to simulate a change by another client."""
+        self.guards_owners = False
+        """Whether a change of an object's owners is refused, as on OpenShift."""
         self.version = 0
         self.service_account = directory / "serviceaccount"
         self.service_account.mkdir()
@@ -144,6 +175,10 @@ class ApiServer(ThreadingHTTPServer):
         """
 
 
+def _owners(content: dict[str, Any]) -> list[object]:
+    return content["metadata"].get("ownerReferences") or []
+
+
 class _Handler(BaseHTTPRequestHandler):
     server: ApiServer
     protocol_version = "HTTP/1.1"
@@ -156,6 +191,9 @@ class _Handler(BaseHTTPRequestHandler):
         self._answer(*((404, {"message": "not found"}) if found is None else (200, found)))
 
     def do_POST(self) -> None:
+        if self.headers["Content-Length"] == "0":
+            self._answer(400, {"message": "the body is empty"})
+            return
         content = self._content()
         self.server.before_change()
         path = f"{self.path}/{content['metadata']['name']}"
@@ -176,6 +214,8 @@ class _Handler(BaseHTTPRequestHandler):
             self._answer(404, {"message": "not found"})
         elif content["metadata"]["resourceVersion"] != present["metadata"]["resourceVersion"]:
             self._answer(409, {"message": "the object has been modified"})
+        elif self.server.guards_owners and _owners(content) != _owners(present):
+            self._answer(403, {"message": "cannot set an ownerRef on a resource you can't delete"})
         else:
             self.server.put(self.path, content)
             self._answer(200, self.server.objects[self.path])

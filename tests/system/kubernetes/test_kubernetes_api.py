@@ -22,6 +22,7 @@ from tests.system.kubernetes.api_server import (
     ApiServer,
     running_api_server,
     write_certificate,
+    write_intermediate_chain,
     write_plain_chain,
 )
 
@@ -85,6 +86,14 @@ def test_certificates_of_older_clusters_are_accepted(server: ApiServer, tmp_path
     """The certificates have no key identifiers, which Python 3.13 requires by default."""
     server.use_certificate(*write_plain_chain(tmp_path))
     assert server.api().read(PATH) is None
+
+
+def test_an_intermediate_authority_is_enough(server: ApiServer, tmp_path: Path) -> None:
+    """Before 3.13, Python requires the root by default."""
+    server.use_certificate(*write_intermediate_chain(tmp_path))
+    server.put(PATH, OBJECT)
+
+    assert server.api().read(PATH) == server.objects[PATH]
 
 
 @pytest.mark.parametrize(

@@ -123,6 +123,26 @@ def test_the_marker_lives_as_long_as_the_data(
         assert marker.read() == CREATING
 
 
+@pytest.mark.parametrize("guards_owners", [False, True])
+@pytest.mark.parametrize("is_empty", [False, True])
+def test_a_marker_gets_an_owner_only_where_that_is_allowed(
+    server: ApiServer, marker: ConfigMapMarker, guards_owners: bool, is_empty: bool
+) -> None:
+    """On OpenShift, that needs the right to delete the ConfigMap, which our Roles don't give."""
+    stateful_set = {"metadata": {"name": "ss", "uid": "7"}, "spec": {}}
+    server.put("/apis/apps/v1/namespaces/here/statefulsets/ss", stateful_set)
+    server.put(PATH, {**EMPTY, "data": {} if is_empty else {"marker": content_to_json(CREATING)}})
+    server.guards_owners = guards_owners
+
+    marker.keep_with_data()
+    assert marker.create(CREATING) == is_empty
+    assert marker.replace(CREATING, CREATED)
+
+    owners = server.objects[PATH]["metadata"].get("ownerReferences", [])
+    assert [owner["uid"] for owner in owners] == ([] if guards_owners else ["7"])
+    assert marker.read() == CREATED
+
+
 def test_a_marker_is_created_without_the_right_to_read_the_stateful_set(
     marker: ConfigMapMarker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
