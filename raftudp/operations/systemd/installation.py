@@ -15,7 +15,7 @@ from collections.abc import Iterator, Mapping
 from importlib import metadata
 from pathlib import Path
 from tempfile import NamedTemporaryFile
-from typing import Final
+from typing import Any, Final
 
 from raftudp.errors import ConfigurationError, RaftudpError
 from raftudp.operations.systemd.machine_files import (
@@ -33,6 +33,10 @@ not be installed there.
 """
 SERVICE_PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin"
 """The PATH in which a systemd service looks for programs."""
+USUAL_ENVIRONMENT: Final = Path("/opt/raftudp")
+"""The virtual environment into which the manual installs raftudp."""
+NOBODY: Final = 65_534
+"""The ID of the user and of the group that have no rights of their own."""
 
 
 def require_suitable_machine(programs: Path) -> None:
@@ -45,28 +49,86 @@ def require_suitable_machine(programs: Path) -> None:
     if os.geteuid() != 0:
         raise ConfigurationError("only root can set up services. Run this command with sudo")
 
-    for path in (programs, Path(sys.executable).resolve()):
-        is_hidden = any(path.is_relative_to(hidden) for hidden in HIDDEN)
-        is_closed = any(not each.stat().st_mode & 0o001 for each in (path, *path.parents))
-        if is_hidden or is_closed or not re.fullmatch(r"[\w./+-]+", str(path)):
-            raise ConfigurationError(
-                f"a service can't run a program in {path}. Install raftudp with the system's"
-                " Python, where all users can read it. In a clone of its repository, run:\n"
-                "umask 022 && python3 -m venv /opt/raftudp"
-                " && /opt/raftudp/bin/pip install '.[etcd]'"
-            )
+    require_usable_installation(programs)
 
+
+def require_usable_installation(programs: Path) -> None:
+    """Raises ConfigurationError if the services could not run the raftudp in `programs`."""
+    python = Path(sys.executable).resolve()
+    for path in (programs, python):
+        is_hidden = any(path.is_relative_to(hidden) for hidden in HIDDEN)
+        if is_hidden or not re.fullmatch(r"[\w./+-]+", str(path)):
+            raise _unusable(programs, f"a program in {path}")
+
+    # Python is tried first, because no change of raftudp's own files helps if it fails.
+    _try_as_service(programs, python, "-c", "")
+    # One run does not load every module, and does not show all files that need another mode.
     require_readable_packages(programs)
+    _try_as_service(programs, programs / "raftudp", "serve", "--help")
+
+
+def _try_as_service(programs: Path, program: Path, *arguments: str) -> None:
+    """Run a program as the services' user. Raises ConfigurationError if it fails."""
+    try:
+        done = subprocess.run(  # noqa: S603  # no shell
+            [program, *arguments],
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            errors="replace",
+            check=False,
+            cwd="/",
+            env={"PATH": SERVICE_PATH},
+            **_service_identity(),
+        )
+    except OSError as error:
+        raise _unusable(programs, f"{program} ({error.strerror})") from None
+
+    if done.returncode:
+        last_line = done.stderr.strip().rpartition("\n")[2] or f"status {done.returncode}"
+        raise _unusable(programs, f"{program} ({last_line})")
+
+
+def _service_identity() -> dict[str, Any]:
+    """The arguments of `subprocess.run` for the services' user, or for one without any rights if
+    that user does not exist yet.
+    """
+    try:
+        user = pwd.getpwnam(USER)
+    except KeyError:
+        return {"user": NOBODY, "group": NOBODY, "extra_groups": []}
+
+    groups = os.getgrouplist(USER, user.pw_gid)
+    return {"user": user.pw_uid, "group": user.pw_gid, "extra_groups": groups}
+
+
+def _unusable(programs: Path, what: str) -> ConfigurationError:
+    """The error that advises a new installation, because a service can't run `what`."""
+    place = USUAL_ENVIRONMENT
+    steps = ["umask 022", f"/usr/bin/python3 -m venv {place}", f"{place}/bin/pip install '.[etcd]'"]
+    if programs.parent == place:
+        # In an existing environment, `venv` keeps the modes and the link to the old Python.
+        steps.insert(1, f"mv --backup=numbered -T {place} {place}.old")
+
+    return ConfigurationError(
+        f"a service can't run {what}. Install raftudp with the system's Python, where all users can"
+        f" read it. In a clone of its repository, run:\n({' && '.join(steps)})"
+    )
 
 
 def require_readable_packages(programs: Path) -> None:
-    """Raises ConfigurationError if the services could not read the program, raftudp's files, or
-    those of its requirements. Other files may be private.
+    """Raises ConfigurationError if the services could not read the program, its environment,
+    raftudp's files, or those of its requirements. Other files may be private.
     """
     libraries = list({sysconfig.get_path(name) for name in ("purelib", "platlib")})
-    needed = {programs / "raftudp": os.R_OK | os.X_OK}
+    environment = programs.parent
+    needed = {
+        environment: os.X_OK,
+        environment / "pyvenv.cfg": os.R_OK,
+        programs: os.X_OK,
+        programs / "raftudp": os.R_OK | os.X_OK,
+    }
     for library in map(Path, libraries):
-        # The directories that lead to the program have a check of their own.
+        # A directory above the environment may be private on purpose, so it is never opened.
         needed |= dict.fromkeys(set(library.parents) - set(programs.parents), os.X_OK)
 
     for library, file in _installed_files(libraries):

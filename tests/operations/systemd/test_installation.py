@@ -246,22 +246,18 @@ def test_no_secret_is_written_without_the_group(machine: Machine, useradd: str, 
         (False, 0, "/opt/raftudp/bin", "does not run systemd"),
         (True, 1000, "/opt/raftudp/bin", "Run this command with sudo"),
         (True, 0, "/home/me/bin", "can't run a program in /home/me/bin"),
-        (True, 0, "/opt/closed/bin", "can't run a program in /opt/closed/bin"),
         (True, 0, "/opt/my programs", "can't run a program in /opt/my programs"),
     ],
 )
 def test_a_machine_on_which_the_services_could_not_start_is_refused(
     has_systemd: bool, user: int, programs: str, error: str | None
 ) -> None:
-    """The units hide home directories, and their user has no rights of its own."""
-
-    def stat(path: Path, **_: object) -> SimpleNamespace:
-        return SimpleNamespace(st_mode=0o40750 if path.name == "closed" else 0o40755)
-
+    """The units hide home directories."""
     expected = nullcontext() if error is None else pytest.raises(ConfigurationError, match=error)
     with expected, pytest.MonkeyPatch.context() as patch:
         patch.setattr(Path, "is_dir", lambda _: has_systemd)
-        patch.setattr(Path, "stat", stat)
+        patch.setattr(installation, "require_readable_packages", lambda _: None)
+        patch.setattr(installation, "_try_as_service", lambda *_: None)
         patch.setattr(os, "geteuid", lambda: user)
         patch.setattr(sys, "executable", "/usr/bin/no-link")
         require_suitable_machine(Path(programs))

@@ -16,6 +16,7 @@ from raftudp.operations.systemd import installation
 
 FILES = [
     "bin/raftudp",
+    "pyvenv.cfg",
     "site packages/raftudp/cli/main.py",
     "site packages/raftudp/cli/__pycache__/main.pyc",
     "site packages/cbor2/_cbor2.so",
@@ -55,7 +56,7 @@ def environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         (metadata / "METADATA").write_text("\n".join(lines))
         (metadata / "RECORD").write_text("".join(f"{file},,\n" for file in files))
 
-    for path in tmp_path.rglob("*"):
+    for path in (tmp_path, *tmp_path.rglob("*")):
         path.chmod(0o755)
 
     monkeypatch.setattr(sysconfig, "get_path", lambda _: str(tmp_path / "site packages"))
@@ -66,7 +67,9 @@ def environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 @pytest.mark.parametrize(
     ("name", "mode"),
     [
+        ("bin", 0o750),
         ("bin/raftudp", 0o751),
+        ("pyvenv.cfg", 0o640),
         ("site packages", 0o750),
         ("site packages/raftudp", 0o750),
         ("site packages/raftudp/cli", 0o754),
@@ -84,6 +87,19 @@ def test_the_printed_command_ends_the_refusal(environment: Path, name: str, mode
 
     subprocess.run(["sh", "-c", str(refusal.value).splitlines()[-1]], check=True)
     installation.require_readable_packages(environment / "bin")
+
+
+def test_one_command_mends_an_environment_made_under_a_strict_umask(environment: Path) -> None:
+    for path in (environment, *environment.rglob("*")):
+        path.chmod(0o750 if path.is_dir() or path.parent.name == "bin" else 0o640)
+    with pytest.raises(ConfigurationError) as refusal:
+        installation.require_readable_packages(environment / "bin")
+
+    subprocess.run(["sh", "-c", str(refusal.value).splitlines()[-1]], check=True, umask=0o027)
+
+    installation.require_readable_packages(environment / "bin")
+    modes = [(environment / name).stat().st_mode & 0o777 for name in ("", "bin", "pyvenv.cfg")]
+    assert modes == [0o755, 0o755, 0o644]
 
 
 def test_files_that_python_does_not_need_may_be_private(environment: Path) -> None:
@@ -109,20 +125,61 @@ def test_a_package_may_belong_to_the_services(
     installation.require_readable_packages(environment / "bin")
 
 
-def test_the_check_of_the_machine_includes_the_packages(environment: Path) -> None:
-    """`setup` makes that check before it changes anything."""
-    (environment / "site packages/raftudp").chmod(0o750)
+@pytest.fixture
+def program(environment: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """The program of the environment, on a machine with systemd. It is run as the tests' user."""
     is_dir = Path.is_dir
+    systemd = Path("/run/systemd/system")
+    monkeypatch.setattr(Path, "is_dir", lambda path: path == systemd or is_dir(path))
+    monkeypatch.setattr(os, "geteuid", lambda: 0)
+    monkeypatch.setattr(installation, "HIDDEN", ())
+    monkeypatch.setattr(installation, "_service_identity", dict)
 
-    def is_dir_under_systemd(path: Path) -> bool:
-        return path == Path("/run/systemd/system") or is_dir(path)
+    path = environment / "bin/raftudp"
+    path.write_text("#!/bin/sh\n")
+    return path
 
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(Path, "is_dir", is_dir_under_systemd)
-        patch.setattr(os, "geteuid", lambda: 0)
-        patch.setattr(sys, "executable", "/usr/bin/env")
-        with pytest.raises(ConfigurationError, match="chmod"):
-            installation.require_suitable_machine(Path("/usr/bin"))
+
+def test_the_check_of_the_machine_prints_the_command(environment: Path, program: Path) -> None:
+    """`setup` makes that check before it changes anything."""
+    environment.chmod(0o750)
+    with pytest.raises(ConfigurationError) as refusal:
+        installation.require_suitable_machine(program.parent)
+
+    assert str(refusal.value).splitlines()[-1] == f"chmod go+rX {environment}"
+    environment.chmod(0o755)
+    installation.require_suitable_machine(program.parent)
+
+
+@pytest.mark.parametrize(
+    ("script", "why"),
+    [
+        ("#!/bin/sh\necho Traceback >&2; echo no module >&2; exit 1", "no module"),
+        ("#!/bin/sh\nexit 3", "status 3"),
+        ("#!/no/python\n", "No such file or directory"),
+    ],
+)
+def test_a_program_that_does_not_run_is_refused(program: Path, script: str, why: str) -> None:
+    """The modes of its own files are right."""
+    program.write_text(script)
+
+    with pytest.raises(ConfigurationError, match=rf"can't run .*/bin/raftudp \({why}\)") as refusal:
+        installation.require_suitable_machine(program.parent)
+
+    assert "mv " not in str(refusal.value)  # the usual environment may work
+
+
+def test_an_unusable_environment_is_moved_before_it_is_made_again(
+    environment: Path, program: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """`venv` would keep its link to a Python that the services can't run."""
+    monkeypatch.setattr(installation, "USUAL_ENVIRONMENT", environment)
+    monkeypatch.setattr(sys, "executable", "/no/python")
+
+    with pytest.raises(ConfigurationError, match="can't run /no/python") as refusal:
+        installation.require_suitable_machine(program.parent)
+
+    assert f"-T {environment} {environment}.old && /usr/bin/python3 -m venv" in str(refusal.value)
 
 
 def test_the_printed_command_exposes_no_other_file(environment: Path) -> None:
