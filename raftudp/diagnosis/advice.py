@@ -708,6 +708,12 @@ NEWER_COPY_POSSIBLE = QUORUM_LOST._replace(
 SAVE_COPY = Case("", "", "", "To save the data of {survivor} first", commands.member_backup)
 NO_ROLLOUT = Case("", "Do not restart or deploy replicas until the cluster is recovered.")
 SET_ASIDE = Case("", "Data that was set aside is still in {folders}")
+SAVE_SET_ASIDE = Case(
+    "",
+    "Look for folders set-aside-* in the data directories, because they may have every write."
+    " `raftudp backup --from-directory FOLDER FILE` makes a backup of one. To choose the folder,"
+    " see raftudp/docs/guides/operate/recover.md#save-data-that-was-set-aside.",
+)
 _EMPTY = "The servers that answer are empty."
 DATA_SILENT = Case(
     "members-down", _EMPTY, "{silence}, and may have the data of {cluster}.", is_urgent=True
@@ -731,7 +737,8 @@ DATA_ELSEWHERE = Case(
 TOTAL_LOSS = Case(
     "total-loss",
     "Total loss: all servers are empty, but a cluster existed.",
-    "{check}" + _ALSO_LATER + " If no server has data, the data of {cluster} is lost."
+    "{check}" + _ALSO_LATER + "\n" + SAVE_SET_ASIDE.problem + "\n"
+    "If no server or folder has data, the data of {cluster} is lost."
     " If Patroni used it, follow"
     " raftudp/docs/guides/etcd/patroni.md#restore-after-a-total-loss:"
     " after the restore, it waits until you choose its primary.",

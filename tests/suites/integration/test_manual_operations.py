@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from raftudp import Client
+from raftudp.system.disk import manifest
 from tests.suites.integration.cluster_status import answers
 from tests.suites.integration.replicas import TIMEOUT_S, wait_until
 from tests.suites.integration.up_process import free_base_port, replicas_of, wait_until_gone
@@ -135,3 +136,28 @@ def test_the_cluster_is_repaired_after_each_loss(operator: Operator) -> None:
     operator.confirm(block(RECOVER, 'init --after-total-loss "$lost_id"'))
     with operator.client() as client:
         assert client.get("colour") is None
+
+
+def test_every_write_returns_from_files_that_were_set_aside(operator: Operator) -> None:
+    """All replicas lose their manifest, and `ss-2` lacks the last writes."""
+    written = {b"key/%03d" % number: b"%d" % number for number in range(100)}
+    operator.kill(2)
+    with operator.client() as client:
+        for key, value in written.items():
+            client.put(key, value)
+
+    operator.kill(0, 1)
+    for number in ALL:
+        (operator.directory / f"data-{number}" / manifest.NAME).unlink()
+    operator.start(*ALL)
+    operator.wait_for("total-loss")
+
+    advice = operator.run("raftudp why")
+    assert advice.index("set-aside-*") < advice.index("--from-directory") < advice.index("restore")
+    operator.run(block(RECOVER, "raftudp inspect data-0").text)
+    operator.run(block(RECOVER, "backup --from-directory").text)
+    operator.run("mv rescued monday")
+    operator.confirm(block(RECOVER, "raftudp restore --after-total-loss"))
+
+    with operator.client() as client:
+        assert {item.key: item.value for item in client.list("key/")} == written

@@ -14,7 +14,7 @@ from tests.suites.manual import block
 
 RECOVER = block("guides/operate/recover.md", "--gone ss-1").text.strip()
 CHECK = block("guides/operate/recover.md", "raftudp why").text.strip()
-INSPECT = block("guides/operate/recover.md", "raftudp inspect").text.strip()
+INSPECT = block("guides/operate/recover.md", "raftudp inspect data-1").text.strip()
 
 
 def test_a_split_is_reported_and_ends_when_the_link_returns(tmp_path: Path) -> None:
