@@ -28,6 +28,7 @@ from raftudp.common.program import (
     some_servers_option,
     together,
 )
+from raftudp.common.stored_tokens import TokenHash
 from raftudp.common.user_text import decode
 from raftudp.errors import ClientError, ConfigurationError, NotDone, OutcomeUnknown, TextError
 from raftudp.gateways.http.gateway_settings import PORT
@@ -36,7 +37,7 @@ from raftudp.gateways.shared.access import management
 from raftudp.gateways.shared.access.passwords import new_hash
 from raftudp.gateways.shared.access.rights import GRANTABLE, Right, Rights
 from raftudp.gateways.shared.access.token_file import read_token_file
-from raftudp.gateways.shared.access.tokens import TokenHash, TokenRecord
+from raftudp.gateways.shared.access.tokens import TokenRecord
 from raftudp.gateways.shared.access.users_file import read_users_file
 from raftudp.limits import PASSWORD_BYTES_MAXIMUM
 from raftudp_shell.parsing.texts import visible

@@ -21,6 +21,7 @@ from raftudp.gateways.http.shared_state import HttpState
 from raftudp.gateways.http.versioned_keys import Expectation, Lifetime, Versioned, VersionedPage
 from raftudp.gateways.http.watches import INCOMPLETE, LOST, SendEvents, Start, position_event
 from raftudp.gateways.shared.access.rights import KeySet, Right
+from raftudp.gateways.shared.access_log import denial_fields
 from raftudp.gateways.shared.authentication import ValidToken
 from raftudp.gateways.shared.connections import Connection
 from raftudp.gateways.shared.known_caller import KnownCaller
@@ -139,13 +140,15 @@ class Caller(KnownCaller):
         if key is not None and key.startswith(reserved):
             advice = f"Keys that begin with {reserved.decode()} are reserved: use another key"
 
-        return HttpError(
+        error = HttpError(
             403,
             f"the {kind} {name!r} does not have the right '{right}'{target}. {advice}",
             token_name=name,
             key=text_or_base64(key),
             right=right,
         )
+        error.log_fields = denial_fields(right, key)
+        return error
 
     # -- keys -------------------------------------------------------------------------------------
 
@@ -354,7 +357,7 @@ class Caller(KnownCaller):
         # The error names no key, because the token may not see the lease's keys.
         name = self.identity.name
         kind, remedy = self._kind_and_remedy()
-        return HttpError(
+        error = HttpError(
             403,
             f"the {kind} {name!r} does not have the right '{right}' for all keys of the lease. Use"
             f" a lease of your own, or ask the administrator {remedy}",
@@ -362,6 +365,8 @@ class Caller(KnownCaller):
             key=None,
             right=right,
         )
+        error.log_fields = denial_fields(right, None)
+        return error
 
     # -- locks ------------------------------------------------------------------------------------
 

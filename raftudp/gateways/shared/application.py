@@ -21,7 +21,6 @@ from raftudp.gateways.shared.gateway import Gateway
 from raftudp.gateways.shared.probes import Gauges, Probes
 from raftudp.gateways.shared.responses import UNKNOWN, BytesResponse, HttpError, JsonEncoder
 from raftudp.gateways.shared.routes import Endpoint, RouteTable
-from raftudp.server.runtime.log.telemetry import LINES_PER_SECOND
 
 DEFAULT_HEADERS: Final = {
     b"x-content-type-options": b"nosniff",
@@ -53,8 +52,6 @@ class Application:
         self._own_names = read_own_names()
         self._health = Probes(gateway, gauges)
         self._routes = RouteTable([*routes, *self._health.routes()])
-        self._second = 0
-        self._lines_in_second = 0
 
     async def __call__(
         self, scope: Scope, receive: Receive, send: Send, send_whole: SendWhole | None = None
@@ -145,25 +142,8 @@ class Application:
             )
 
     def log_refusal(self, state: Mapping[str, Any], address: str, error: HttpError) -> None:
-        """Log a refused request, unless `LINES_PER_SECOND` refusals were already logged in this
-        second.
-        """
-        # Anybody can cause these lines, so their rate is limited. The metrics count them all.
-        second = int(time.monotonic())
-        self._lines_in_second = self._lines_in_second + 1 if second == self._second else 1
-        self._second = second
-
-        if self._lines_in_second <= LINES_PER_SECOND:
-            self.gateway.log.warning(
-                "http_refused",
-                message=f"A request ended with status {error.status}.",
-                route=state["route"],
-                status=error.status,
-                token_name=state["token_name"],
-                address=address,
-                error=str(error.__cause__ or error),
-                **error.log_fields,
-            )
+        """Log a refused request. `state` has its `route` and its `token_name`."""
+        self.gateway.access_log.refusal(state["route"], state["token_name"], address, error)
 
 
 def _with_default_headers(headers: list[tuple[bytes, bytes]]) -> list[tuple[bytes, bytes]]:

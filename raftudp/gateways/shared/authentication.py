@@ -12,13 +12,13 @@ from typing import Final, NamedTuple
 
 from raftudp.client.async_client import AsyncClient
 from raftudp.common.clock import boot_us
+from raftudp.common.stored_tokens import TokenHash
 from raftudp.errors import ClientError, RestoreInProgress
 from raftudp.gateways.shared.access.rights import ALL_RIGHTS, Rights
 from raftudp.gateways.shared.access.token_file import read_token_file
 from raftudp.gateways.shared.access.tokens import (
     ADMINISTRATOR,
     NAME,
-    TokenHash,
     TokenRecord,
     decode_record,
     hash_of,
@@ -90,6 +90,8 @@ class ValidToken(NamedTuple):
     """The ID of the browser session in the caller's cookie; 0 if no cookie identified the
     caller.
     """
+    is_old: bool = False
+    """Whether the caller's token is the older one of two with this name."""
 
 
 class _Read(NamedTuple):
@@ -98,9 +100,7 @@ class _Read(NamedTuple):
     record: TokenRecord | None
     asked_us: int
     is_known: bool
-    """Whether the name has a token record, even a damaged one. If the gateway accepts client
-    certificates, a record that was removed counts too.
-    """
+    """Whether the name has a token record, even a damaged one, or has had one."""
 
 
 class _Accepted(NamedTuple):
@@ -178,7 +178,7 @@ class Authenticator:
 
         name = name_in(token) or ADMINISTRATOR
         if name in self.users.by_name:
-            raise HttpError(401, name_conflict(name))
+            raise _refusal(name_conflict(name), name, "hidden")
         identity = await self.find(name, matches)
         self._remember(name, sha256)
         return identity
@@ -189,7 +189,7 @@ class Authenticator:
         if (read := self._latest.get(name)) and read.record:
             for token in read.record.hashes:
                 if token.sha256 == sha256:
-                    identity = ValidToken(read.record.name, read.record.rights, sha256)
+                    identity = _identity(read.record, token)
                     self._accepted[sha256] = _Accepted(identity, token, read)
                     return
 
@@ -207,8 +207,7 @@ class Authenticator:
         text of the token called `name`. Raises HttpError.
         """
         user = self.users.by_name.get(name)
-        # The log gets this text. An unknown name may be a password in the wrong field.
-        refusal = HttpError(401, "the user or the password is wrong")
+        refusal = self.user_refusal("the user or the password is wrong", name)
 
         if user is None:
             try:
@@ -217,8 +216,9 @@ class Authenticator:
             except HttpError as error:
                 if error.status != 401:
                     raise
+                refusal.log_fields = error.log_fields or refusal.log_fields
         else:
-            refusal.log_fields = {"user": name}
+            refusal.log_fields["user"] = name
 
         declared = None if user is None else user.password
         checks = self.users.checks
@@ -266,7 +266,7 @@ class Authenticator:
                 return ValidToken(name, found[0].rights, found[1])
             if is_first:  # the login may be newer than this gateway's record
                 await self.login_records.refresh(name)
-        raise HttpError(401, _LOGIN_ENDED)
+        raise self.user_refusal(_LOGIN_ENDED, name)
 
     async def identify_by_name(self, names: CallerNames) -> ValidToken:
         """Find the rights of a caller that has sent no token. Raises HttpError."""
@@ -280,11 +280,11 @@ class Authenticator:
         if found is None and NAME.fullmatch(name):
             found = await self._token_named(name)
         if found is None:
-            raise HttpError(
-                401,
+            raise self._token_refusal(
                 f"no user or token has the name {name!r}, which the certificate or"
                 " --anonymous-token gives. A name that had rights of its own gets no others."
                 " Declare it in --users-file, or use `raftudp access add`",
+                name,
             )
 
         return ValidToken(names.common_name or name, found.rights, b"", names)
@@ -368,8 +368,27 @@ class Authenticator:
         if name in self.users.by_name:
             return await self._find_user(name, matches)
         if (identity := await self._find_token(name, matches)) is None:
-            raise HttpError(401, _INVALID)
+            raise self._token_refusal(_INVALID, name)
         return identity
+
+    def user_refusal(self, text: str, name: str) -> HttpError:
+        """The error for credentials that are not those of the user `name`. Its log line has the
+        name only if that is or was a user.
+        """
+        if name in self.users.by_name:
+            return _refusal(text, name, "mismatch")
+        if self.limited.was_user(name):
+            return _refusal(text, name, "removed")
+        return HttpError(401, text)
+
+    def _token_refusal(self, text: str, name: str) -> HttpError:
+        """Like `user_refusal`, but also for a token, whose record must have been read just now."""
+        read = self._latest.get(name)
+        if read is not None and read.record is not None:
+            return _refusal(text, name, "mismatch")
+        if self.limited.was_token(name):
+            return _refusal(text, name, "removed")
+        return self.user_refusal(text, name)
 
     async def find_to_end(self, name: str, matches: Callable[[bytes], bool]) -> ValidToken:
         """Like `find`, but accept a cached token record of any age. So a sign-out needs
@@ -429,11 +448,9 @@ class Authenticator:
         asked_us = boot_us()
         try:
             item = await self._client.get(record_key(name), timeout=self._timeout_s)
-            is_known = item is not None
-            if self.takes_certificates:
-                if is_known:
-                    self.limited.add_token(name)
-                is_known = await self.limited.had_token(name)
+            if item is not None and self.takes_certificates:
+                self.limited.add_token(name)
+            is_known = item is not None or await self.limited.had_token(name)
         except ClientError as error:
             return error
         finally:
@@ -469,10 +486,27 @@ def _matching(record: TokenRecord | None, matches: Callable[[bytes], bool]) -> V
     for token in record.hashes:
         if matches(token.sha256):
             if token.has_expired(time.time()):
-                raise HttpError(
-                    401,
+                raise _refusal(
                     f"the token {record.name!r} expired at {token.expires}. The administrator can"
                     f" make a new one: raftudp access rotate {record.name}",
+                    record.name,
+                    "expired",
                 )
-            return ValidToken(record.name, record.rights, token.sha256)
+            return _identity(record, token)
     return None
+
+
+def _identity(record: TokenRecord, token: TokenHash) -> ValidToken:
+    is_old = token.sha256 != record.hashes[-1].sha256
+    return ValidToken(record.name, record.rights, token.sha256, is_old=is_old)
+
+
+def _refusal(text: str, name: str, reason: str) -> HttpError:
+    """An error with the status 401, whose log line has the name that the caller has claimed.
+
+    `name` must be one that the administrator has given to a token or user. Any other is a
+    stranger's text, and may be a password in the wrong field.
+    """
+    error = HttpError(401, text)
+    error.log_fields = {"claimed_name": name, "reason": reason}
+    return error

@@ -14,6 +14,7 @@ from raftudp.client.client_base import begin_anew, keyspace_of
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.diagnosis.versions import is_too_old
 from raftudp.formats.wire.client_messages import StatusAnswer
+from raftudp.gateways.shared.access_log import AccessLog
 from raftudp.gateways.shared.authentication import Authenticator
 from raftudp.gateways.shared.certificate import Certificate
 from raftudp.gateways.shared.closed_connections import ClosedConnections
@@ -48,6 +49,7 @@ class Gateway:
         self.client = client
         self.keyspace = keyspace_of(self.client)
         self.log = log
+        self.access_log = AccessLog(log)
         self.authenticator = Authenticator(client, settings, self.start_task)
 
         self.watched: list[WatchedFiles] = []

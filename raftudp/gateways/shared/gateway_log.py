@@ -1,20 +1,15 @@
-"""The log of a gateway. Each write request has an audit line, so those lines have a fast path."""
+"""The log of a gateway, with its audit lines."""
 
 from __future__ import annotations
 
-import json
-import time
-from base64 import b64encode
 from collections.abc import Sequence
-from functools import lru_cache
-from json.encoder import encode_basestring_ascii as quoted
 from select import PIPE_BUF
 from typing import Final
 
 from raftudp.client.inspection.json_fields import text_or_base64
 from raftudp.gateways.shared.log_backlog import LogBacklog
 from raftudp.limits import KIB
-from raftudp.server.runtime.log.loggers import is_console, new_logger, standard_output
+from raftudp.server.runtime.log.loggers import new_logger, standard_output
 
 OTHER_BYTES_MAXIMUM: Final = 128 * KIB
 """Size of the unwritten log output at or above which new lines are dropped, except for audit
@@ -34,6 +29,34 @@ class _OtherLines:
     def write(self, text: str) -> None:
         if self._backlog.size_bytes < OTHER_BYTES_MAXIMUM:
             self._backlog.write(text)
+        else:
+            self._backlog.drop(text)
+
+
+class _AuditLines:
+    """A file-like object for audit lines. It can join several lines into one write."""
+
+    def __init__(self, backlog: LogBacklog) -> None:
+        self._backlog = backlog
+        self.flush = backlog.flush
+        self._held: str | None = None
+
+    def hold(self) -> None:
+        self._held = ""
+
+    def write(self, text: str) -> None:
+        if self._held is None:
+            self._backlog.write(text)
+        elif len(self._held) + len(text) <= PIPE_BUF:
+            self._held += text
+        else:  # a pipe can mix a longer write with the lines of other processes
+            self._backlog.write(self._held)
+            self._held = text
+
+    def release(self) -> None:
+        if self._held:
+            self._backlog.write(self._held)
+        self._held = None
 
 
 class GatewayLog:
@@ -42,11 +65,12 @@ class GatewayLog:
     def __init__(self, log_format: str, log_level: str, descriptor: int | None = None) -> None:
         """Log to `descriptor`, or by default to standard output."""
         descriptor = standard_output() if descriptor is None else descriptor
-        self._backlog = backlog = LogBacklog(descriptor)
+        self._backlog = backlog = LogBacklog(descriptor, log_format)
         self.drain = backlog.drain
         self.finish = backlog.finish
 
-        self._audit_log = new_logger(log_format, log_level, descriptor, backlog)
+        self._audit_lines = _AuditLines(backlog)
+        self._audit_log = new_logger(log_format, log_level, descriptor, self._audit_lines)
         log = new_logger(log_format, log_level, descriptor, _OtherLines(backlog))
         self.debug = log.debug
         self.info = log.info
@@ -57,8 +81,6 @@ class GatewayLog:
         self.has_debug = log_level.lower() == "debug"
         """Whether lines of the level `debug` are written."""
         self._has_info = self.has_debug or log_level.lower() == "info"
-        self._json = None if is_console(log_format, descriptor) else backlog
-        self._held: str | None = None
 
     def is_behind(self, *, is_urgent: bool = False) -> bool:
         """Whether a request that needs an audit line must wait for `drain` before it begins.
@@ -76,25 +98,29 @@ class GatewayLog:
         return self.is_behind() and self._backlog.delay_s() > timeout_s
 
     def hold_changes(self) -> None:
-        """Buffer the next JSON lines of `audit_change` until `write_changes` is called, so that
-        several lines share a system call.
+        """Buffer the next audit lines until `write_changes` is called, so that several lines share
+        a system call.
         """
-        self._held = ""
+        self._audit_lines.hold()
 
     def write_changes(self) -> None:
         """Write the audit lines that were buffered since `hold_changes`, and stop buffering. Call
         this before the audited requests are answered.
         """
-        if self._held and self._json is not None:
-            self._json.write(self._held)
-        self._held = None
+        self._audit_lines.release()
 
     def audit(
         self, token_name: str, address: str, operation: str, outcome: str, **fields: object
     ) -> None:
         """Write an audit line. `fields` must not contain values or secrets."""
         self._audit_log.info(
-            "audit", **_audit_fields(token_name, address, operation, outcome), **fields
+            "audit",
+            message=f"{operation} by {token_name}: {outcome}.",
+            token_name=token_name,
+            address=address,
+            operation=operation,
+            outcome=outcome,
+            **fields,
         )
 
     def audit_change(
@@ -102,52 +128,5 @@ class GatewayLog:
     ) -> None:
         """Write the audit line of a write, with its keys and size. `change` is the tuple (token
         name, address, operation, outcome).
-
-        A JSON line is formatted here, because structlog would take four times as long.
         """
-        if self._json is None:
-            self.audit(*change, keys=list(map(text_or_base64, keys)), bytes=size_bytes)
-        elif self._has_info:
-            second, microsecond = divmod(time.time_ns() // 1_000, 1_000_000)
-            line = (
-                f'{{"timestamp": "{_date_and_time(second)}.{microsecond:06}Z", "event": "audit",'
-                f' "level": "info", {_audit_json(change)},'
-                f' "keys": [{", ".join(map(_key_json, keys))}], "bytes": {size_bytes}}}\n'
-            )
-
-            if self._held is None:
-                self._json.write(line)
-            elif len(self._held) + len(line) <= PIPE_BUF:
-                self._held += line
-            else:  # a pipe can mix a longer write with the lines of other processes
-                self._json.write(self._held)
-                self._held = line
-
-
-def _audit_fields(token_name: str, address: str, operation: str, outcome: str) -> dict[str, str]:
-    return {
-        "message": f"{operation} by {token_name}: {outcome}.",
-        "token_name": token_name,
-        "address": address,
-        "operation": operation,
-        "outcome": outcome,
-    }
-
-
-@lru_cache(maxsize=1_024)
-def _audit_json(change: tuple[str, str, str, str]) -> str:
-    """The audit fields of a change as JSON, without the braces."""
-    return json.dumps(_audit_fields(*change))[1:-1]
-
-
-@lru_cache(maxsize=1)
-def _date_and_time(second: int) -> str:
-    return time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(second))
-
-
-def _key_json(key: bytes) -> str:
-    """Encode a key as a JSON string, or as `{"base64": ...}` if it is not UTF-8."""
-    try:
-        return quoted(key.decode())
-    except UnicodeDecodeError:
-        return f'{{"base64": "{b64encode(key).decode()}"}}'
+        self.audit(*change, keys=list(map(text_or_base64, keys)), bytes=size_bytes)

@@ -49,6 +49,7 @@ class KnownCaller:
         """Whether a write that has begun continues when the caller's connection closes. If False,
         the request's task is cancelled then.
         """
+        gateway.access_log.note_use(identity, address)
 
     async def wait_for_end(self) -> None:
         """Check periodically whether the request's token has become invalid or the gateway is
@@ -66,7 +67,8 @@ class KnownCaller:
         skipped if the last check is less than `CHECK_AGE_US_MAXIMUM` old.
         """
         if boot_us() - self._confirmed_us >= CHECK_AGE_US_MAXIMUM:
-            await self._gateway.authenticator.confirm(self.identity)
+            present = await self._gateway.authenticator.confirm(self.identity)
+            self._gateway.access_log.note_use(present, self.address)
             self._confirmed_us = boot_us()
 
     async def wait_for_log(self, *, is_urgent: bool = False, wait_s: float = 0.0) -> float:

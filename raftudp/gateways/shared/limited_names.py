@@ -59,6 +59,10 @@ class LimitedNames:
         """
         self._add(TOKEN_MARK_PREFIX + name.encode())
 
+    def was_token(self, name: str) -> bool:
+        """Whether this gateway has learned that a token has had this name, as by `had_token`."""
+        return TOKEN_MARK_PREFIX + name.encode(errors="surrogatepass") in self._marks
+
     async def had_token(self, name: str) -> bool:
         """Whether a token with this name has ever existed.
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import fcntl
-import os
 import select
 import threading
 from collections import deque
@@ -14,6 +13,8 @@ from typing import Final
 
 from raftudp.common.system import IS_LINUX
 from raftudp.limits import MIB
+from raftudp.server.runtime.log.line_writer import encoded
+from raftudp.server.runtime.log.loggers import line_writer
 
 POLL_MS: Final = 50
 """Interval at which the writing thread, while the output is blocked, checks whether `finish` was
@@ -33,17 +34,18 @@ class LogBacklog:
     answered. Otherwise the lines wait in memory, and a thread writes them.
     """
 
-    def __init__(self, descriptor: int) -> None:
+    def __init__(self, descriptor: int, log_format: str) -> None:
         self._descriptor = descriptor
+        self._output = line_writer(log_format, descriptor)
         # Other processes share the file, so it can't be made non-blocking.
-        self._room = select.poll()
-        self._room.register(descriptor, select.POLLOUT)
+        self._room = self._output.room
 
         self._lock = threading.Lock()
-        self._waiting: deque[tuple[bytes, float]] = deque()
+        self._waiting: deque[tuple[bytes, float, int]] = deque()
         """The log lines that are not written yet, each with the monotonic time at which it was
-        queued.
+        queued, and the number of lines that were dropped just before it.
         """
+        self._dropped_lines = 0
         self._position = 0
         """How many bytes have left the backlog since the start."""
         self._events: dict[int, tuple[asyncio.AbstractEventLoop, asyncio.Event]] = {}
@@ -56,16 +58,27 @@ class LogBacklog:
         """Total size of the log lines that are not written yet."""
 
     def write(self, text: str) -> None:
-        data = text.encode("utf-8", "backslashreplace")
+        data = encoded(text)
         with self._lock:
+            dropped_lines = self._dropped_lines
+            self._dropped_lines = 0
+            if not self._waiting:
+                self._output.lost_lines += dropped_lines
+                dropped_lines = 0
+
             while data and not self._waiting and self._room.poll(0):
                 data = self._write_some(data)
             if data:
-                self._waiting.append((data, monotonic()))
+                self._waiting.append((data, monotonic(), dropped_lines))
                 self.size_bytes += len(data)
                 if len(self._waiting) == 1:
                     self._writer = threading.Thread(target=self._write_waiting, daemon=True)
                     self._writer.start()
+
+    def drop(self, text: str) -> None:
+        """Count lines as lost, without writing them."""
+        with self._lock:
+            self._dropped_lines += text.count("\n")
 
     def flush(self) -> None:
         """Do nothing: structlog calls this after each line, and must not wait."""
@@ -90,16 +103,14 @@ class LogBacklog:
         """Write the start of `data`, and return the rest. A pipe with any room takes PIPE_BUF bytes
         without blocking.
         """
-        try:
-            return data[os.write(self._descriptor, data[: select.PIPE_BUF]) :]
-        except BlockingIOError:
-            return data
-        except OSError:  # the pipe is closed or the disk is full, so there is no place to report it
-            return b""
+        return self._output.write_some(data, select.PIPE_BUF)
 
     def _write_waiting(self) -> None:
         while True:
-            data = rest = self._waiting[0][0]
+            data, _, dropped_lines = self._waiting[0]
+            self._output.lost_lines += dropped_lines
+
+            rest = data
             while rest:
                 # `poll` reports no room once a quarter of a Unix socket's buffer is used, as that
                 # of systemd's journal. The other three quarters take the last lines.

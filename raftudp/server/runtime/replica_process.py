@@ -84,7 +84,9 @@ def run_replica(configuration: Configuration, *, has_parent: bool = False) -> No
     `has_parent`: one program, such as `raftudp up`, starts and stops all replicas.
     """
     log_worker = FileWorker("log-output", LOG_LINES_WAITING_MAXIMUM)
-    configure_logging(configuration.log_format, configuration.log_level, log_worker)
+    configure_logging(
+        configuration.log_format, configuration.log_level, log_worker, server=configuration.name
+    )
     try:
         loop = _serve(configuration, log_worker, has_parent=has_parent)
     finally:

@@ -13,13 +13,13 @@ from typing import Any
 
 import httptools
 
+from raftudp.common.stored_tokens import TokenHash
 from raftudp.core.store.commands import Put
 from raftudp.gateways.http.loading import gateway_api
 from raftudp.gateways.http.shared_state import HttpState
 from raftudp.gateways.shared.access.management import rights_from
 from raftudp.gateways.shared.access.rights import Right
 from raftudp.gateways.shared.access.tokens import (
-    TokenHash,
     TokenRecord,
     encode_record,
     hash_of,

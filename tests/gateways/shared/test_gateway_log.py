@@ -1,44 +1,38 @@
-"""Audit lines and metrics are made without their libraries, and look the same."""
+"""The fields of an audit line, and the metrics that a gateway counts without their library."""
 
 from __future__ import annotations
 
 import json
 import re
-from datetime import UTC, datetime
 from pathlib import Path
 
-import pytest
 from prometheus_client import CollectorRegistry, Counter, Histogram, generate_latest
 
-from raftudp.client.inspection.json_fields import text_or_base64
 from raftudp.gateways.shared.gateway_log import GatewayLog
 from raftudp.gateways.shared.probes import Answers
 
 KEYS = (b"", b'a"\\\n\0\x7f', "é\u2028𝄞".encode(), b"\xff\xfe")
-TIME = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z")
 
 
-@pytest.mark.parametrize("log_format", ["json", "console"])
-@pytest.mark.parametrize(("level", "count"), [("debug", 2), ("info", 2), ("warning", 0)])
-@pytest.mark.parametrize("keys", [(), KEYS])
-def test_the_audit_line_of_a_change_is_the_one_of_structlog(
-    tmp_path: Path, log_format: str, level: str, count: int, keys: tuple[bytes, ...]
-) -> None:
+def test_the_audit_line_of_a_change(tmp_path: Path) -> None:
     """No key and no address can end the line or add a field."""
-    change = ("app", '::1", "a": "\n', "put", "not done")
-    began = datetime.now(UTC)
+    address = '::1", "a": "\n'
     with (tmp_path / "log").open("w") as file:
-        log = GatewayLog(log_format, level, file.fileno())
-        log.audit(*change, keys=list(map(text_or_base64, keys)), bytes=7)
-        log.audit_change(change, keys, 7)
-    lines = (tmp_path / "log").read_text().split("\n")[:-1]
-    assert len(lines) == count
-    if lines:
-        assert TIME.sub("", lines[0]) == TIME.sub("", lines[1])
-    if lines and log_format == "json":
-        assert (
-            began <= datetime.fromisoformat(json.loads(lines[1])["timestamp"]) <= datetime.now(UTC)
-        )
+        log = GatewayLog("json", "info", file.fileno())
+        log.audit_change(("app", address, "put", "not done"), KEYS, 7)
+
+    line = json.loads((tmp_path / "log").read_text())
+    assert list(line.items())[1:] == [
+        ("event", "audit"),
+        ("level", "info"),
+        ("message", "put by app: not done."),
+        ("token_name", "app"),
+        ("address", address),
+        ("operation", "put"),
+        ("outcome", "not done"),
+        ("keys", ["", 'a"\\\n\0\x7f', "é\u2028𝄞", {"base64": "//4="}]),
+        ("bytes", 7),
+    ]
 
 
 def test_answers_are_counted_as_the_library_counts() -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import socket
 from collections.abc import Iterator
@@ -227,7 +228,7 @@ def test_a_stop_leaves_the_last_lines_in_a_hung_socket(monkeypatch: pytest.Monke
     journal, output = socket.socketpair()
     with journal, output, journal.makefile() as received:
         output.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 8 * MIB)  # as systemd does
-        backlog = LogBacklog(output.fileno())
+        backlog = LogBacklog(output.fileno(), "json")
         while not backlog.size_bytes:
             backlog.write("early\n")
         for _ in range(50):
@@ -235,3 +236,16 @@ def test_a_stop_leaves_the_last_lines_in_a_hung_socket(monkeypatch: pytest.Monke
         backlog.finish()
         output.shutdown(socket.SHUT_WR)
         assert received.read().count("late\n") == 50
+
+
+def test_lines_that_a_large_backlog_drops_are_counted(world: GatewayWorld, reader: Reader) -> None:
+    reader.pause()
+    for _ in range(100):
+        world.log.info("chatter", message="x" * 3_000)
+    world.log.audit("app", "::1", "put", "done")
+
+    reader.catch_up()
+
+    *_, loss, last = map(json.loads, reader.text.splitlines())
+    assert loss["lost_lines"] == 100 - reader.text.count(b"chatter") > 0
+    assert last["event"] == "audit"

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from raftudp.common.stored_tokens import TokenHash
 from raftudp.errors import ConfigurationError, NotDone
 from raftudp.gateways.shared.access.management import (
     add_token,
@@ -20,7 +21,7 @@ from raftudp.gateways.shared.access.management import (
 from raftudp.gateways.shared.access.passwords import slow_hash
 from raftudp.gateways.shared.access.rights import ALL_RIGHTS, Right
 from raftudp.gateways.shared.access.token_file import create_token_file, read_token_file
-from raftudp.gateways.shared.access.tokens import TokenHash, hash_of, record_key
+from raftudp.gateways.shared.access.tokens import hash_of, record_key
 from raftudp.gateways.shared.access.users_file import read_users_file
 from raftudp.limits import (
     KEY_BYTES_MAXIMUM,

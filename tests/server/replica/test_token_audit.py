@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import pytest
 from structlog.testing import capture_logs
 
 from raftudp.common.old_data.levels import KEYSPACE
+from raftudp.common.stored_tokens import StoredTokens, TokenHash
 from raftudp.core.store.commands import CompareAndSet, Delete, Put, Transaction
 from raftudp.core.store.keys.commands import DeleteRange, PutKey, Txn
 from raftudp.core.store.keys.records import KeyValue, record_of
@@ -22,6 +24,8 @@ from tests.in_memory_cluster import (
 )
 
 KEY = record_key("reports")
+HASHES = (TokenHash(b"\xab" * 32), TokenHash(b"\xcd" * 32, 2_211_580_800))
+RECORD = StoredTokens(["settings/"], ["reports/"], ["why"], HASHES)
 
 
 def audit_lines(cluster: InMemoryCluster) -> list[dict[str, object]]:
@@ -55,6 +59,31 @@ def test_each_change_has_one_line(cluster: InMemoryCluster, client: InMemoryClie
     ]
     assert (lines[0]["keys"], lines[0]["address"]) == ([KEY.decode()], "10.0.0.9")
     assert "hash" not in repr(lines)
+
+
+def test_a_line_has_the_rights_and_expiry(cluster: InMemoryCluster, client: InMemoryClient) -> None:
+    client.execute(CompareAndSet(KEY, None, RECORD.encode()))
+    client.execute(Put(KEY, RECORD.encode()))
+    client.execute(Transaction((), ((b"other", b""), (KEY, RECORD.encode())), ()))
+
+    lines = audit_lines(cluster)
+    granted = [
+        [line.get(name) for name in ("read", "write", "rights", "expires")] for line in lines
+    ]
+    assert (
+        granted == [[["settings/"], ["reports/"], ["why"], ["never", "2040-01-31T00:00:00Z"]]] * 3
+    )
+    assert "abab" not in repr(lines) and "cdcd" not in repr(lines)
+
+
+@pytest.mark.parametrize("expires_s", [10**12, 10**18, 10**30])
+def test_an_impossible_expiry_does_not_end_the_leader(
+    cluster: InMemoryCluster, client: InMemoryClient, expires_s: int
+) -> None:
+    client.execute(Put(KEY, RECORD._replace(hashes=(TokenHash(b"a", expires_s),)).encode()))
+
+    (line,) = audit_lines(cluster)
+    assert (line["outcome"], line.get("expires")) == ("done", None)
 
 
 def test_transactions_of_etcd_change_no_token_and_have_no_line(
@@ -100,16 +129,18 @@ def test_a_restore_has_a_line_and_one_for_each_changed_token(
 ) -> None:
     client.command(leader, RaiseLevel(RESTORES))
     for name in ("changed", "gone", "same"):
-        client.execute(Put(record_key(name), name.encode()))
+        client.execute(Put(record_key(name), RECORD.encode() if name == "same" else b"other"))
     audit_lines(cluster)
     keys = [record_key(name) for name in ("added", "changed", "same")]
-    records = [record_of(1, KeyValue(key, b"same", 1, 1, 1, 0)) for key in keys]
+    records = [record_of(1, KeyValue(key, RECORD.encode(), 1, 1, 1, 0)) for key in keys]
 
     client.execute(BeginRestore(7, "monday", Source.SAME_CLUSTER, 3, 1_000, expects_empty=False))
     client.execute(RestoreBlock(7, 0, (RecordsSlice(keys, records),)))
     client.execute(SwitchRestore(7, 1, 0))
 
-    assert [line["message"] for line in audit_lines(cluster)] == [
+    lines = audit_lines(cluster)
+    assert [line.get("write") for line in lines] == [None, ["reports/"], ["reports/"], None]
+    assert [line["message"] for line in lines] == [
         "restore: done.",
         "add-token 'added': done.",
         "change-token 'changed': done.",

@@ -16,7 +16,7 @@ from raftudp.core.consensus.vocabulary import Member, Membership, Role, ServerId
 from raftudp.formats.wire.recent_figures import RECENT_US
 from raftudp.server.replica.received import Origin, RequestReport
 from raftudp.server.runtime.log.log_messages import message_of
-from raftudp.server.runtime.log.loggers import LogOutput, configure_logging, new_logger
+from raftudp.server.runtime.log.loggers import LogOutput, configure_logging, line_writer, new_logger
 from raftudp.server.runtime.log.silent_members import SILENT_US
 from raftudp.server.runtime.log.telemetry import LEVELS, LINES_PER_SECOND, Telemetry, request_id
 from raftudp.server.runtime.status import health
@@ -287,10 +287,11 @@ def test_a_closed_output_is_ignored(tmp_path: Path) -> None:
     reader, writer = os.pipe()
     os.close(reader)
     try:
-        LogOutput(writer).write("a line\n")
+        output = line_writer("json", writer)
+        LogOutput(output).write("a line\n")
     finally:
         os.close(writer)
-    LogOutput(-1).write("another\n")  # another thread may have the closed descriptor by now
+    assert output.lost_lines == 1
 
 
 def test_the_size_of_datagrams_on_a_path_is_logged(telemetry: Telemetry) -> None:

@@ -14,11 +14,11 @@ from typing import Any
 import pytest
 
 from raftudp import AsyncClient
+from raftudp.common.stored_tokens import TokenHash
 from raftudp.gateways.etcd.calls.methods import METHODS
 from raftudp.gateways.etcd.protocol.messages import pb
 from raftudp.gateways.shared.access.management import rights_from
 from raftudp.gateways.shared.access.tokens import (
-    TokenHash,
     TokenRecord,
     encode_record,
     hash_of,

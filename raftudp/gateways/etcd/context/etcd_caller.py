@@ -19,6 +19,7 @@ from raftudp.gateways.etcd.protocol import failures
 from raftudp.gateways.etcd.protocol.failures import Code, EtcdError
 from raftudp.gateways.etcd.protocol.key_ranges import covers
 from raftudp.gateways.etcd.protocol.messages import Proto, pb
+from raftudp.gateways.shared.access_log import denial_fields
 from raftudp.gateways.shared.authentication import CallerNames, ValidToken
 from raftudp.gateways.shared.connections import Connection
 from raftudp.gateways.shared.gateway import Gateway
@@ -31,6 +32,7 @@ from raftudp.limits import ETCD_UNCOUNTED_BYTES, HTTP_SMALL_BYTES
 
 MEMBER_ID: Final = 1
 """The ID of the only member. Callers see the cluster as one member, which is always the leader."""
+_WATCH_ROUTE: Final = "/etcdserverpb.Watch/Watch"
 _OWN_TOKEN: Final = re.compile(r"raftudp_|raftudp-login\.")
 """The pattern that recognises raftudp's access tokens and login tokens, even damaged ones.
 
@@ -230,6 +232,7 @@ class EtcdCaller:
         if the token is no longer valid, has lost rights or can't be checked.
         """
         self.known.identity = await self.gateway.authenticator.confirm(self.token)
+        self.gateway.access_log.note_use(self.token, self.origin.address)
 
     async def take_new_rights(self) -> None:
         """If the caller is a user of the users file, update its rights with `confirm`."""
@@ -258,12 +261,26 @@ class EtcdCaller:
     def may_read(self, key: bytes, end: bytes) -> None:
         """Refuse the call unless the token may read the whole range."""
         if not covers(self.known.identity.rights.read, key, end):
-            raise EtcdError(*failures.DENIED)
+            raise EtcdError(*failures.DENIED) from self._denial("read", key, end)
 
     def may_write(self, key: bytes, end: bytes) -> None:
         """Refuse the call unless the token may write the whole range."""
         if not covers(self.known.identity.rights.write, key, end):
+            raise EtcdError(*failures.DENIED) from self._denial("write", key, end)
+
+    def may_watch(self, key: bytes, end: bytes) -> None:
+        """Like `may_read`, but also log the refusal, because it does not end the call."""
+        if not covers(self.token.rights.read, key, end):
+            denial = self._denial("read", key, end)
+            address = self.origin.address
+            self.gateway.access_log.refusal(_WATCH_ROUTE, self.token.name, address, denial)
             raise EtcdError(*failures.DENIED)
+
+    def _denial(self, right: str, key: bytes | None, end: bytes = b"") -> HttpError:
+        """The cause of a `permission denied`, for the log. etcd's own error has no details."""
+        denial = HttpError(403, f"{self.token.name!r} does not have the right '{right}'")
+        denial.log_fields = denial_fields(right, key, end)
+        return denial
 
     def lease_prefixes(self) -> Prefixes | None:
         """Return the key prefixes that the token may write, or None if it may write all keys.
@@ -273,7 +290,7 @@ class EtcdCaller:
         """
         prefixes = self.token.rights.write.prefixes
         if not prefixes:
-            raise EtcdError(*failures.DENIED)
+            raise EtcdError(*failures.DENIED) from self._denial("write", None)
         return None if b"" in prefixes else prefixes
 
     def response(self, kind: Proto, revision: int) -> Proto:

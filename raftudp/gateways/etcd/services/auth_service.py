@@ -29,8 +29,10 @@ async def _log_in(caller: EtcdCaller, request: Proto) -> Proto:
     if caller.default_name and not (is_user or name == ADMINISTRATOR or name_in(password)):
         # After NOT_ENABLED, a program goes on without its password, and may get more rights.
         keeps_name = name == (origin.certificate_name or caller.default_name)
-        is_wrong = not keeps_name and await authenticator.has_lost_password(name)
-        raise EtcdError(*(failures.WRONG_PASSWORD if is_wrong else failures.NOT_ENABLED))
+        if not keeps_name and await authenticator.has_lost_password(name):
+            refusal = authenticator.user_refusal("the user was removed, or has no password", name)
+            raise EtcdError(*failures.WRONG_PASSWORD) from refusal
+        raise EtcdError(*failures.NOT_ENABLED)
 
     source = origin.connection.source(origin.address)
     try:

@@ -5,13 +5,12 @@ rights.
 from __future__ import annotations
 
 import hashlib
-import json
 import re
 import secrets
 from dataclasses import dataclass
-from datetime import UTC, datetime
-from typing import Final, NamedTuple
+from typing import Final
 
+from raftudp.common.stored_tokens import StoredTokens, TokenHash, decode_tokens
 from raftudp.gateways.shared.access.rights import GRANTABLE, KeySet, Rights
 from raftudp.limits import NAME_BYTES_MAXIMUM, TOKEN_RECORD_PREFIX
 
@@ -19,36 +18,12 @@ ADMINISTRATOR: Final = "administrator"
 """The name of the token in the gateway's token file. The cluster stores no `TokenRecord` for this
 name.
 """
-FORMAT: Final = 1
 NAME: Final = re.compile(rf"[A-Za-z0-9*][A-Za-z0-9._:*@-]{{0,{NAME_BYTES_MAXIMUM - 1}}}")
 """The pattern of a valid token name. It also matches the usual common names of certificates, such
 as `system:node:a` or `*.example.com`.
 """
 _SECRET_BYTES: Final = 32
 _TOKEN: Final = re.compile(rf"raftudp_({NAME.pattern})_[0-9a-f]{{{2 * _SECRET_BYTES}}}")
-
-
-class TokenHash(NamedTuple):
-    """The hash and the expiry time of a token, which are stored in place of its text."""
-
-    sha256: bytes
-    expires_s: int | None = None
-    """When the token expires, in seconds since 1970. None means never."""
-    lifetime_s: int | None = None
-    """For how long the token was made, which a rotation passes on. None if it never expires, or if
-    its record does not say.
-    """
-
-    def has_expired(self, now_s: float) -> bool:
-        """Whether the token has expired at `now_s`, in seconds since 1970."""
-        return self.expires_s is not None and now_s >= self.expires_s
-
-    @property
-    def expires(self) -> str | None:
-        """The expiry time in ISO 8601 format, in UTC. None if the token never expires."""
-        if self.expires_s is None:
-            return None
-        return f"{datetime.fromtimestamp(self.expires_s, UTC):%Y-%m-%dT%H:%M:%SZ}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,43 +61,20 @@ def record_key(name: str) -> bytes:
 
 def encode_record(record: TokenRecord) -> bytes:
     """Encode a record as the JSON value that is stored under its `record_key`."""
-    tokens = [
-        {"sha256": one.sha256.hex(), "expires_s": one.expires_s, "lifetime_s": one.lifetime_s}
-        for one in record.hashes
-    ]
-    return json.dumps({"format": FORMAT, **record.rights.fields(), "tokens": tokens}).encode()
+    return StoredTokens(**record.rights.fields(), hashes=record.hashes).encode()
 
 
 def decode_record(name: str, value: bytes) -> TokenRecord | None:
     """Decode a record; None if the value is damaged or has a later format. Such a record allows
     nothing.
     """
-    try:
-        match json.loads(value):
-            case {
-                "format": version,
-                "read": [*read],
-                "write": [*write],
-                "rights": [*others],
-                "tokens": [*tokens],
-            } if version == FORMAT:
-                rights = Rights(
-                    KeySet(tuple(map(str.encode, read))),
-                    KeySet(tuple(map(str.encode, write))),
-                    frozenset(right for right in GRANTABLE if right in others),
-                )
-                return TokenRecord(name, rights, tuple(map(_decode_hash, tokens)))
-            case _:
-                return None
-    except (ValueError, TypeError, RecursionError):
+    stored = decode_tokens(value)
+    if stored is None:
         return None
 
-
-def _decode_hash(fields: object) -> TokenHash:
-    match fields:
-        case {"sha256": str(sha256), "expires_s": int(expires_s), "lifetime_s": int(lifetime_s)}:
-            return TokenHash(bytes.fromhex(sha256), expires_s, lifetime_s)
-        case {"sha256": str(sha256), "expires_s": int() | None as expires_s}:
-            return TokenHash(bytes.fromhex(sha256), expires_s)
-        case _:
-            raise ValueError("not the hash of a token")
+    rights = Rights(
+        KeySet(tuple(map(str.encode, stored.read))),
+        KeySet(tuple(map(str.encode, stored.write))),
+        frozenset(right for right in GRANTABLE if right in stored.rights),
+    )
+    return TokenRecord(name, rights, stored.hashes)

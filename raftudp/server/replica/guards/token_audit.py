@@ -4,7 +4,8 @@ writes, because they go directly to a replica.
 
 from __future__ import annotations
 
-from raftudp.core.store.commands import CommandKey, Operation, changed_keys
+from raftudp.common.stored_tokens import decode_tokens
+from raftudp.core.store.commands import CommandKey, Operation, Transaction, changed_keys
 from raftudp.core.store.keys.commands import DeletePrefix
 from raftudp.core.store.keys.intervals import prefix_end
 from raftudp.core.store.keys.records import key_value_of
@@ -42,7 +43,8 @@ class TokenAudit:
             if key.startswith(TOKEN_RECORD_PREFIX):
                 exists = self._state_machine.store.records.get(key) is not None
                 kind = _kind(existed=exists, is_deleted=is_deleted)
-                report = RequestReport(kind, origin, client_id, sequence, "", 0, key)
+                granted = None if is_deleted else _granted(_written_value(operation, key))
+                report = RequestReport(kind, origin, client_id, sequence, "", 0, key, granted)
                 self.pending.setdefault(command, []).append(report)
 
     def end(self, key: CommandKey, outcome: str) -> None:
@@ -67,7 +69,8 @@ class TokenAudit:
         for key in sorted(before.keys() | after.keys()):
             if before.get(key) != after.get(key):
                 kind = _kind(existed=key in before, is_deleted=key not in after)
-                reports.append(restore._replace(kind=kind, audited_key=key))
+                granted = _granted(after.get(key, b""))
+                reports.append(restore._replace(kind=kind, audited_key=key, granted=granted))
         return reports
 
     def _tokens(self) -> dict[bytes, bytes]:
@@ -89,6 +92,28 @@ class TokenAudit:
             for start, end in deletable_intervals(operation.prefix)
             for key in records.keys_between(max(start, first), min(end, prefix_end(first)))
         ]
+
+
+def _written_value(operation: Operation, key: bytes) -> bytes:
+    """The value that an operation writes to `key`. Empty if it names none, as an increment."""
+    if isinstance(operation, Transaction):
+        return dict(operation.puts)[key]
+    return getattr(operation, "value", b"")
+
+
+def _granted(value: bytes) -> dict[str, object] | None:
+    """The log fields for the value of a token's record, without its hashes. None if the value is
+    not a valid record.
+    """
+    stored = decode_tokens(value)
+    if stored is None:
+        return None
+
+    try:
+        expires = [one.expires or "never" for one in stored.hashes]
+    except (ValueError, OverflowError, OSError):  # the time is not in the calendar
+        return None
+    return {"read": stored.read, "write": stored.write, "rights": stored.rights, "expires": expires}
 
 
 def _kind(*, existed: bool, is_deleted: bool) -> str:

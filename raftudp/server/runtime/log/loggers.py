@@ -10,6 +10,7 @@ from functools import partial
 from typing import Any, Final
 
 from raftudp.server.runtime.file_worker import FileWorker
+from raftudp.server.runtime.log.line_writer import LineWriter, encoded
 from raftudp.server.runtime.log.plain_structlog import structlog
 from raftudp.server.runtime.log.text_lines import text_line, without_routine
 
@@ -20,56 +21,82 @@ FIRST_FIELDS: Final = ("timestamp", "event", "level", "server", "message")
 
 
 class LogOutput:
-    """An unbuffered file object for structlog. It ignores write errors, because the replica must
+    """An unbuffered file object for structlog. It raises no write errors, because the replica must
     keep running even if the process that reads its log ends.
     """
 
-    def __init__(self, descriptor: int, worker: FileWorker | None = None) -> None:
+    def __init__(self, writer: LineWriter, worker: FileWorker | None = None) -> None:
         """If `worker` is given, its thread does the writing, so that a blocked file delays the
         caller only briefly.
         """
-        self._descriptor = descriptor
+        self._writer = writer
         self._worker = worker
+        self._offered_lines = 0
+        self._handled_lines = 0
+        """The lines that are written or counted as lost. A gap to the position of the next text
+        shows how many lines the worker has dropped.
+        """
 
     def write(self, text: str) -> None:
-        """Write the text. If that fails, the text is lost."""
-        data = text.encode("utf-8", "backslashreplace")
+        """Write whole lines, or count them as lost."""
+        job = partial(self._write, encoded(text), self._offered_lines)
+        self._offered_lines += text.count("\n")
         if self._worker is None:
-            self._write(data)
+            job()
         else:
-            self._worker.run(partial(self._write, data))
+            self._worker.run(job)
 
-    def _write(self, data: bytes) -> None:
-        try:
-            while data:
-                written = os.write(self._descriptor, data)
-                data = data[written:]
-        except OSError:
-            # The pipe is closed or the disk is full, so there is no place to report it.
-            return
+    def _write(self, data: bytes, earlier_lines: int) -> None:
+        self._writer.lost_lines += earlier_lines - self._handled_lines
+        self._handled_lines = earlier_lines + data.count(b"\n")
+        while data := self._writer.write_some(data):
+            self._writer.room.poll()
 
     def flush(self) -> None:
         """Do nothing: there is no buffer."""
 
 
-def configure_logging(log_format: str, log_level: str, worker: FileWorker | None = None) -> None:
-    """Configure structlog. The output is JSON, unless `is_console`."""
-    structlog.configure(**_logging_settings(log_format, log_level, None, worker))
+def configure_logging(
+    log_format: str, log_level: str, worker: FileWorker | None = None, **fields: object
+) -> None:
+    """Configure structlog. The output is JSON, unless `is_console`. `fields` are as for
+    `line_writer`.
+    """
+    descriptor = standard_output()
+    output: Any = LogOutput(line_writer(log_format, descriptor, **fields), worker)
+    settings = _logging_settings(log_format, log_level, descriptor)
+    structlog.configure(logger_factory=structlog.WriteLoggerFactory(output), **settings)
 
 
 def new_logger(
-    log_format: str, log_level: str, descriptor: int | None = None, output: Any = None
+    log_format: str, log_level: str, descriptor: int, output: Any = None
 ) -> structlog.typing.FilteringBoundLogger:
     """Create a logger that formats lines like `configure_logging`, without changing global
-    settings. It writes to the file `descriptor`, by default standard output.
+    settings. It writes to the file `descriptor`.
 
     `output` replaces the `LogOutput` for that file.
     """
+    if output is None:
+        output = LogOutput(line_writer(log_format, descriptor))
+
+    writer = structlog.WriteLogger(output)
     settings = _logging_settings(log_format, log_level, descriptor)
-    make_writer = settings.pop("logger_factory")
-    writer = make_writer() if output is None else structlog.WriteLogger(output)
     logger: structlog.typing.FilteringBoundLogger = structlog.wrap_logger(writer, **settings).bind()
     return logger
+
+
+def line_writer(log_format: str, descriptor: int, **fields: object) -> LineWriter:
+    """Create the writer for a log file. It reports lost lines at any log level, in a line with the
+    additional `fields`.
+    """
+    settings = _logging_settings(log_format, "error", descriptor)
+    log = structlog.wrap_logger(structlog.ReturnLogger(), **settings).bind(**fields)
+
+    def loss_line(count: int) -> str:
+        message = f"Log lines were lost, because the log's output was full or blocked: {count}."
+        return f"{log.error('log_lines_lost', message=message, lost_lines=count)}\n"
+
+    return LineWriter(descriptor, loss_line)
 
 
 def standard_output() -> int:
@@ -92,12 +119,7 @@ def _as_text(_logger: object, _method: str, fields: Mapping[str, Any], *, is_qui
     return text_line(shown)
 
 
-def _logging_settings(
-    log_format: str, log_level: str, descriptor: int | None, worker: FileWorker | None = None
-) -> dict[str, Any]:
-    if descriptor is None:
-        descriptor = standard_output()
-
+def _logging_settings(log_format: str, log_level: str, descriptor: int) -> dict[str, Any]:
     processors: list[Any] = [_time_and_event_first, structlog.processors.JSONRenderer()]
     if log_format == "text":
         processors = [partial(_as_text, is_quiet=log_level.lower() != "debug")]
@@ -106,7 +128,6 @@ def _logging_settings(
         renderer = structlog.dev.ConsoleRenderer(0, colors=colors, sort_keys=False)  # no padding
         processors = [_message_first, renderer]
 
-    output: Any = LogOutput(descriptor, worker)
     return {
         "processors": [
             structlog.contextvars.merge_contextvars,
@@ -118,7 +139,6 @@ def _logging_settings(
         "wrapper_class": structlog.make_filtering_bound_logger(
             logging.getLevelNamesMapping()[log_level.upper()]
         ),
-        "logger_factory": structlog.WriteLoggerFactory(output),
         "cache_logger_on_first_use": False,
     }
 

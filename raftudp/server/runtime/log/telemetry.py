@@ -483,6 +483,7 @@ class Telemetry:
             address=report.origin.address[0].removeprefix("::ffff:"),
             operation=report.kind,
             keys=[key],
+            **(report.granted or {}),
             outcome=report.outcome,
             request_id=request_id(report),
         )
