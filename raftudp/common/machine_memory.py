@@ -47,20 +47,31 @@ def free_in_container(root: Path = Path("/")) -> int | None:
     """How many more bytes the processes of this container may use. None if no limit is known."""
     free = []
     for group, limit in _cgroup_limits(root):
-        with suppress(OSError):
-            statistics = (group / "memory.stat").read_text()
-            if used := re.search(r"^(?:anon|total_rss) (\d+)$", statistics, re.MULTILINE):
-                free.append(limit - int(used[1]))
+        used = _statistic(group, "anon|total_rss")
+        if used is not None:
+            free.append(limit - used)
     return min(free, default=None)
 
 
 def _cgroup_limits(root: Path) -> Iterator[tuple[Path, int]]:
     """The folders and memory limits of this process's control groups and all groups above them."""
     for folder in control_groups("memory", root):
-        for file in ("memory.max", "memory.limit_in_bytes"):  # versions 2 and 1 of control groups
-            limit = _number_in(folder / file)
-            if limit is not None:
-                yield folder, limit
+        limits = (
+            _number_in(folder / "memory.max"),  # version 2 of control groups
+            _number_in(folder / "memory.limit_in_bytes"),  # version 1
+            # In version 1, this includes the groups above that a container can't see.
+            _statistic(folder, "hierarchical_memory_limit"),
+        )
+        yield from ((folder, limit) for limit in limits if limit is not None)
+
+
+def _statistic(group: Path, name_pattern: str) -> int | None:
+    """A number in a group's `memory.stat`. None if there is no such file or line."""
+    with suppress(OSError):
+        statistics = (group / "memory.stat").read_text()
+        if found := re.search(rf"^(?:{name_pattern}) (\d+)$", statistics, re.MULTILINE):
+            return int(found[1])
+    return None
 
 
 def _number_in(path: Path) -> int | None:

@@ -105,3 +105,16 @@ def test_cached_files_count_as_free(
     path = Path("sys/fs/cgroup", limit)
     files = {str(path): "100", str(path.with_name("memory.stat")): statistics}
     assert free_in_container(tree(tmp_path, {"proc/self/cgroup": group, **files})) == 70
+
+
+def test_version_1_shows_the_limit_of_a_hidden_group_above(tmp_path: Path) -> None:
+    """A container in a task of Amazon ECS sees only its own group, which has no limit."""
+    statistics = f"hierarchical_memory_limit {64 * MIB}\ntotal_rss {4 * MIB}\n"
+    files = {
+        "proc/self/cgroup": "4:memory:/ecs/task/container\n",
+        "sys/fs/cgroup/memory/memory.limit_in_bytes": "9223372036854771712\n",
+        "sys/fs/cgroup/memory/memory.stat": f"hierarchical_memsw_limit 1\n{statistics}",
+    }
+
+    assert memory_maximum(tree(tmp_path, files)) == 64 * MIB
+    assert free_in_container(tmp_path) == 60 * MIB
