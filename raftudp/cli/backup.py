@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import stat
-import sys
 from contextlib import nullcontext
 from pathlib import Path
 from typing import Final
@@ -18,6 +16,7 @@ from raftudp.cli.administration import (
     explaining,
     overdue_option,
 )
+from raftudp.cli.backup_messages import protecting_backup
 from raftudp.cli.misspelt_settings import misspelt_settings
 from raftudp.client.blocking_client import Client
 from raftudp.client.steps import AdminSteps
@@ -30,7 +29,6 @@ from raftudp.common.program import (
     possible_path,
     timeout_option,
 )
-from raftudp.common.standard_streams import are_outputs_joined, messages_only_on_failure
 from raftudp.errors import BackupError
 from raftudp.operations.administration.administrative_command import TIMEOUT_S, CommandSettings
 from raftudp.operations.administration.backup import back_up
@@ -104,8 +102,8 @@ def backup_command(
     """Save the data of a cluster, as it is at one moment, to FILE.
 
     The backup has every write that was acknowledged before this command started. The cluster
-    continues to work. `-` stands for standard output; messages go to standard error then.
-    `raftudp inspect FILE` checks a backup.
+    continues to work. `-` stands for standard output; a success then prints messages only if
+    standard error is a terminal. `raftudp inspect FILE` checks a backup.
 
     The complete backup replaces an empty FILE, or a backup of the same cluster and recovery epoch
     that is not newer. Any other backup is moved to FILE.kept-N, and other files are refused.
@@ -121,13 +119,10 @@ def backup_command(
     settings = CommandSettings(timeout, output.note)
     place = destination(file, "no backup was made")
     is_stdout = not isinstance(place, Path)
-    is_joined = is_stdout and are_outputs_joined()
-    if is_joined:
-        _require_empty_output()
 
     with (
+        protecting_backup(place, "no backup was made"),
         explaining("backup", _FIELDS, as_json=as_json, to_stderr=is_stdout),
-        messages_only_on_failure() if is_joined else nullcontext(),
     ):
         for warning in misspelt_settings(os.environ):
             output.note(f"Warning: {warning}")
@@ -147,26 +142,13 @@ def backup_command(
                 with run if overdue_after else nullcontext():
                     facts = _back_up_cluster(client, place, settings)
 
-    if is_joined:
-        return  # the result would become a part of the backup
-
-    text = (
-        f"Saved {facts.size_text} of the cluster {facts.cluster.cluster_id.hex()}, up to index"
-        f" {facts.index}: {place}"
-    )
-    for warning in facts.data_warnings:
-        output.note(warning)
-    click.echo(_json_line(file, facts) if as_json else text, err=is_stdout)
-
-
-def _require_empty_output() -> None:
-    """Raise WrongSettings if standard output is a file that has text, such as nohup's notice."""
-    found = os.fstat(sys.stdout.fileno())
-    if stat.S_ISREG(found.st_mode) and found.st_size:
-        raise WrongSettings(
-            "no backup was made: standard output and standard error go to the same file, and it"
-            " already has text. Give the name of a file in place of -, or add 2> LOG at the end"
+        text = (
+            f"Saved {facts.size_text} of the cluster {facts.cluster.cluster_id.hex()}, up to index"
+            f" {facts.index}: {place}"
         )
+        for warning in facts.data_warnings:
+            output.note(warning)
+        click.echo(_json_line(file, facts) if as_json else text, err=is_stdout)
 
 
 def _back_up_cluster(

@@ -21,6 +21,7 @@ from raftudp.cli.log_places import default_source, files_in, has_up_moved, hints
 from raftudp.common.connection import is_up_running
 from raftudp.common.durations import parse_duration
 from raftudp.common.program import examples
+from raftudp.common.waiting_files import WaitingInput
 from raftudp.system.kubernetes.api import HOST_VARIABLE
 from raftudp.timeline.log_files import time_of
 from raftudp.timeline.merged_logs import pod_logs
@@ -199,7 +200,7 @@ def _terminal_columns() -> int:
 def _open(name: str) -> io.FileIO:
     try:
         # Python aborts at its end if a thread still reads `sys.stdin`, so this is another object.
-        return io.FileIO(os.dup(0) if name == "-" else name)
+        return WaitingInput(os.dup(0) if name == "-" else name)
     except OSError as error:
         raise click.ClickException(
             f"{name} can't be read ({error.strerror}); give the name of a log file."

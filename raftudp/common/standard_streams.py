@@ -1,4 +1,4 @@
-"""Runs a program whose standard streams may be closed, full or a broken pipe."""
+"""Runs a program whose standard streams may be closed, full, non-blocking or a broken pipe."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ import io
 import os
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager, redirect_stderr, suppress
-from pathlib import Path
-from typing import IO, TYPE_CHECKING, NoReturn, TextIO
+from contextlib import contextmanager, suppress
+from typing import TYPE_CHECKING, NoReturn, TextIO
 
 from raftudp.common.start import end_at_once_by_interrupts, raise_interrupts
+from raftudp.common.waiting_files import WaitingInput, WaitingOutput
 from raftudp.common.working_directory import explaining_deleted_directory
 
 if TYPE_CHECKING:
@@ -56,31 +56,6 @@ def surviving_lost_output() -> Iterator[None]:
         raise OSError(lost.number, os.strerror(lost.number)) from None
 
 
-def are_outputs_joined() -> bool:
-    """Whether standard error goes to the same place as standard output, as after `2>&1`. /dev/null
-    does not count, because nothing can be mixed up there.
-    """
-    try:
-        output = os.fstat(sys.stdout.fileno())
-        errors = os.fstat(sys.stderr.fileno())
-        nowhere = Path(os.devnull).stat()
-    except (OSError, ValueError):  # a program may have replaced the streams
-        return False
-    return os.path.samestat(output, errors) and not os.path.samestat(output, nowhere)
-
-
-@contextmanager
-def messages_only_on_failure() -> Iterator[None]:
-    """Hold back what this block writes to standard error, and print it only if the block fails."""
-    messages = io.StringIO()
-    try:
-        with redirect_stderr(messages):
-            yield
-    except BaseException:
-        sys.stderr.write(messages.getvalue())
-        raise
-
-
 def _discard_output() -> None:
     """Redirect standard output to /dev/null, because the interpreter flushes it again at exit."""
     os.dup2(os.open(os.devnull, os.O_WRONLY), _OUTPUT)
@@ -97,7 +72,7 @@ class _OutputLost(BaseException):
         """The value of `errno`."""
 
 
-class _Output(io.BufferedWriter):
+class _Output(WaitingOutput):
     """A wrapper of standard output that raises write errors as `_OutputLost`, so that they can't be
     mistaken for errors of another file.
 
@@ -122,7 +97,7 @@ class _Output(io.BufferedWriter):
             raise _OutputLost(error.errno or errno.EIO) from None
 
 
-class _Errors(io.BufferedWriter):
+class _Errors(WaitingOutput):
     """Standard error. If it can't be written, that is ignored: there is no place to report it."""
 
     def write(self, data: ReadableBuffer, /) -> int:
@@ -140,7 +115,7 @@ class _Errors(io.BufferedWriter):
 
 
 def _guard_streams() -> None:
-    """Make sure that the standard streams exist and can write any character.
+    """Make sure that the standard streams exist, wait, and can write any character.
 
     A closed descriptor is opened on /dev/null. Otherwise the next opened file would become the
     standard output. The output is opened read-only, so that writing to it still fails.
@@ -150,8 +125,12 @@ def _guard_streams() -> None:
             opened = os.open(os.devnull, mode)
             assert opened == descriptor, "the lowest free descriptor is given out first"
             os.set_inheritable(opened, True)
-    sys.stdin = sys.stdin or io.TextIOWrapper(
-        io.BufferedReader(io.FileIO(_INPUT, "r", closefd=False)), "utf-8", "surrogateescape"
+
+    sys.stdin = io.TextIOWrapper(
+        io.BufferedReader(WaitingInput(_INPUT, closefd=False)),
+        encoding="utf-8" if sys.stdin is None else sys.stdin.encoding,
+        errors="surrogateescape" if sys.stdin is None else sys.stdin.errors,
+        newline="\n",
     )
     sys.stdout = _text(_Output(io.FileIO(_OUTPUT, "w", closefd=False)), sys.stdout)
     sys.stderr = _text(_Errors(io.FileIO(_ERRORS, "w", closefd=False)), sys.stderr)
@@ -173,16 +152,3 @@ def _text(binary: io.BufferedWriter, before: TextIO | None) -> TextIO:
         errors="backslashreplace",
         line_buffering=binary.isatty() or binary.fileno() == _ERRORS,
     )
-
-
-@contextmanager
-def without_waiting(file: IO[str]) -> Iterator[None]:
-    """Make `file` non-blocking within this block, so that an open pipe seems to end after the data
-    that has arrived.
-    """
-    with ExitStack() as until_end:
-        with suppress(AttributeError, OSError, ValueError):  # it has no descriptor
-            descriptor = file.fileno()
-            until_end.callback(os.set_blocking, descriptor, os.get_blocking(descriptor))
-            os.set_blocking(descriptor, False)
-        yield

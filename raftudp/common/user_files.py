@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import BinaryIO, Final
 
 from raftudp.common.sizes import size_text
+from raftudp.common.waiting_files import open_input
 
 _CHUNK_BYTES: Final = 1 << 20
 _ODD: Final = (
@@ -84,7 +85,7 @@ def absolute_path(path: str | os.PathLike[str]) -> str:
 
 def read_limited(path: str | os.PathLike[str], bytes_maximum: int) -> bytes:
     """All of a file. Raises OSError, also if it has more than `bytes_maximum` bytes."""
-    with open(path, "rb") as file:
+    with open_input(path) as file:
         data = read_at_most(file, bytes_maximum + 1)
     if len(data) > bytes_maximum:
         raise OSError(errno.EFBIG, f"it has more than {size_text(bytes_maximum)}", str(path))

@@ -17,7 +17,7 @@ from functools import partial
 from typing import IO, TYPE_CHECKING, Any, NoReturn, Self
 
 from raftudp.client.blocking_client import Client
-from raftudp.common.standard_streams import without_waiting
+from raftudp.common.waiting_files import without_waiting
 from raftudp_shell.parsing.arguments import Node, WrongUsage, first_word
 from raftudp_shell.parsing.command_lines import (
     END_OF_INPUT,

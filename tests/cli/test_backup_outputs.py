@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+import io
 from contextlib import redirect_stderr, redirect_stdout
 from pathlib import Path
-from types import ModuleType
 from unittest.mock import MagicMock
 
 import pytest
 
 from raftudp.cli import backup, restore
+from raftudp.cli.main import main
 from raftudp.errors import BackupError
 from raftudp.operations.administration import backup_places
 from raftudp.operations.administration.backup_file import verify
@@ -18,40 +19,83 @@ from tests.operations.administration.backup_source import CLUSTER, ITEMS, Source
 
 SERVERS = "--servers=ss-0=127.0.0.1:9"
 """No test sends a request to this address."""
+BACKUP = ["backup", "-"]
+RESTORE = [
+    "restore",
+    "monday",
+    "--marker=marker",
+    f"--yes={CLUSTER.cluster_id.hex()}",
+    "--save-current=-",
+]
 
 
-def run_with_joined_outputs(module: ModuleType, path: Path, *arguments: str) -> None:
-    """Run the command of a module, as with `> path 2>&1`."""
-    name = module.__name__.rpartition(".")[2]
-    with path.open("w") as file, redirect_stdout(file), redirect_stderr(file):
-        getattr(module, f"{name}_command").main([SERVERS, *arguments], standalone_mode=False)
+class Terminal(io.StringIO):
+    def isatty(self) -> bool:
+        return True
 
 
-def test_a_backup_leaves_out_its_messages(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(backup, "Client", MagicMock())
-    monkeypatch.setattr(backup, "_back_up_cluster", lambda _, place, __: backed_up(Source(), place))
+@pytest.fixture
+def saved(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """The file for standard output. The commands get their data from `Source`, and warn."""
 
-    run_with_joined_outputs(backup, tmp_path / "saved", "-")
-
-    assert verify(tmp_path / "saved").keys == len(ITEMS)
-    assert b"Saved" not in (tmp_path / "saved").read_bytes()
-
-
-def test_a_restore_refuses_to_save_among_its_messages(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    def replace_data(*_: object, replacement: Replacement, **__: object) -> None:
+    def replace_data(*_: object, replacement: Replacement, is_dry: bool, **__: object) -> MagicMock:
         replacement.confirm(CLUSTER.cluster_id, ["The data is replaced."])
-        pytest.fail("the restore went on")
+        if not is_dry:
+            backed_up(Source(), replacement.save_to)
+        return MagicMock(keys=1, left_out=[], preview=["1 key changes"], next_steps=["Go on."])
 
     monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("RAFTUDP_DATA_DIR", "misspelt")
+    monkeypatch.setattr(backup, "Client", MagicMock())
+    monkeypatch.setattr(backup, "_back_up_cluster", lambda _, place, __: backed_up(Source(), place))
     monkeypatch.setattr(restore, "client_of", MagicMock())
     monkeypatch.setattr(restore, "restore", replace_data)
     backed_up(Source(), Path("monday"))
-    options = ["--marker=marker", f"--yes={CLUSTER.cluster_id.hex()}", "--save-current=-"]
+    return tmp_path / "saved"
 
-    with pytest.raises(Exception, match="The present data can't be saved"):
-        run_with_joined_outputs(restore, tmp_path / "saved", "monday", *options)
+
+def run(arguments: list[str], saved: Path, errors: io.StringIO | None) -> None:
+    """Run a command with `>> saved`. Without `errors`, its standard error goes there too."""
+    with saved.open("a") as file, redirect_stdout(file), redirect_stderr(errors or file):
+        main.main([*arguments, SERVERS], standalone_mode=False)
+
+
+@pytest.mark.parametrize("arguments", [BACKUP, [*BACKUP, "--json"], RESTORE])
+@pytest.mark.parametrize("is_joined", [False, True], ids=["as under ssh", "2>&1"])
+def test_a_success_prints_no_message(saved: Path, arguments: list[str], is_joined: bool) -> None:
+    errors = io.StringIO()
+
+    run(arguments, saved, None if is_joined else errors)
+
+    assert errors.getvalue() == ""
+    assert verify(saved).keys == len(ITEMS)
+
+
+@pytest.mark.parametrize(("arguments", "result"), [(BACKUP, "Saved"), (RESTORE, "Restored")])
+def test_a_terminal_gets_the_messages(saved: Path, arguments: list[str], result: str) -> None:
+    errors = Terminal()
+
+    run(arguments, saved, errors)
+
+    assert errors.getvalue().count("RAFTUDP_DATA_DIR is no setting") == 1
+    assert result in errors.getvalue()
+    assert verify(saved).keys == len(ITEMS)
+
+
+def test_a_restore_that_saves_nothing_prints_its_messages(saved: Path) -> None:
+    errors = io.StringIO()
+
+    run([*RESTORE, "--dry-run"], saved, errors)
+
+    assert "1 key changes" in errors.getvalue()
+
+
+@pytest.mark.parametrize("arguments", [BACKUP, RESTORE])
+def test_a_file_with_the_notice_of_nohup_is_refused(saved: Path, arguments: list[str]) -> None:
+    saved.write_text("nohup: ignoring input\n")
+
+    with pytest.raises(Exception, match="already has text"):
+        run(arguments, saved, None)
 
 
 @pytest.fixture

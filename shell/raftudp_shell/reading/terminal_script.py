@@ -6,7 +6,6 @@ The line editor is not used, because typed lines can't be told from those of a s
 from __future__ import annotations
 
 import codecs
-import os
 import re
 import termios
 import tty
@@ -17,6 +16,7 @@ from typing import IO, Any, Final
 
 from rich.cells import cell_len
 
+from raftudp.common.waiting_files import WaitingInput, is_looking_ahead
 from raftudp_shell.parsing.command_lines import TERMINAL_LINE_BYTES
 from raftudp_shell.parsing.texts import visible
 from raftudp_shell.printing.answers import PASTE_PAUSE_S, drop_input, has_input, is_answer
@@ -37,6 +37,7 @@ class TerminalScript:
 
     def __init__(self, terminal: IO[str], output: Output) -> None:
         self._terminal = terminal
+        self._input = WaitingInput(terminal.fileno(), closefd=False)
         self._output = output
         self._lines: deque[bytes] = deque()
         """The lines that were read ahead. An empty one is the end of the input."""
@@ -48,7 +49,7 @@ class TerminalScript:
     def read1(self, _size: int = -1, /) -> bytes:
         """Return the next line with its end. Raises `UnfinishedLine`."""
         self._read_waiting(lambda: bool(self._lines))
-        if not os.get_blocking(self._terminal.fileno()):
+        if is_looking_ahead(self._terminal):
             return self._look_ahead()
 
         if not self._lines:
@@ -118,7 +119,7 @@ class TerminalScript:
             self._output.echo(visible(_text_to_show(self._unfinished)))
 
             while not self._lines or has_input(self._terminal, 0):
-                key = os.read(self._terminal.fileno(), 1)
+                key = self._input.read(1)
                 if key in (b"", usual[tty.CC][termios.VEOF]):
                     self._note_end(is_visible=False)
                     return
@@ -153,7 +154,7 @@ class TerminalScript:
 
     def _read(self, *, is_visible: bool = False) -> None:
         """Read once. `is_visible` says that no output has followed the echo of the input."""
-        if data := os.read(self._terminal.fileno(), 2 * TERMINAL_LINE_BYTES):
+        if data := self._input.read(2 * TERMINAL_LINE_BYTES):
             self._add(data)
         else:
             self._note_end(is_visible=is_visible)

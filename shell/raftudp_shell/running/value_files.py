@@ -11,6 +11,7 @@ from typing import BinaryIO, TypeAlias
 
 from raftudp.common.user_files import chunks_of, read_at_most
 from raftudp.common.user_text import decode
+from raftudp.common.waiting_files import open_input
 from raftudp.errors import NotDone, TextError
 from raftudp.limits import VALUE_BYTES_MAXIMUM
 from raftudp_shell.parsing.command_lines import CUT_CAUSE
@@ -82,7 +83,7 @@ def read_chunks(
             path = Path(name).expanduser()
             with (
                 awaiting_input(path),
-                path.open("rb") as file,
+                open_input(path) as file,
                 # For a pipe, the terminal keeps its settings. Otherwise it would cut a long line
                 # that is pasted meanwhile.
                 release_terminal() if file.isatty() else nullcontext(),

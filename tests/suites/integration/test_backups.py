@@ -107,7 +107,7 @@ def backed_up_to_stdout(cluster: RealCluster, file: Path) -> None:
         env=clean_environment(),
         timeout=4 * TIMEOUT_S,
     )
-    assert b": standard output" in done.stderr
+    assert done.stderr == b""
     file.write_bytes(done.stdout)
 
 
