@@ -77,8 +77,8 @@ STATE_MACHINE: Final = OmissionReason(
 
 
 def ended_lease(why: str) -> OmissionReason:
-    """The reason for keys whose lease has ended. `why` is `LeaseDecision.why_ended`."""
-    return OmissionReason("ended_lease", "whose lease has ended", why, "--leases live")
+    """The reason for keys whose lease is not restored. `why` is `LeaseDecision.why_ended`."""
+    return OmissionReason("ended_lease", "with a lease", why, "--leases live")
 
 
 def known_program(name: str) -> OmissionReason:
@@ -94,7 +94,7 @@ class Omission(NamedTuple):
     reason: OmissionReason
     keys: int
     what: str
-    """A description of the omitted data, such as "3 keys whose lease has ended"."""
+    """A description of the omitted data, such as "3 keys with a lease"."""
     names: str
 
     @property

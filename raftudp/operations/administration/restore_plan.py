@@ -145,7 +145,7 @@ class RestorePlanner:
         options = self.options
         source = source_of(self.backup.facts, cluster_id)
         age_ms = self._age_ms()
-        rule, elapsed_ms, why_ended = self._leases(source, age_ms, is_empty=present is None)
+        rule, elapsed_ms, why_ended = self._leases(source, age_ms, present)
         present = present or _NoData(self.backup.facts, cluster_id)
         programs = self._programs.plan(source, present)
         keeping = Keeping(rule, programs.prefixes)
@@ -175,9 +175,11 @@ class RestorePlanner:
         facts = self.backup.facts
         self._programs.plan(source_of(facts, b""), _NoData(facts, b""))
 
-    def _leases(self, source: Source, age_ms: int | None, *, is_empty: bool) -> LeaseDecision:
+    def _leases(
+        self, source: Source, age_ms: int | None, present: CheckedBackup | None
+    ) -> LeaseDecision:
         mode = self.options.lease_mode
-        return decide_leases(mode, self.backup.facts, source, age_ms, is_empty=is_empty)
+        return decide_leases(mode, self.backup, source, age_ms, present)
 
     def _heading(self, source: Source) -> str:
         facts = self.backup.facts

@@ -21,6 +21,7 @@ from raftudp.errors import BackupError, ClientError, InvalidRequest, NotDone, St
 from raftudp.limits import RESTORE_NAME_BYTES_MAXIMUM
 from raftudp.operations.administration.backup_file import CheckedBackup
 from raftudp.operations.administration.comparison import has_keys, source_of
+from raftudp.operations.administration.lease_modes import LeaseMode
 from raftudp.operations.administration.restore_blocks import (
     BLOCK_BYTES,
     blocks_of,
@@ -229,13 +230,21 @@ class RestoreSteps:
         Those keys may have changed while the administrator was asked to confirm. `BeginRestore` is
         sent again whenever the new plan keeps different data.
         """
+        has_default_leases = self._planner.options.lease_mode is LeaseMode.UNEXPIRED
         begun = None
         while self.plan.keeping != begun:
             begun = self.plan.keeping
             yield from self._begin(expects_empty=False)
             programs = self.plan.programs
             is_edited = programs.backup is not self._backup
-            if self.plan.keeps_tokens or programs.keeps_single_keys or is_edited:
+            # By default, leases are replaced only if the cluster has none.
+            expects_no_lease = has_default_leases and not begun.has_living_leases
+            if (
+                self.plan.keeps_tokens
+                or programs.keeps_single_keys
+                or is_edited
+                or expects_no_lease
+            ):
                 yield from self._cancel_if_failed(self._compare_again())
             elif not self._includes_tokens:
                 yield from self._cancel_if_failed(self._compare_if_tokens_changed())

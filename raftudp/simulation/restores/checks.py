@@ -106,7 +106,14 @@ def _check_options(command: RestoreCommand, switched: Switched) -> None:
             Source.OTHER_CLUSTER: (LeaseRule.LIVE, LeaseRule.BACKUP),
             Source.ETCD: (LeaseRule.NONE, LeaseRule.BACKUP),
         }[switched.begin.source]
-        rule = if_empty if switched.was_closed else in_use
+        # The leases or keys that ruled out etcd's leases may have expired before the switch.
+        takes_leases_of_etcd = (
+            switched.begin.source is Source.ETCD
+            and switched.rule is LeaseRule.BACKUP
+            and not switched.living
+            and switched.earlier.keys().isdisjoint(switched.contents.keys)
+        )
+        rule = if_empty if switched.was_closed or takes_leases_of_etcd else in_use
     has_leases = switched.living or switched.contents.leases
     keeping = switched.begin.keeping
     if keeping.prefixes != options.kept_prefixes or (has_leases and keeping.leases is not rule):

@@ -74,7 +74,7 @@ def test_inspect_decodes_ordinary_keys_once(
     save(tmp_path, [*ordinary, *special], hours=2)
     decoded = decoded_keys(monkeypatch)
     shown = " ".join(CliRunner().invoke(inspect_command, [str(tmp_path / "backup")]).output.split())
-    assert "1 key whose lease has ended: leased." in shown and "tokens me;" in shown
+    assert "1 key with a lease: leased." in shown and "tokens me;" in shown
     assert "1 key of Patroni: /service/db/sync." in shown
     assert [decoded.count(b"%b/%04d" % (part, 2 * RUN_KEYS)) for part in parts] == [1] * 4
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
@@ -9,6 +10,7 @@ from click.testing import CliRunner
 
 from raftudp.cli.inspect import inspect_command
 from raftudp.core.store.commands import Operation, Put
+from raftudp.core.store.keys.records import key_value_of
 from raftudp.core.store.restores.commands import PLACEHOLDER, LeaseRule, SwitchRestore
 from raftudp.errors import BackupError, NoAnswer
 from raftudp.formats.wire.admin_messages import RestoreAnswer
@@ -65,7 +67,7 @@ def test_time_passes_for_leases(
     save(place, LEASES, **backup)
     after, shown = restored(place, present)
     assert list(after) == returning
-    assert ("whose lease has ended" in shown) == (len(returning) < 2)
+    assert bool(re.search(r"leave out \d keys? with a lease", shown)) == (len(returning) < 2)
     assert list(restored(place, present, leases=LeaseRule.LIVE)[0]) == [b"day", b"hour"]
 
 
@@ -73,7 +75,7 @@ def test_inspect_shows_what_a_new_cluster_does_not_get(place: Path) -> None:
     save(place, [*LEASES, *patroni(b"old")], hours=2)
     shown = " ".join(CliRunner().invoke(inspect_command, [str(place / "backup")]).output.split())
     assert "leases 2 with 2 keys: day, hour." in shown
-    assert "not restored 1 key whose lease has ended: hour." in shown
+    assert "not restored 1 key with a lease: hour." in shown
     assert "--leases live" in shown and "--include patroni" in shown
 
 
@@ -265,3 +267,48 @@ def test_a_snapshot_of_etcd_leaves_holders_and_leaders_alone(place: Path) -> Non
 def test_a_mistyped_prefix_is_named_in_an_empty_cluster(place: Path, typed: bytes) -> None:
     save(place, [Put(key, b"") for key in (b"/app/a", b"/service/db/a", b"z")])
     assert "Did you mean /service/?" in restored(place, [], keep=(typed,))[1]
+
+
+def save_etcd(place: Path, leased_key: bytes) -> None:
+    changes = [etcd_files.put(4, b"config"), etcd_files.put(5, leased_key, b"", 1)]
+    leases = {b"lease": [etcd_files.lease_record(1, 60)]}
+    (place / "backup").write_bytes(etcd_files.member_file(changes, leases))
+
+
+def test_an_unrelated_key_does_not_cost_etcd_its_leases(place: Path) -> None:
+    """The guide on systemd leaves such a key."""
+    save_etcd(place, b"lock/1")
+    target = cluster_with([Put(b"colour", b"red")])
+
+    done = run_restore(place, target, Asked())
+
+    assert values(target) == {b"config": b"v", b"lock/1": b""}
+    assert key_value_of(b"lock/1", target.state.store.records.get(b"lock/1")).lease == 1
+    assert not done.left_out
+
+
+@pytest.mark.parametrize("present", [[Put(b"config", b"")], leased(2, 60, b"lock/2")])
+def test_leases_of_etcd_stay_out_of_a_cluster_that_its_programs_may_use(
+    place: Path, present: list[Operation]
+) -> None:
+    """The lease may be alive in etcd, so the message must not say that it has ended."""
+    save_etcd(place, b"member")
+
+    after, shown = restored(place, present)
+
+    assert b"member" not in after
+    assert "leave out 1 key with a lease: member" in shown
+    assert "already has leases, or keys of the snapshot" in shown and "has ended" not in shown
+
+
+def test_a_lock_that_is_taken_during_the_question_outlasts_a_snapshot_of_etcd(place: Path) -> None:
+    save_etcd(place, b"lock/1")
+    target = cluster_with([Put(b"colour", b"red")])
+
+    def take_lock() -> None:
+        for operation in leased(2, 60, b"lock/2"):
+            target.apply(operation)
+
+    run_restore(place, target, Asked(meanwhile=take_lock))
+
+    assert values(target) == {b"config": b"v", b"lock/2": b""}
