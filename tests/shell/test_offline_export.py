@@ -64,6 +64,15 @@ def test_a_file_of_etcd(export: Export) -> None:
     assert "has a lease" in errors and "may lack the latest writes" in errors
 
 
+def test_keys_that_expire_are_skipped_on_request(export: Export) -> None:
+    changes = [etcd_files.put(2, b"leased", lease=7), etcd_files.put(3, b"permanent")]
+    leases = {b"lease": [etcd_files.lease_record(7, 60)]}
+    Path("db").write_bytes(etcd_files.member_file(changes, leases))
+
+    assert export("--from", "backup", "--skip-expiring") == (0, APP, "keys at revision 9\n")
+    assert export("--from", "db", "--skip-expiring")[:2] == (0, ["permanent"])
+
+
 @pytest.mark.parametrize("end", [b"", b"??"])
 def test_damage_behind_the_keys(export: Export, end: bytes) -> None:
     """No key is printed, and no file appears."""

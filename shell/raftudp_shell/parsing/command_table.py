@@ -242,6 +242,7 @@ _MORE = (
             _detail("--strip-prefix", "write the keys without PREFIX: app/HOST becomes HOST"),
             _REVISION,
             _detail("--from", "read a backup or a snapshot of etcd, not the cluster", "FILE"),
+            _detail("--skip-expiring", "with --from: omit keys with a lease or a time to live"),
         ),
     ),
     ShellCommand(

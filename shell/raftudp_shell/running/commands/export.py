@@ -51,6 +51,7 @@ def run(
     *,
     yes: bool = False,
     strip_prefix: bool = False,
+    skip_expiring: bool = False,
     **options: str,
 ) -> CommandResult:
     """Run `export [PREFIX] [--from FILE] [--format FORMAT] [--file FILE] [--revision N] ...`, which
@@ -64,7 +65,9 @@ def run(
         context.shows_routine,
         context.awaiting_input,
     )
-    export = Export(streams, prefix, yes=yes, strip_prefix=strip_prefix, **options)
+    export = Export(
+        streams, prefix, yes=yes, strip_prefix=strip_prefix, skip_expiring=skip_expiring, **options
+    )
     return export.from_backup() if "from" in options else export.from_cluster(context)
 
 
@@ -79,6 +82,7 @@ class Export:
         *,
         yes: bool = False,
         strip_prefix: bool = False,
+        skip_expiring: bool = False,
         **options: str,
     ) -> None:
         """Check the options, and ask before an existing file is replaced."""
@@ -88,6 +92,7 @@ class Export:
         self._backup = options.get("from", "")
         self._file = options.get("file", STANDARD_INPUT)
         self._strips_prefix = strip_prefix
+        self._skips_expiring = skip_expiring
         self._revision = typed_revision(options.get("revision"))
         self._warnings = FileWarnings()
         self._count = 0
@@ -100,6 +105,11 @@ class Export:
             )
         if "from" in options and self._revision:
             raise WrongUsage("a backup has only one revision; leave out --revision")
+        if skip_expiring and "from" not in options:
+            raise WrongUsage(
+                "--skip-expiring needs --from, because only a backup shows all times to live at one"
+                " revision. Run: raftudp backup - | raftudp export --from - --skip-expiring"
+            )
 
         self._path: Path | None = None
         if self._file == STANDARD_INPUT:
@@ -131,15 +141,23 @@ class Export:
 
                 backup = stack.enter_context(open_backup(source_at(path, self._standard_input)))
 
-            result = self._write(items_of(backup, prefix), backup.facts.revision)
-            for key in backup.keys_with_ttl():
-                if key.startswith(prefix) and not is_protected(key, prefix):
-                    self._warnings.add(f"the key has a time to live. {_KEYS_STAY}", text_of(key))
+            items = items_of(backup, prefix)
+            if self._skips_expiring:
+                items = _permanent(items, backup.keys_with_ttl())
+            result = self._write(items, backup.facts.revision)
+
+            if not self._skips_expiring:
+                self._warn_of(backup.keys_with_ttl())
         for warning in backup.facts.data_warnings:
             self._streams.say(f"Warning: {warning}")
         has_star = prefix.endswith(b"*") and not self._count
         hint = "* is no wildcard here. Give the prefix without it." if has_star else None
         return self._with_notes(result, backup.facts.revision, hint)
+
+    def _warn_of(self, keys_with_ttl: Iterable[bytes]) -> None:
+        for key in keys_with_ttl:
+            if key.startswith(self._prefix) and not is_protected(key, self._prefix):
+                self._warnings.add(f"the key has a time to live. {_KEYS_STAY}", text_of(key))
 
     def _backup_path(self) -> Path:
         try:
@@ -216,8 +234,19 @@ class Export:
         if self._streams.shows_routine:
             say(revision_note(revision))
         if self._prefix and not (hint or self._count or self._path or warnings):
-            say(f"No key begins with '{text_of(self._prefix)}'. To name a file, use --file.")
+            kind = "permanent key" if self._skips_expiring else "key"
+            say(f"No {kind} begins with '{text_of(self._prefix)}'. To name a file, use --file.")
         return result._replace(hint=hint)
+
+
+def _permanent(items: Iterable[Item], keys_with_ttl: Iterator[bytes]) -> Iterator[Item]:
+    """Yield the items that have neither a lease nor a time to live. Both inputs are sorted."""
+    expiring = next(keys_with_ttl, None)
+    for item in items:
+        while expiring is not None and expiring < item.key:
+            expiring = next(keys_with_ttl, None)
+        if not item.lease and item.key != expiring:
+            yield item
 
 
 def _warn_of_times_to_live(
