@@ -180,7 +180,6 @@ def test_no_upgrade_begins_while_a_pod_is_not_ready(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("page", "text", "file"),
     [
-        ("guides/etcd/move.md", "> keys.json", "keys.json"),
         ("guides/etcd/move.md", "port-forward pod/etcd-0", "etcd-service.yaml"),
         ("guides/etcd/move.md", "name: etcd-files", "etcd-service.yaml"),
         ("guides/kubernetes/helm.md", "--helm-values", "values.yaml"),

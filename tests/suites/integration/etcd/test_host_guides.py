@@ -3,21 +3,25 @@
 from __future__ import annotations
 
 import json
+import os
 import shutil
+import signal
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
 
 from tests.suites.integration.etcd.databases import Database
 from tests.suites.integration.etcd.hosts import Hosts
-from tests.suites.integration.etcd.servers import etcdctl, real_etcd
+from tests.suites.integration.etcd.servers import etcdctl, program, real_etcd
 from tests.suites.integration.http_gateway.callers import TIMEOUT_S, until
 from tests.suites.integration.systemd_machines import NAMES
 from tests.suites.integration.up_process import started_up
 from tests.suites.integration.user_shell import Ports, UserShell
 from tests.suites.manual import CodeBlock, block, blocks, unchained
+from tests.suites.programs.soak.patroni import POSTGRESQL
+from tests.suites.programs.soak.report import eventually
 
 pytestmark = pytest.mark.timeout(400)
 INSTALL = "guides/hosts/systemd.md"
@@ -162,41 +166,67 @@ def wait_for_etcd(hosts: Hosts) -> None:
 def resume_patroni(hosts: Hosts, step: CodeBlock) -> None:
     """The guides say to wait until the list shows the leader."""
     show, resume = unchained(step.text).splitlines()
-    hosts.wait_for("pg-0", "etcdctl get /service/test/leader")
+    hosts.wait_for("pg-", "etcdctl get /service/test/leader")
     hosts.wait_for("Leader", show)
     assert "resumed" in hosts.follow(resume)
 
 
-def move_to_raftudp(hosts: Hosts) -> None:
-    trial, pause, save, restore, users, start, resume = blocks(MOVE, section="On plain hosts")
-    for step in (trial, pause, save):
-        hosts.follow(step)
-    hosts.follow(save.text.splitlines()[-1], "ss-1", "ss-2")
-    hosts.follow(confirmed(restore))
+def start_gateway(hosts: Hosts) -> None:
+    users = block(MOVE, "[users.patroni]")
     (hosts.first / "etc/raftudp/users.toml").write_text(users.text)
     (hosts.first / "etc/raftudp/etcd-api.env").write_text(
         "RAFTUDP_USERS_FILE=/etc/raftudp/users.toml\nRAFTUDP_ANONYMOUS_TOKEN=root\n"
     )
-    assert "/service/test/config" in hosts.follow(start)
+    assert "/service/test/config" in hosts.follow(block(MOVE, "raftudp setup"))
+
+
+def move_to_raftudp(hosts: Hosts) -> None:
+    """The leases come too, although the installation has left the key `colour`."""
+    trial, pause, save, restore, _, _, resume = blocks(MOVE, section="On plain hosts")
+    lease = hosts.follow("etcdctl lease grant 3600").split()[1]
+    hosts.follow(f"etcdctl put app/leased 1 --lease {lease}")
+
+    for step in (trial, pause, save):
+        hosts.follow(step)
+    hosts.follow(save.text.splitlines()[-1], "ss-1", "ss-2")
+    assert "Not restored" not in hosts.follow(confirmed(restore))
+    start_gateway(hosts)
+
+    assert "[app/leased]" in hosts.follow(f"etcdctl lease timetolive {lease} --keys")
     resume_patroni(hosts, resume)
 
 
-def move_back(hosts: Hosts) -> None:
+def make_new_snapshot(hosts: Hosts, options: str) -> None:
+    """`options` are added to the restore of the old snapshot."""
+    hosts.follow(block(MOVE, "--skip-expiring"))
+
+    (hosts.first / "bin/etcd").symlink_to(program("etcd"))
+    start = block(MOVE, "--bump-revision").text.replace("etcd.db", f"etcd.db {options}")
+    hosts.follow(f"{start.strip()} &")
+    hosts.follow(block(MOVE, "put_each"))
+    hosts.follow("kill $!; wait $! || true")
+
+
+def move_back(hosts: Hosts, options: str = "") -> None:
     hosts.follow(block(MOVE, "patronictl pause"))
-    hosts.follow(block(MOVE, "> keys.json"))
+    hosts.follow(block(MOVE, "disable --now raftudp-etcd"))
+    make_new_snapshot(hosts, options)
+
     for name in NAMES[1:]:
-        for file in ("keys.json", "etcd.db"):
-            shutil.copy(hosts.first / file, hosts.directory / name)
+        shutil.copy(hosts.first / "present.db", hosts.directory / name)
     # A failed restore has left a part of its data directory.
     (hosts.first / "var/lib/etcd/from-raftudp/member/snap").mkdir(parents=True)
-    hosts.follow(block(MOVE, "etcdutl"), *NAMES)
+    hosts.follow(block(MOVE, "enable --now etcd"), *NAMES)
     wait_for_etcd(hosts)
-    hosts.follow(block(MOVE, "send put"))
+
+    assert '"pause":true' in hosts.follow("etcdctl get /service/test/config")
     resume_patroni(hosts, block(MOVE, "patronictl resume"))
 
 
 def test_patroni_moves_from_etcd_and_back(hosts: Hosts) -> None:
-    """PostgreSQL keeps running, and changes in between reach etcd. Then etcd fails for good."""
+    """PostgreSQL keeps running, and changes in between reach etcd, except keys that expire. Then
+    etcd fails for good.
+    """
     hosts.follow("systemctl start etcd", *NAMES)
     wait_for_etcd(hosts)
     hosts.follow("etcdctl put app/changed 1; etcdctl put app/deleted 1")
@@ -208,6 +238,7 @@ def test_patroni_moves_from_etcd_and_back(hosts: Hosts) -> None:
         started = database.query("select pg_postmaster_start_time()")
         move_to_raftudp(hosts)
         hosts.follow("etcdctl put app/changed 2; etcdctl del app/deleted")
+        hosts.follow("raftudp put app/expiring 1 --ttl 1h")
         last = json.loads(hosts.follow("etcdctl put app/new 3 -w json"))["header"]["revision"]
         move_back(hosts)
         assert database.is_primary
@@ -219,3 +250,54 @@ def test_patroni_moves_from_etcd_and_back(hosts: Hosts) -> None:
     hosts.follow(inspect)
     hosts.follow(confirmed(restore))
     assert hosts.follow("raftudp get app/new --raw").strip() == "4"
+
+
+def wait_for_roles(hosts: Hosts, primary: str, standby: str) -> None:
+    """`standby` is the synchronous one."""
+    roles = "etcdctl get /service/test/sync --print-value-only | jq -r '.leader, .sync_standby'"
+    hosts.wait_for(f"{primary}\n{standby}\n", roles)
+
+
+@pytest.mark.release
+@pytest.mark.timeout(900)
+def test_a_move_back_does_not_promote_the_leader_of_the_old_file(hosts: Hosts) -> None:
+    """A member's own file has no pause. It names a leader that has become a lagging standby."""
+    former, primary, standby = (Database(f"pg-{number}", hosts.directory) for number in range(3))
+    etcd3 = {"hosts": hosts.addresses.applied("10.0.0.1:2379"), "use_proxies": True}
+    settings = {"synchronous_mode": True, "ttl": 60, "retry_timeout": 25, "postgresql": POSTGRESQL}
+    hosts.follow("systemctl start etcd", *NAMES)
+    wait_for_etcd(hosts)
+    hosts.follow(f"export PATRONICTL_CONFIG_FILE={former.directory}/patroni.yml")
+
+    with ExitStack() as stack:
+        stack.enter_context(former.run(etcd3, **settings))
+        hosts.wait_for("pg-0", "etcdctl get /service/test/leader")
+        stack.enter_context(primary.run(etcd3))
+        wait_for_roles(hosts, "pg-0", "pg-1")
+        stack.enter_context(standby.run(etcd3))
+        hosts.wait_for('"running"', "etcdctl get /service/test/members/pg-2")
+
+        hosts.follow(block(MOVE, "raftudp inspect /var"), *NAMES)
+        shutil.copy(hosts.first / "var/lib/etcd/default/member/snap/db", hosts.first / "etcd.db")
+        hosts.follow(confirmed(block(MOVE, "raftudp restore /var")))
+        start_gateway(hosts)
+
+        switch_over = "patronictl switchover --leader pg-0 --candidate pg-1 --force || true"
+        hosts.wait_for("Successfully switched over", switch_over)
+        streaming = "select pid from pg_stat_wal_receiver where status = 'streaming'"
+        receiver = eventually("the former primary follows", lambda: former.query(streaming))
+        os.kill(receiver, signal.SIGSTOP)
+        stack.callback(os.kill, receiver, signal.SIGCONT)
+        wait_for_roles(hosts, "pg-1", "pg-2")
+
+        with primary.connect() as connection:
+            connection.execute("create table numbers as select generate_series(1, 41)")
+        started = primary.query("select pg_postmaster_start_time()")
+
+        move_back(hosts, "--skip-hash-check")
+
+        wait_for_roles(hosts, "pg-1", "pg-2")
+        assert primary.is_primary and not former.is_primary
+        assert primary.query("select pg_postmaster_start_time()") == started
+        assert primary.query("select count(*) from numbers") == 41
+        assert former.query("select count(*) from pg_tables where tablename = 'numbers'") == 0
