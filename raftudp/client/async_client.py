@@ -956,13 +956,6 @@ def follow_terms(client: AsyncClient) -> None:
     client._link.session.terms.is_followed = True
 
 
-def leader_address(client: AsyncClient) -> str | None:
-    """Return the address to which the client sends requests for the leader, or None if it knows no
-    leader. That replica may have been replaced as the leader.
-    """
-    return client._link.session.leader_address
-
-
 def cluster_and_term(client: AsyncClient) -> tuple[bytes, int]:
     """Return the cluster ID and the latest known Raft term, adjusted by `rising_term` so that it
     never falls. They are `b""` and 0 while unknown.

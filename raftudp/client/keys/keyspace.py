@@ -5,6 +5,8 @@ from __future__ import annotations
 import secrets
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
+from copy import copy
+from functools import partial
 from typing import Final, TypeAlias, TypeVar
 
 from raftudp.client import calls
@@ -90,6 +92,8 @@ from raftudp.limits import (
 
 Outcomes: TypeAlias = Sequence[Value | ClientError]
 ResultReceiver: TypeAlias = Callable[[Value | ClientError], None]
+RunOperation: TypeAlias = Callable[[ClientOperation, float], Awaitable[Value | ClientError]]
+"""A function that runs an operation of a session, with a timeout in seconds."""
 T = TypeVar("T")
 
 
@@ -107,7 +111,7 @@ class Keyspace:
 
     def __init__(
         self,
-        result_of: Callable[[ClientOperation, float], Awaitable[Value | ClientError]],
+        result_of: RunOperation,
         timeout_s: float,
         cluster: Callable[[], Cluster | None],
         long_comparisons: AbstractAsyncContextManager[None] | None = None,
@@ -128,16 +132,24 @@ class Keyspace:
         self._cluster = cluster
         self._long_comparisons = long_comparisons or nullcontext()
 
+    def wrapped(
+        self,
+        wrapper: Callable[[RunOperation, ClientOperation, float], Awaitable[Value | ClientError]],
+    ) -> Keyspace:
+        """Return a keyspace that calls `wrapper(run, operation, timeout_s)` in place of
+        `run(operation, timeout_s)`. `begin` and `results_of` bypass the wrapper.
+        """
+        other = copy(self)
+        other._result_of = partial(wrapper, self._result_of)
+        return other
+
     async def enable(self, *, timeout: float | None = None) -> int:
         """Open the session with a write that changes nothing. Returns the current revision."""
         return (await self.execute(Txn(), timeout)).revision
 
-    async def revision(
-        self, *, stale: bool = False, server: str | None = None, timeout: float | None = None
-    ) -> int:
-        """The current revision. With `stale`, any replica answers, or only the one at `server`."""
-        read = ReadRange(NO_KEYS, stale=stale, server=server)
-        return (await self._read_range(read, timeout)).current
+    async def revision(self, *, stale: bool = False, timeout: float | None = None) -> int:
+        """The current revision."""
+        return (await self._read_range(ReadRange(NO_KEYS, stale=stale), timeout)).current
 
     async def was_replaced(self, since: int, *, timeout: float | None = None) -> bool:
         """Whether the cluster was restored or recovered after this revision."""

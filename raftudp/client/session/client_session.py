@@ -474,11 +474,6 @@ class Session:
         """The ID of this session's cluster. None until it is known."""
         return None if self.roster.cluster is None else self.roster.cluster.cluster_id
 
-    @property
-    def leader_address(self) -> str | None:
-        """The address of the server that this session takes for the leader. None if it has none."""
-        return None if self._search.leader is None else self._search.leader.address
-
     def handle_timer(self, now_us: int) -> None:
         """Run due timers, and end operations whose deadline has passed."""
         self.roster.timer_us = now_us

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import MutableMapping
-from contextlib import nullcontext
+from contextlib import closing, nullcontext
 from functools import partial
 from typing import Any, Final
 
@@ -21,6 +21,7 @@ from raftudp.gateways.etcd.calls.methods import BY_JSON_PATH, Method, grpc_metho
 from raftudp.gateways.etcd.calls.stream_limits import StreamLimits
 from raftudp.gateways.etcd.calls.submissions import Submissions
 from raftudp.gateways.etcd.calls.unary_call import UnaryCall, UnaryCallInTask, only_request
+from raftudp.gateways.etcd.context.connection_writes import StreamArrivals
 from raftudp.gateways.etcd.context.etcd_caller import CallOrigin, EtcdCaller
 from raftudp.gateways.etcd.context.shared_state import SharedState
 from raftudp.gateways.etcd.etcd_metrics import EtcdMetrics
@@ -82,6 +83,8 @@ class EtcdApi(Application):
         call.request_class = method.request
         caller = EtcdCaller(self.gateway, self.shared, call.origin)
         caller.require_certificate()
+        if method.needs_arrivals:
+            call.note_arrivals(StreamArrivals(self.shared.writes.part_of(caller.share)))
         if method.is_lasting:
             call.run_lasting(partial(self._answer_lasting, method, caller))
             return
@@ -141,8 +144,11 @@ class EtcdApi(Application):
     ) -> None:
         caller = EtcdCaller(self.gateway, self.shared, origin)
         caller.require_certificate()
+        if method.needs_arrivals:
+            call.arrivals = StreamArrivals(self.shared.writes.part_of(caller.share))
         if method.is_lasting:
-            await self._answer_lasting(method, caller, call)
+            with closing(call.arrivals) if call.arrivals else nullcontext():
+                await self._answer_lasting(method, caller, call)
             return
         unary = UnaryCallInTask(
             method, caller, call, self.limits, self._submissions, earlier_calls=earlier_calls
@@ -239,7 +245,6 @@ class EtcdApi(Application):
         self.gateway.keep_running(self._wait_for_cluster)
         self.gateway.keep_running(self.shared.streams.follow_leader)
         self.gateway.keep_running(self.shared.streams.end_impatient_calls)
-        self.gateway.keep_running(self.shared.watch_starts.follow_terms)
         self.gateway.keep_running(self.shared.member_urls.follow)
         self.gateway.keep_running(self._metrics.follow)
 

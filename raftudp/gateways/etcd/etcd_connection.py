@@ -97,7 +97,8 @@ class _EtcdConnection(Connection):
             tcp = self.transport.get_extra_info("socket")
             tcp.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, UNSENT_BYTES_MAXIMUM)
         self._body_memory = self._api.gateway.body_memory.part_of(self.common_scope["client"])
-        # The memory keeps a part only while it is used, and a new one for each call is slow.
+        # These parts are kept only while they are used, and new ones for each call are slow.
+        self._writes = self._api.shared.writes.part_of(self.share)
         self._answer_memory = self._api.shared.small_answer_memory.part_of(self.share)
         events = self._api.shared.unsent_events.part_of(self.share)
         self._http2 = Http2Socket(self, self._new_call, events, self._api.limits, self._log_stall)

@@ -1,162 +1,260 @@
-"""A watch gets a write that follows its request at once, but no write from before its request."""
+"""A new watch gets the writes of its own connection that overlap its start, and no earlier ones."""
 
 from __future__ import annotations
 
 from typing import Any
-from unittest.mock import AsyncMock
 
 import pytest
+from jh2.errors import ErrorCodes
 
 from raftudp.client.requests import ReadRange
-from raftudp.client.results import Reported
 from raftudp.core.store.commands import Put
-from raftudp.gateways.etcd.context.watch_starts import WatchStarts
+from raftudp.core.store.keys.commands import PlainPut, PutKey, RevokeLease, Txn
+from raftudp.errors import OutcomeUnknown
+from raftudp.gateways.etcd.calls.methods import METHODS
+from raftudp.gateways.etcd.context.etcd_caller import EtcdCaller
 from raftudp.gateways.etcd.etcd_settings import EtcdSettings
 from raftudp.gateways.etcd.loading import etcd_api
 from raftudp.gateways.etcd.protocol.messages import pb
-from raftudp.gateways.shared.gateway import MONITOR_INTERVAL_S
+from raftudp.gateways.etcd.services.range_service import SMALL_TRANSACTION_PARTS
 from tests.gateways.etcd.grpc_caller import framed
 from tests.gateways.etcd.watch_stream import Watches
-from tests.gateways.http.world import GatewayWorld, Served
-from tests.in_memory_async_client import Pause
-from tests.suites.reads.outdated_leader import KEY, ChangingCluster
+from tests.gateways.http.world import ADMINISTRATOR_TOKEN, GatewayWorld, Served
+from tests.in_memory_async_client import Pause, failing
+
+LEASE = 7
+KEY = b"a/7"
+"""The key of `LEASE` in the lock or election `a`."""
+PUT = {"key": KEY, "value": b"next"}
+READS = [{"request_range": {"key": b"other"}}] * SMALL_TRANSACTION_PARTS
+BY_NAME = {method.name: method for method in METHODS}
 
 
-def settled_gateway(world: GatewayWorld) -> Served:
-    """A gateway that has read the revision in the present term."""
+@pytest.fixture
+def served(world: GatewayWorld) -> Served:
     served = world.gateway(api=etcd_api(EtcdSettings()))
-    for _ in range(300):
-        world.pause(MONITOR_INTERVAL_S / 100)
+    keys = served.client.keys
+    world.run(keys.enable())
+    world.run(keys.grant(600, LEASE))
+    world.run(keys.put(PutKey(KEY, b"old", LEASE)))
     return served
 
 
-def values_until_the_end(world: GatewayWorld, stream: Watches) -> list[bytes]:
-    """Write a last value, and return the values that the watch has got before it."""
-    world.store.write(Put(b"a", b"end"))
-    values: list[bytes] = []
-    while b"end" not in values:
-        values += [event.kv.value for event in stream.receive().events]
-    return values[:-1]
+@pytest.fixture
+def stream(world: GatewayWorld, served: Served) -> Watches:
+    return Watches(world, served)
 
 
-def answer_stale_reads_with(served: Served, revision: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Imitate a leader that has applied its log only up to `revision`."""
-    read = served.gateway.keyspace.revision
-
-    async def behind(*, stale: bool = False, **options: Any) -> int:
-        return revision if stale else await read(**options)
-
-    monkeypatch.setattr(served.gateway.keyspace, "revision", behind)
+def revision_of(world: GatewayWorld) -> int:
+    return world.store.leader().state.revision
 
 
-@pytest.mark.parametrize("has_feed", [False, True])
-def test_a_watch_gets_a_write_that_overtakes_its_linearizable_read(
-    world: GatewayWorld, has_feed: bool
-) -> None:
-    served = settled_gateway(world)
-    if has_feed:
-        Watches(world, served).create(b"other")
-    world.store.write(Put(b"a", b"before"))
-    before = world.store.leader().state.revision
+def is_write(operation: Any) -> bool:
+    return isinstance(operation, PlainPut | Txn | RevokeLease)
 
-    stream = Watches(world, served)
-    slow_read = Pause(lambda each: isinstance(each, ReadRange) and not each.stale)
-    served.client.before = slow_read
-    request = pb.WatchRequest(create_request={"key": b"a"})
+
+def begin(stream: Watches, name: str, /, **fields: Any) -> int:
+    """Begin another call on the stream's connection."""
+    method = BY_NAME[name]
+    headers = {"token": ADMINISTRATOR_TOKEN, ":path": method.path}
+    return stream.caller.begin(name, framed(method.request(**fields)), headers=headers)
+
+
+def write(stream: Watches, name: str, /, **fields: Any) -> None:
+    assert stream.caller.status(begin(stream, name, **fields)) == (0, "")
+
+
+def request_watch(stream: Watches, **fields: Any) -> None:
+    """Ask for a watch of `KEY`, and don't wait for `created`."""
+    request = pb.WatchRequest(create_request={"key": KEY, **fields})
     stream.caller.send(stream.call, framed(request), ends=False)
-    world.until(lambda: slow_read.is_reached)
-    served.read_what_has_arrived()
 
-    world.store.write(Put(b"a", b"next"))
-    served.read_what_has_arrived()
+
+def request_slow_watch(world: GatewayWorld, served: Served, stream: Watches) -> Pause:
+    """Ask for a watch, and hold its linearizable read."""
+    served.client.before = slow_read = Pause(lambda each: isinstance(each, ReadRange))
+    request_watch(stream)
+    world.until(lambda: slow_read.is_reached)
+    return slow_read
+
+
+def begin_slow_write(
+    world: GatewayWorld, served: Served, stream: Watches, name: str, /, **fields: Any
+) -> tuple[int, Pause]:
+    """Begin a write that the cluster executes, and hold its answer."""
+    served.client.after = slow_answer = Pause(is_write)
+    call = begin(stream, name, **fields)
+    world.until(lambda: slow_answer.is_reached)
+    return call, slow_answer
+
+
+def run_for_a_while(world: GatewayWorld) -> None:
+    for _ in range(50):
+        world.pause(0.001)
+
+
+def events_until_the_end(world: GatewayWorld, stream: Watches) -> list[int]:
+    """Write a last value, and return the revisions of the events that precede it."""
+    world.store.write(Put(KEY, b"end"))
+    end = revision_of(world)
+    revisions: list[int] = []
+    while end not in revisions:
+        revisions += [event.kv.mod_revision for event in stream.receive().events]
+    return revisions[:-1]
+
+
+@pytest.mark.parametrize("is_first", [False, True], ids=["during the read", "unanswered"])
+@pytest.mark.parametrize(
+    ("name", "fields"),
+    [
+        ("KV/Put", PUT),
+        ("KV/Put", {**PUT, "prev_kv": True}),
+        ("KV/DeleteRange", {"key": KEY}),
+        ("KV/Txn", {"success": [{"request_put": PUT}]}),
+        ("KV/Txn", {"success": [{"request_put": PUT}, *READS]}),
+        ("Lease/LeaseRevoke", {"ID": LEASE}),
+        ("Lock/Lock", {"name": b"a", "lease": LEASE}),
+        ("Lock/Unlock", {"key": KEY}),
+        ("Election/Campaign", {"name": b"a", "lease": LEASE}),
+        ("Election/Proclaim", {"leader": {"key": KEY, "lease": LEASE}}),
+        ("Election/Resign", {"leader": {"key": KEY}}),
+    ],
+)
+def test_a_watch_gets_each_kind_of_write_of_its_connection(
+    world: GatewayWorld,
+    served: Served,
+    stream: Watches,
+    name: str,
+    fields: dict[str, Any],
+    is_first: bool,
+) -> None:
+    if "leader" in fields:
+        fields = {"leader": {**fields["leader"], "rev": revision_of(world)}}
+
+    if is_first:
+        _, pause = begin_slow_write(world, served, stream, name, **fields)
+        request_watch(stream)
+        run_for_a_while(world)
+    else:
+        pause = request_slow_watch(world, served, stream)
+        write(stream, name, **fields)
+    written = revision_of(world)
+    pause.resume()
+
+    assert stream.receive().header.revision == written - 1  # a client resumes from there
+    assert events_until_the_end(world, stream) == [written]
+
+
+def test_a_watch_gets_a_write_that_overtakes_its_login(
+    world: GatewayWorld, served: Served, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """But not one that was answered between the stream's headers and its request."""
+    identify = EtcdCaller.identify
+    slow_login = Pause(lambda _: True)
+
+    async def identify_slowly(caller: EtcdCaller) -> Any:
+        await slow_login(None)
+        return await identify(caller)
+
+    monkeypatch.setattr(EtcdCaller, "identify", identify_slowly)
+    stream = Watches(world, served)
+    world.until(lambda: slow_login.is_reached)
+    write(stream, "KV/Put", key=KEY, value=b"before")
+
+    request_watch(stream)
+    write(stream, "KV/Put", **PUT)
+    written = revision_of(world)
+    slow_login.resume()
+
+    assert stream.receive().created
+    assert events_until_the_end(world, stream) == [written]
+
+
+def test_each_watch_of_a_stream_starts_at_its_own_request(
+    world: GatewayWorld, served: Served, stream: Watches
+) -> None:
+    slow_read = request_slow_watch(world, served, stream)
+    starts = []
+    for _ in range(3):
+        write(stream, "KV/Put", **PUT)
+        starts.append(revision_of(world) - 1)
+        request_watch(stream)
     slow_read.resume()
 
-    assert stream.receive().header.revision == before  # a client resumes from there
-    assert values_until_the_end(world, stream) == [b"next"]
+    responses: list[Any] = []
+    while len(responses) < 4:
+        if (response := stream.receive()).created:
+            responses.append(response)
+    assert [each.header.revision for each in responses] == [*starts, revision_of(world)]
 
 
-@pytest.mark.parametrize("knows_it", [False, True])
-def test_a_watch_does_not_start_at_the_revision_of_a_former_leader(
-    world: GatewayWorld, monkeypatch: pytest.MonkeyPatch, knows_it: bool
+@pytest.mark.parametrize(
+    ("name", "fields"),
+    [
+        ("KV/DeleteRange", {"key": b"absent"}),
+        ("KV/Txn", {"failure": [{"request_put": PUT}]}),
+        ("KV/Put", {**PUT, "lease": 404}),
+        ("Lease/LeaseRevoke", {"ID": 8}),
+        ("Lock/Unlock", {"key": b"absent"}),
+    ],
+)
+def test_a_write_that_changes_nothing_does_not_move_the_start(
+    world: GatewayWorld, served: Served, stream: Watches, name: str, fields: dict[str, Any]
 ) -> None:
-    cluster = world.store = ChangingCluster()
-    served = settled_gateway(world)
-    if not knows_it:
-        statuses = world.run(served.client.ask_status([cluster.first_leader.address], timeout=1))
+    world.run(served.client.keys.grant(600, 8))
+    write(stream, "KV/Put", key=KEY, value=b"before")
 
-        async def as_before(*_: Any, **__: Any) -> Any:
-            return statuses
+    slow_read = request_slow_watch(world, served, stream)
+    stream.caller.status(begin(stream, name, **fields))
+    slow_read.resume()
 
-        monkeypatch.setattr(served.client, "ask_status", as_before)
-
-    cluster.replace_leader_and_write()
-    stream = Watches(world, served)
-
-    assert stream.create(KEY.encode()).header.revision >= cluster.revision
+    assert stream.receive().header.revision == revision_of(world)
+    assert events_until_the_end(world, stream) == []
 
 
-def test_a_watch_gets_no_write_of_an_earlier_term_that_the_leader_has_not_applied(
-    world: GatewayWorld, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("name", ["KV/Put", "Lock/Unlock"])
+@pytest.mark.parametrize("ending", ["reset", "failure"])
+def test_a_watch_is_created_when_a_write_ends_without_a_result(
+    world: GatewayWorld, served: Served, stream: Watches, name: str, ending: str
 ) -> None:
-    applied = world.store.leader().state.revision
-    world.store.write(Put(b"a", b"before"))
-    served = settled_gateway(world)
-    answer_stale_reads_with(served, applied, monkeypatch)
+    slow_answer = Pause(is_write)
 
-    stream = Watches(world, served)
-    stream.create(b"a")
+    async def fail_later(operation: Any) -> None:
+        await slow_answer(operation)
+        await failing(OutcomeUnknown("no answer", ""), is_write)(operation)
 
-    assert values_until_the_end(world, stream) == []
+    served.client.after = fail_later
+    call = begin(stream, name, key=KEY)
+    world.until(lambda: slow_answer.is_reached)
+    request_watch(stream)
+    run_for_a_while(world)
+
+    if ending == "reset":
+        stream.caller.http2.reset_stream(call, ErrorCodes.CANCEL)
+        stream.caller.socket.sendall(stream.caller.http2.data_to_send())
+    else:
+        slow_answer.resume()
+
+    assert stream.receive().header.revision == revision_of(world)
 
 
-def test_a_watch_gets_no_earlier_write_if_the_same_replica_was_elected_again(
-    world: GatewayWorld, monkeypatch: pytest.MonkeyPatch
+def test_a_waiting_lock_neither_delays_a_watch_nor_moves_its_start(
+    world: GatewayWorld, served: Served, stream: Watches
 ) -> None:
-    """Another leader has acknowledged the write in between, and the gateway has noticed nothing."""
-    served = settled_gateway(world)
-    answer_stale_reads_with(served, world.store.leader().state.revision, monkeypatch)
-    world.store.write(Put(b"a", b"before"))
-    ask_status = served.client.ask_status
+    world.run(served.client.keys.grant(600, 8))
+    call = begin(stream, "Lock/Lock", name=b"a", lease=8)
+    world.until(lambda: served.connections.api.shared.lock_queues.waiting_count)
+    world.store.write(Put(b"other", b""))
 
-    async def in_a_later_term(servers: list[str], *, timeout: float) -> dict[str, Reported]:
-        ((server, found),) = (await ask_status(servers, timeout=timeout)).items()
-        return {server: Reported(found.answer._replace(term=found.answer.term + 2))}
-
-    monkeypatch.setattr(served.client, "ask_status", in_a_later_term)
-    stream = Watches(world, served)
-    stream.create(b"a")
-
-    assert values_until_the_end(world, stream) == []
+    assert stream.create(KEY).header.revision == revision_of(world)
+    assert b"grpc-status" not in stream.caller.headers[call]
 
 
-def test_a_watch_does_not_start_at_the_revision_of_a_lagging_follower(
-    world: GatewayWorld, monkeypatch: pytest.MonkeyPatch
+def test_only_a_watch_without_a_revision_waits_and_only_for_its_own_connection(
+    world: GatewayWorld, served: Served, stream: Watches
 ) -> None:
-    cluster = world.store = ChangingCluster()
-    served = settled_gateway(world)
-    follower = cluster.follower()
-    cluster.cut_off.add(follower.name)
-    cluster.write(Put(b"a", b"before"))
-    read = served.gateway.keyspace.revision
+    begin_slow_write(world, served, stream, "KV/Put", **PUT)
+    written = revision_of(world)
 
-    async def prefer_follower(*, stale: bool = False, **options: Any) -> int:
-        if stale and options.get("server") is None:
-            return follower.state.revision
-        return await read(stale=stale, **options)
-
-    monkeypatch.setattr(served.gateway.keyspace, "revision", prefer_follower)
-    stream = Watches(world, served)
-    stream.create(b"a")
-
-    assert values_until_the_end(world, stream) == []
-
-
-def test_a_watch_does_not_start_at_the_higher_revision_of_a_replaced_cluster(
-    world: GatewayWorld, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    served = settled_gateway(world)
-    stream = Watches(world, served)
-    current = world.store.leader().state.revision
-    monkeypatch.setattr(WatchStarts, "find", AsyncMock(return_value=current + 100))
-
-    assert stream.create(b"a").header.revision <= current
+    assert Watches(world, served).create(KEY).header.revision == written
+    assert stream.create(KEY, start_revision=written + 1).header.revision == written

@@ -55,6 +55,8 @@ class Method:
     """Whether a stream of this method that requires a leader ends as soon as the gateway is cut off
     from it, even during the check of its token.
     """
+    needs_arrivals: bool = False
+    """Whether the method's `stream` calls `MessageStream.take_arrival`."""
 
     @cached_property
     def is_lasting(self) -> bool:
@@ -73,7 +75,9 @@ METHODS: Final = (
     Method("KV/DeleteRange", "kv/deleterange", pb.DeleteRangeRequest, plan=kv_service.delete_range),
     Method("KV/Txn", "kv/txn", pb.TxnRequest, plan=kv_service.transact, work_of=kv_service.work_of),
     Method("KV/Compact", "kv/compaction", pb.CompactionRequest, kv_service.compact),
-    Method("Watch/Watch", "watch", pb.WatchRequest, stream=watch_service.watch),
+    Method(
+        "Watch/Watch", "watch", pb.WatchRequest, stream=watch_service.watch, needs_arrivals=True
+    ),
     Method("Lease/LeaseGrant", "lease/grant", pb.LeaseGrantRequest, lease_service.grant),
     Method(
         "Lease/LeaseRevoke",

@@ -16,6 +16,7 @@ from raftudp.client.results import Value
 from raftudp.gateways.etcd.calls.call_limits import WORK_WITHOUT_TURNS, CallLimits
 from raftudp.gateways.etcd.calls.methods import Method
 from raftudp.gateways.etcd.calls.submissions import SharedRequest, Submissions
+from raftudp.gateways.etcd.context.connection_writes import ConnectionWrites
 from raftudp.gateways.etcd.context.etcd_caller import EtcdCaller
 from raftudp.gateways.etcd.protocol.failures import Code, EtcdError
 from raftudp.gateways.etcd.protocol.messages import Proto
@@ -65,6 +66,8 @@ class UnaryCall:
         """What the audit line of this call's write will record. None for a read, before the write
         is submitted, and after its success has been logged.
         """
+        self._writes: ConnectionWrites | None = None
+        """The writes of the call's connection, while its own write waits for the cluster."""
         self._next_wait: _Wait | None = None
         self._task: asyncio.Task[None] | None = None
 
@@ -144,6 +147,9 @@ class UnaryCall:
         submission = self._submissions.add(plan, self, self.caller.origin.connection)
         self._submitted = (submission, plan.respond)
         self._change = plan.change
+        if plan.change is not None:
+            self._writes = self.caller.shared.writes.part_of(self.caller.share)
+            self._writes.begin(self)
 
     async def _run_long(self, later: Later) -> None:
         """Answer a call with the result of the coroutine function `later`, instead of a `Plan`."""
@@ -161,6 +167,10 @@ class UnaryCall:
         assert self._submitted is not None, "a cancelled call leaves its submission"
         _, respond = self._submitted
         self._submitted = None
+        if self._writes is not None:
+            self._writes.end(self, outcome)
+            self._writes = None
+
         if isinstance(outcome, Exception):
             self.end(outcome)
             return
@@ -226,6 +236,8 @@ class UnaryCall:
             self.leave_batch(self)
         if self._submitted is not None:
             self._submitted[0].remove(self)
+        if self._writes is not None:
+            self._writes.end(self, None)
         if self._change is not None:
             self.caller.known.audit_change(*self._change, error)
 

@@ -9,6 +9,7 @@ from raftudp.client.async_client import follow_terms
 from raftudp.client.keys import Range, RangeResult
 from raftudp.client.keys.renewals import Renewals
 from raftudp.gateways.etcd.context.all_rights_warning import warn_of_all_rights
+from raftudp.gateways.etcd.context.connection_writes import WritesByConnection
 from raftudp.gateways.etcd.context.key_hashes import KeyHashes
 from raftudp.gateways.etcd.context.lease_rights import LeaseRights
 from raftudp.gateways.etcd.context.lock_queues import KeyQueues
@@ -16,7 +17,6 @@ from raftudp.gateways.etcd.context.member_urls import MemberUrls
 from raftudp.gateways.etcd.context.open_streams import OpenStreams
 from raftudp.gateways.etcd.context.unsent_events import UnsentEvents
 from raftudp.gateways.etcd.context.watch_sources import AllChanges, CatchUps
-from raftudp.gateways.etcd.context.watch_starts import WatchStarts
 from raftudp.gateways.etcd.etcd_settings import EtcdSettings
 from raftudp.gateways.shared.access_housekeeping import start_housekeeping
 from raftudp.gateways.shared.change_feed import ChangeFeed
@@ -63,7 +63,7 @@ class SharedState:
         """
 
         self.streams = OpenStreams(gateway)
-        self.watch_starts = WatchStarts(gateway, self.streams.latest)
+        self.writes = WritesByConnection(space)
         self.feed = ChangeFeed(
             partial(AllChanges, space, self.streams.latest), Share(gateway.urgent_turns)
         )

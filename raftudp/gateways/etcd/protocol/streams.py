@@ -4,9 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, NamedTuple, Protocol, TypeAlias
+from dataclasses import dataclass
+from typing import Any, Final, NamedTuple, Protocol, TypeAlias
 
 from raftudp.gateways.etcd.protocol.messages import Proto
+
+NO_CHANGE: Final = 2**63
+"""A number above all revisions."""
 
 
 class Encoded(NamedTuple):
@@ -29,6 +33,14 @@ class JsonParts(NamedTuple):
 Response: TypeAlias = Encoded | JsonParts
 
 
+@dataclass(slots=True, eq=False)
+class Arrival:
+    """What a connection has written since one of its requests arrived."""
+
+    first_change: int = NO_CHANGE
+    """The lowest revision of the connection's changes that the cluster has answered since."""
+
+
 class MessageStream(Protocol):
     """The messages of one call, in both directions."""
 
@@ -39,6 +51,11 @@ class MessageStream(Protocol):
 
     async def receive(self) -> list[Proto]:
         """Wait for requests. The list is empty when the caller has sent its last one."""
+
+    def take_arrival(self) -> Arrival:
+        """Return the arrival of the next request from `receive`. Only a stream of watches has
+        arrivals, and it must take one for each request.
+        """
 
     def release_requests(self) -> None:
         """Release the memory and the flow-control window that the received requests occupy."""

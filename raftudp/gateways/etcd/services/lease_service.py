@@ -55,8 +55,9 @@ async def grant(caller: EtcdCaller, request: Proto) -> Proto:
 async def revoke(caller: EtcdCaller, request: Proto) -> Proto:
     """Lease.LeaseRevoke: end a lease, and delete its keys."""
     within = caller.lease_prefixes()
+    space = caller.shared.writes.keyspace_of(caller.share)
     async with caller.audited("revoke", b"%x" % request.ID):
-        revision = await caller.space.revoke(request.ID, within=within)
+        revision = await space.revoke(request.ID, within=within)
     return caller.response(pb.LeaseRevokeResponse, revision)
 
 

@@ -72,8 +72,9 @@ async def _wait_for_lock(caller: EtcdCaller, name: bytes, entering: asyncio.Task
 async def unlock(caller: EtcdCaller, request: Proto) -> Proto:
     """Lock.Unlock: release a lock by deleting its holder's key."""
     _check_key(caller, request.key)
+    space = caller.shared.writes.keyspace_of(caller.share)
     async with caller.audited("release", request.key):
-        deleted = await caller.space.delete(DeleteRange(request.key))
+        deleted = await space.delete(DeleteRange(request.key))
     return caller.response(pb.UnlockResponse, deleted.revision)
 
 
@@ -112,8 +113,9 @@ async def resign(caller: EtcdCaller, request: Proto) -> Proto:
     """Election.Resign: delete the leader's key, if it still has the given creation revision."""
     is_leader = _leader_test(caller, request)
     txn = Txn((is_leader,), (DeleteRange(is_leader.key),))
+    space = caller.shared.writes.keyspace_of(caller.share)
     async with caller.audited("resign", is_leader.key):
-        result = await caller.space.txn(txn)
+        result = await space.txn(txn)
         note_outcomes(caller, txn, result.outcomes)
     return caller.response(pb.ResignResponse, result.revision)
 
@@ -352,9 +354,10 @@ async def _write(caller: EtcdCaller, operation: str, put: PutKey, txn: Txn) -> T
     because this function does not wait for a backlog of the audit log.
     """
     size_bytes = len(put.key) + len(put.value)
+    space = caller.shared.writes.keyspace_of(caller.share)
     try:
         async with caller.audited(operation, put.key, size_bytes=size_bytes, has_waited=True):
-            result = await caller.space.txn(txn, within=caller.lease_prefixes())
+            result = await space.txn(txn, within=caller.lease_prefixes())
             note_outcomes(caller, txn, result.outcomes)
             return result
     except LeaseNotFound:

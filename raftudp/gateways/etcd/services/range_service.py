@@ -158,7 +158,8 @@ async def execute(
 
         return answer.format.response(kind, await answer.build(attempt))
 
-    return await caller.space.txn_then(txn, respond, within=within, executed=executed)
+    space = caller.shared.writes.keyspace_of(caller.share)
+    return await space.txn_then(txn, respond, within=within, executed=executed)
 
 
 class _ResponseBuilder:

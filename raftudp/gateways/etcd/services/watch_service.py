@@ -18,7 +18,7 @@ from raftudp.gateways.etcd.context.watch_sources import JOIN_RETRY_S, RETRY_S, M
 from raftudp.gateways.etcd.protocol import failures
 from raftudp.gateways.etcd.protocol.failures import EtcdError, etcd_error
 from raftudp.gateways.etcd.protocol.messages import Proto, pb
-from raftudp.gateways.etcd.protocol.streams import MessageStream
+from raftudp.gateways.etcd.protocol.streams import Arrival, MessageStream
 from raftudp.gateways.etcd.services.watch_events import events_of, form_of, with_events
 from raftudp.gateways.shared.change_feed import OVERHEAD_BYTES, Batch, FeedReader, Reading
 from raftudp.gateways.shared.key_ranges import KeyRange
@@ -307,9 +307,12 @@ class _Watches:
             if self.outbox.room_bytes <= 0:
                 await self.outbox.wait_for_room()
 
+            arrival = self._stream.take_arrival()
             match request.WhichOneof("choice"):
                 case "create_request":
-                    start = await self._start_of(request.create_request, is_recent=is_recent)
+                    start = await self._start_of(
+                        request.create_request, arrival, is_recent=is_recent
+                    )
                     is_recent = True
                     self._burst_ends_s = time.monotonic() + BURST_S
                     response = self._create(request.create_request, start)
@@ -327,20 +330,19 @@ class _Watches:
                     pass  # etcd ignores such a request too
         return bool(requests)
 
-    async def _start_of(self, request: Proto, *, is_recent: bool) -> int:
+    async def _start_of(self, request: Proto, arrival: Arrival, *, is_recent: bool) -> int:
         """Return the revision that counts as current for a new watch, and renew the caller's rights
         for it. With `is_recent`, the cluster is not asked for its revision.
         """
-        requires_leader = self._open.requires_leader
-        start = None
-        if not is_recent and request.start_revision:
-            await self._latest.refresh(requires_leader=requires_leader)
-        elif not is_recent:
-            start = await self.caller.shared.watch_starts.find(requires_leader=requires_leader)
+        if not is_recent:
+            await self._latest.refresh(requires_leader=self._open.requires_leader)
+
+        start = self._latest.revision
+        if not request.start_revision:
+            writes = self.caller.shared.writes.part_of(self.caller.share)
+            start = await writes.start_of_watch(arrival, start)
 
         await self.caller.take_new_rights()
-        if start is None:
-            return self._latest.revision
         return min(start, self._latest.revision)  # the cluster may have been replaced meanwhile
 
     def _create(self, request: Proto, current: int) -> Proto:

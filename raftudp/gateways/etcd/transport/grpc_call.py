@@ -14,10 +14,11 @@ from urllib.parse import quote
 from google.protobuf.message import DecodeError
 from starlette.requests import ClientDisconnect
 
+from raftudp.gateways.etcd.context.connection_writes import StreamArrivals
 from raftudp.gateways.etcd.context.etcd_caller import CallOrigin
 from raftudp.gateways.etcd.protocol.failures import Code, EtcdError
 from raftudp.gateways.etcd.protocol.messages import Proto
-from raftudp.gateways.etcd.protocol.streams import Encoded
+from raftudp.gateways.etcd.protocol.streams import Arrival, Encoded
 from raftudp.gateways.etcd.transport.deadlines import INVALID_TIMEOUT, TOO_LATE, seconds_of
 from raftudp.gateways.etcd.transport.http2.compression import HeaderField, encode
 from raftudp.gateways.etcd.transport.http2.frames import DEFAULT_WINDOW_BYTES, Reason
@@ -105,6 +106,9 @@ class GrpcCall(StreamCall):
         the next one is read. None otherwise.
         """
         self._has_sent = False
+        self._arrivals: StreamArrivals | None = None
+        self._read_bytes = 0
+        """The total size of the messages that `receive` has read."""
 
     def start(self) -> None:
         """Check the call's headers, start its deadline timer, and pass it to the API. A call with
@@ -128,6 +132,11 @@ class GrpcCall(StreamCall):
         self.is_stream = True
         self._lasting_work = work
         super().start()
+
+        if (arrivals := self._arrivals) is not None:
+            # A task that is cancelled before its start runs no `finally`.
+            assert self.task is not None, "it was just created"
+            self.task.add_done_callback(lambda _: arrivals.close())
 
     async def answer(self) -> None:
         """Run the coroutine that was given to `run_lasting`."""
@@ -202,6 +211,18 @@ class GrpcCall(StreamCall):
 
     # -- requests ---------------------------------------------------------------------------------
 
+    def note_arrivals(self, arrivals: StreamArrivals) -> None:
+        """Tell `arrivals` of each part of the requests as soon as it arrives. Call this before
+        `run_lasting`.
+        """
+        self._arrivals = arrivals
+        self.wake()
+
+    def wake(self) -> None:
+        if self._arrivals is not None:
+            self._arrivals.note_received(self._read_bytes + len(self._stream.received))
+        super().wake()
+
     def receive_now(self) -> Proto | None:
         """Return the call's only request if it is small, not compressed and complete. Otherwise
         return None.
@@ -250,6 +271,10 @@ class GrpcCall(StreamCall):
 
             data = bytes(received[_PREFIX.size : end])
             del received[:end]
+            self._read_bytes += end
+            if self._arrivals is not None:
+                self._arrivals.note_read(self._read_bytes)
+
             if is_compressed:
                 data = await self._decompress(data, is_compressed)
             size_bytes += len(data)
@@ -258,6 +283,11 @@ class GrpcCall(StreamCall):
         if not self._stream.has_all:
             self._acknowledge()  # the next ones can arrive while these are handled
         return messages
+
+    def take_arrival(self) -> Arrival:
+        """Return the arrival of the next request from `receive`."""
+        assert self._arrivals is not None, "only a stream of watches asks"
+        return self._arrivals.take()
 
     def release_requests(self) -> None:
         """Release the memory and the flow-control window of the received requests. A call that does

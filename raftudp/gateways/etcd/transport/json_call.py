@@ -14,6 +14,7 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.types import Send
 
+from raftudp.gateways.etcd.context.connection_writes import StreamArrivals
 from raftudp.gateways.etcd.protocol import failures
 from raftudp.gateways.etcd.protocol.failures import Code, EtcdError
 from raftudp.gateways.etcd.protocol.json_messages import (
@@ -23,7 +24,7 @@ from raftudp.gateways.etcd.protocol.json_messages import (
     message_from,
 )
 from raftudp.gateways.etcd.protocol.messages import Proto, pb
-from raftudp.gateways.etcd.protocol.streams import Encoded, JsonParts, until_first_ends
+from raftudp.gateways.etcd.protocol.streams import Arrival, Encoded, JsonParts, until_first_ends
 from raftudp.gateways.etcd.transport.deadlines import INVALID_TIMEOUT, TOO_LATE, seconds_of
 from raftudp.gateways.shared.connections import CONNECTION
 from raftudp.gateways.shared.requests import read_body, release_body
@@ -57,6 +58,9 @@ class JsonCall:
 
     def __init__(self, request: Request, send: Send, kind: Proto, *, is_stream: bool) -> None:
         self.has_sent = False
+        self.arrivals: StreamArrivals | None = None
+        """The arrivals of a stream of watches. A request counts as arrived when it is parsed."""
+        self._request_count = 0
         self._request = request
         self._send = send
         self._kind = kind
@@ -123,6 +127,11 @@ class JsonCall:
         try:
             if self._is_stream:
                 requests = await self._next_requests()
+                if self.arrivals is not None:
+                    for _ in requests:
+                        self._request_count += 1
+                        self.arrivals.note_received(self._request_count)
+                        self.arrivals.note_read(self._request_count)
                 await self._share.take(2 * MESSAGE_WORK * len(requests))
                 return requests
 
@@ -137,6 +146,11 @@ class JsonCall:
         except (ValueError, RecursionError) as error:
             text = f"raftudp: the body is not valid for this call: {str(error)[:200]}"
             raise EtcdError(Code.INVALID_ARGUMENT, text) from None
+
+    def take_arrival(self) -> Arrival:
+        """Return the arrival of the next request from `receive`."""
+        assert self.arrivals is not None, "only a stream of watches asks"
+        return self.arrivals.take()
 
     def release_requests(self) -> None:
         """Free the body. Its flow-control window was given back when it was read."""
