@@ -98,11 +98,14 @@ class _AsyncTermination(SigtermHandler):
             self._loop.call_later(EARLIER_HANDLER_S, self.pass_on)
 
     def _end(self, _: object) -> None:
+        # An exit cancels the callers, and must not wake them. uvloop would still run them, and the
+        # end of the main task would then stop the loop in the middle of its shutdown.
         try:
             self.pass_on()
-        finally:
-            if callable(self._earlier):  # otherwise the exit cancels the callers
-                self.passed_on.set()
+        except Exception:
+            self.passed_on.set()
+            raise
+        self.passed_on.set()
 
 
 async def until_terminated(

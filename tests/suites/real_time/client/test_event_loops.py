@@ -5,13 +5,18 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
-from collections.abc import Callable
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from subprocess import PIPE
 
 import pytest
 
-from raftudp import AsyncClient, ClientError, NoAnswer, NotDone
+from raftudp import AsyncClient, ClientError, LocalCluster, NoAnswer, NotDone
 from raftudp.client.connection import link
 from raftudp.common.clock import monotonic_us
+from tests.marks import thorough
+from tests.suites.integration.replicas import TIMEOUT_S
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
 pytestmark = pytest.mark.every_python
@@ -134,3 +139,65 @@ def test_a_forked_process_can_use_its_parents_client_and_loop(new_loop: NewLoop)
         assert item is not None
         assert item.value == b"parent"
         runner.run(client.close())
+
+
+@pytest.fixture
+def cluster() -> Iterator[LocalCluster]:
+    with LocalCluster(1) as cluster:
+        yield cluster
+
+
+EXITING = """
+import asyncio, contextlib, signal, sys, {loops}
+from raftudp import AsyncClient
+
+async def job(_):
+    await asyncio.to_thread(print, "runs", flush=True)
+
+async def lead(held):
+    await job(held)
+    await asyncio.Event().wait()
+
+async def lead_and_return(held):
+    with contextlib.suppress(asyncio.CancelledError):
+        await lead(held)
+
+async def work(client):
+    await client.queue("q/", str).put("1")
+    await client.queue("q/", str).work(job)
+
+async def main():
+    async with AsyncClient({servers!r}, key_file={key_file!r}) as client:
+        await {call}
+    print("goes on")
+
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
+{loops}.run(main())
+"""
+
+
+@pytest.mark.parametrize(
+    "call",
+    [
+        "work(client)",
+        "client.run_as_leader('n', lead, ttl=600)",
+        "client.run_as_leader('n', lead_and_return, ttl=600)",
+    ],
+)
+@pytest.mark.parametrize("loops", ["uvloop", *thorough("asyncio")])
+def test_the_programs_own_handler_of_sigterm_can_exit(
+    cluster: LocalCluster, loops: str, call: str
+) -> None:
+    """The loop must then still be able to shut down its threads."""
+    pytest.importorskip(loops)
+    servers = list(cluster.addresses.values())
+    code = EXITING.format(loops=loops, call=call, servers=servers, key_file=str(cluster.key_file))
+    command = [sys.executable, "-c", code]
+
+    with subprocess.Popen(command, stdout=PIPE, stderr=PIPE, text=True) as run:
+        try:
+            assert run.stdout is not None and run.stdout.readline() == "runs\n"
+            run.terminate()
+            assert (*run.communicate(timeout=TIMEOUT_S), run.returncode) == ("", "", 0)
+        finally:
+            run.kill()
