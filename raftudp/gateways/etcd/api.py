@@ -208,8 +208,9 @@ class EtcdApi(Application):
         if failure.is_worth_logging:
             reason = str(error.__cause__ or error)
             refusal = HttpError(failure.http_status, reason)
-            if isinstance(error.__cause__, HttpError):
-                refusal.log_fields = error.__cause__.log_fields
+            for source in (error.__cause__, error):
+                if isinstance(source, HttpError):
+                    refusal.log_fields |= source.log_fields
             self.log_refusal(state, address, refusal)
         return failure
 

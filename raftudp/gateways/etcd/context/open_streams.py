@@ -112,10 +112,12 @@ class OpenStreams:
             while streams:
                 await asyncio.sleep(CHECK_INTERVAL_S)
                 try:
-                    await self._gateway.authenticator.confirm(token)
+                    present = await self._gateway.authenticator.confirm(token)
                 except HttpError as error:
                     if not is_unchecked(error):
                         _end(streams, partial(HttpError, error.status, str(error)))
+                else:
+                    self._gateway.access_log.note_use(present, None)
         finally:
             del self._by_token[token]
 
