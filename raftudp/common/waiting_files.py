@@ -65,6 +65,12 @@ def open_input(path: str | os.PathLike[str]) -> io.BufferedReader:
     return io.BufferedReader(WaitingInput(os.fspath(path)))
 
 
+def waiting_standard_input(encoding: str, errors: str | None) -> io.TextIOWrapper:
+    """Open a new text stream on standard input, whose reads wait."""
+    binary = io.BufferedReader(WaitingInput(0, closefd=False))
+    return io.TextIOWrapper(binary, encoding=encoding, errors=errors, newline="\n")
+
+
 @contextmanager
 def without_waiting(file: IO[str]) -> Iterator[None]:
     """Within this block, an open pipe seems to end after the data that has arrived."""

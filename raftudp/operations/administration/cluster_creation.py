@@ -370,6 +370,8 @@ class _Creation(AdministrativeCommand):
             " Otherwise that data is lost too."
         )
         lines += map(str, changed_addresses(evidence))
+        if self._is_durable:
+            lines.append(advice.SAVE_SET_ASIDE.problem)
         if self.stays_empty:
             lines.append(CLIENTS_CONTINUE)
         if note:

@@ -107,6 +107,21 @@ def test_a_pause_is_not_the_end_of_the_input(lines: list[str]) -> None:
     assert output == b"del --prefix app/old/\n"
 
 
+def test_a_shell_in_a_users_program_waits_for_the_whole_line() -> None:
+    program = """
+from unittest.mock import MagicMock
+from raftudp_shell.shell import Shell
+
+class MyShell(Shell):
+    prompt = intro = ""
+    def do_echo(self, text):
+        print(text)
+
+MyShell(MagicMock()).cmdloop()
+"""
+    assert output_for(["-c", program], b"echo app/", b"old/\n") == b"app/old/\n"
+
+
 def test_a_backup_with_a_pause_is_read_whole(tmp_path: Path) -> None:
     backed_up(Source(), tmp_path / "saved")
     data = (tmp_path / "saved").read_bytes()
