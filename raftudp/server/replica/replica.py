@@ -278,6 +278,11 @@ class Replica:
         self._inputs.append(TransferRequested("stop", target=None))
         self._step_and_answer()
 
+    def begin_rewrite(self, now_us: int) -> None:
+        """Run a step, after which a rewrite of lost files can begin. An idle core takes none."""
+        self._now_us = now_us
+        self._step_and_answer()
+
     def ask_to_stop(self, now_us: int, *, leaves: bool) -> None:
         """Ask the leader for permission to stop, or to remove this replica from the cluster."""
         self._now_us = now_us

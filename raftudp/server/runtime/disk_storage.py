@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from functools import cached_property
 from pathlib import Path
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from raftudp.common.histogram import Histogram
 from raftudp.core.consensus.log import entry_sizes
@@ -28,6 +28,9 @@ from raftudp.system.disk.log_records import writing_of
 from raftudp.system.disk.recovery import Recovery, StoredInstance, recover
 from raftudp.system.disk.snapshot_file import snapshot_name
 from raftudp.system.disk.writer import DiskWriter, SnapshotFileStream
+
+FILE_CHECK_INTERVAL_US: Final = 2_000_000
+"""How often the data directory is searched for deleted and replaced files."""
 
 
 class DiskStorage:
@@ -64,6 +67,13 @@ class DiskStorage:
         log since the latest one.
         """
         self._note_snapshot(snapshot_bytes, at_cost_bytes=0)
+
+        self.needs_rewrite = False
+        """Whether files were lost, and their replacement is not completely queued yet."""
+        self._is_own_rewrite = False
+        """Whether the snapshot that is being saved is part of a rewrite."""
+        self._lost_files: Sequence[str] = ()
+        self._check_due_us = 0
 
     def take_identity(self, identity: ServerId) -> None:
         """Begin to store the data of a new, empty instance with this identity."""
@@ -120,9 +130,22 @@ class DiskStorage:
         before the next snapshot is due."""
         return max(SNAPSHOT_LOG_BYTES, snapshot_bytes // 4)
 
+    def begin_rewrite(self, index: Index, entries: Sequence[Entry]) -> None:
+        """Write `entries`, the whole log after `index`, again. Unless `index` is 0, the snapshot of
+        the next `begin_own` completes the rewrite.
+        """
+        self._writer.begin_rewrite(index, entries)
+        if not index:
+            self._finish_rewrite(None, index)
+
+    def _finish_rewrite(self, stream: SnapshotFileStream | None, index: Index) -> None:
+        self.needs_rewrite = False
+        self._writer.finish_rewrite(stream, index)
+
     def begin_own(self) -> SnapshotFileStream:
         """Start to save a snapshot of this replica's own store."""
         self._cost_at_own_bytes = self._log_cost_bytes
+        self._is_own_rewrite = self.needs_rewrite
         self._own = self._writer.stream()
         return self._own
 
@@ -134,7 +157,10 @@ class DiskStorage:
         self._own = None
         assert stream is not None
         stream.finish()
-        self._writer.adopt(stream, index)
+        if self._is_own_rewrite:
+            self._finish_rewrite(stream, index)
+        else:
+            self._writer.adopt(stream, index)
         self._note_snapshot(stream.given_bytes, self._cost_at_own_bytes)
 
     def begin_received(self) -> SnapshotFileStream:
@@ -143,6 +169,23 @@ class DiskStorage:
         return self._arriving
 
     # ---- for the event loop
+
+    def check_files(self, now_us: int) -> Sequence[str] | None:
+        """Look for lost files in the background. Call this several times a second.
+
+        Returns the names of files that were just found lost, no names if their rewrite has just
+        become durable, and None otherwise.
+        """
+        lost = self._writer.lost_files
+        if lost is not self._lost_files and (lost or self._lost_files):
+            self._lost_files = lost
+            self.needs_rewrite = bool(lost)
+            return lost
+
+        if not lost and now_us >= self._check_due_us:
+            self._check_due_us = now_us + FILE_CHECK_INTERVAL_US
+            self._writer.check_files()
+        return None
 
     @cached_property
     def take_direct_write(self) -> Callable[[], Callable[[], None] | None]:
@@ -224,7 +267,12 @@ def open_disk(
         ) from error
 
     writer = DiskWriter(
-        recovery.log, directory.files, str(path), wake, may_block_loop=may_block_loop
+        recovery.log,
+        directory.files,
+        str(path),
+        wake,
+        may_block_loop=may_block_loop,
+        find_lost_lock=directory.find_lost,
     )
     return OpenedDisk(directory, recovery, DiskStorage(writer, recovery.instance, snapshot_bytes))
 

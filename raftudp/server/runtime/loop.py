@@ -250,6 +250,8 @@ class Loop:
         self._addresses.refresh(now_us)
         self._publisher.publish(None if self._ended else self._shutdown, now_us)
         self._watch_gso(now_us)
+        if self._disk is not None:
+            self._check_files(self._disk, now_us)
 
         if fault := self._transport.take_fault():
             self._telemetry.handle_format_fault(fault, now_us)
@@ -263,6 +265,28 @@ class Loop:
             self._periodic_tasks_wanted = False
             self._periodic_tasks_us = now_us
             self._run_periodic_tasks()
+
+    def _check_files(self, disk: DiskStorage, now_us: int) -> None:
+        """Log lost files of the data directory, and let the replica write them again."""
+        lost = disk.check_files(now_us)
+        if lost:
+            self._telemetry.log_event(
+                logging.WARNING,
+                "data_files_lost",
+                message=f"Files in the data directory of {self._telemetry.subject} were deleted or"
+                " replaced. It writes its data again from memory.",
+                files=list(lost),
+                what_to_do="do not stop this replica before it logs data_rewritten; find out what"
+                " changed the files",
+            )
+        elif lost is not None:
+            message = f"{self._telemetry.subject} has written its data to disk again."
+            self._telemetry.log_event(logging.INFO, "data_rewritten", message=message)
+
+        if disk.needs_rewrite:
+            self._replica.begin_rewrite(now_us)
+            if self._replica.latest_status is not self._status:
+                self._update_status(now_us)
 
     def _sleep_ms(self) -> int:
         """How long to wait for datagrams until the next deadline; rounded up, so that the deadline

@@ -138,7 +138,10 @@ class SimulatedFiles:
         return sorted(self.aside)
 
     def open(self, name: str) -> SimulatedFile:
-        return self.files[name]
+        file = self.files.get(name)
+        if file is None:
+            raise FileNotFoundError(name)
+        return file
 
     def create(self, name: str) -> SimulatedFile:
         # A loss of power before `sync_names` can undo this.
@@ -149,12 +152,14 @@ class SimulatedFiles:
     def rename(self, name: str, new_name: str) -> None:
         """Rename a file atomically."""
         self._change()
+        if name not in self.files:
+            raise FileNotFoundError(name)
         self.files[new_name] = self.files.pop(name)
 
     def remove(self, name: str) -> None:
         # The file can come back if the power fails before `sync_names`.
         self._change()
-        del self.files[name]
+        self.files.pop(name, None)
 
     def sync_names(self) -> None:
         """Sync the directory, which makes all creations, renames and deletions of files durable."""

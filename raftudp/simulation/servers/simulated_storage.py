@@ -148,7 +148,11 @@ class SimulatedWriter:
 
     def adopt(self, stream: SimulatedStream, index: Index) -> None:
         """Queue a job that makes the file of `stream` the log's snapshot up to `index`."""
-        self._put(lambda: self._log.adopt_snapshot(stream.aside, index))
+
+        def job() -> None:
+            assert self._log.adopt_snapshot(stream.aside, index)
+
+        self._put(job)
 
     def set_aside(self) -> None:
         """Queue a job that sets the data of an ended instance aside, so that it is never used

@@ -10,14 +10,17 @@ aside-*              unfinished files; deleted at the next start
 
 from __future__ import annotations
 
+import errno
 import os
+import threading
+from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
 from raftudp.errors import ConfigurationError
 from raftudp.system.disk.directory_lock import prevent_cleaning, take_lock
 from raftudp.system.disk.durability import make_directory
-from raftudp.system.disk.files import RealFiles
+from raftudp.system.disk.files import RealFile, RealFiles, despite_deletion
 
 _LOCK: Final = "lock"
 
@@ -28,10 +31,12 @@ class DataDirectory:
     def __init__(self, path: Path) -> None:
         """Create the directory if it is missing, and lock it. Raises ConfigurationError."""
         self.path = path
-        self.files = RealFiles(path)
+        self.files = _LockedFiles(path, self._keep_locked)
+        self._is_lock_lost = False
+        self._relocking = threading.Lock()
         try:
             make_directory(path)
-            self._lock = os.open(path / _LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+            self._lock = self._open_lock()
         except OSError as error:
             advice = "give a directory that can be written to"
             if isinstance(error, PermissionError):  # another directory would lack the data
@@ -48,7 +53,85 @@ class DataDirectory:
             raise
         self._cleaning_lock = prevent_cleaning(path)
 
+    def find_lost(self) -> list[str]:
+        """Return the name of the lock file, if it was deleted or replaced since the last call. The
+        directory is then locked again. Raises OSError if that fails.
+        """
+        self._keep_locked()
+        with self._relocking:
+            lost = [_LOCK] if self._is_lock_lost else []
+            self._is_lock_lost = False
+        return lost
+
     def close(self) -> None:
         """Release the locks."""
         os.close(self._cleaning_lock)
         os.close(self._lock)
+
+    def _open_lock(self) -> int:
+        return os.open(self.path / _LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+
+    def _keep_locked(self) -> None:
+        """Create the directory and its lock file again if they are lost. Raises OSError."""
+        with self._relocking:
+            if not self._has_lock_file():
+                despite_deletion(self._lock_again)
+                self._is_lock_lost = True
+
+    def _has_lock_file(self) -> bool:
+        try:
+            return os.path.samestat(os.fstat(self._lock), (self.path / _LOCK).stat())
+        except OSError as error:
+            return not isinstance(error, FileNotFoundError)
+
+    def _lock_again(self) -> None:
+        make_directory(self.path)
+        if self.path.stat().st_dev != os.fstat(self._cleaning_lock).st_dev:
+            # An unmounted volume would come back as an old copy of the directory.
+            raise DirectoryLost(errno.EXDEV, "it is on another file system than at the start")
+
+        lock = self._open_lock()
+        try:
+            take_lock(lock, "replica")
+            cleaning_lock = prevent_cleaning(self.path)
+        except (ConfigurationError, OSError) as error:
+            os.close(lock)
+            raise DirectoryLost(errno.ENOLCK, f"its lock was deleted, and {error}") from error
+
+        os.close(self._lock)
+        self._lock = lock
+        if os.path.sameopenfile(cleaning_lock, self._cleaning_lock):
+            os.close(cleaning_lock)  # the older descriptor holds the lock
+        else:
+            os.close(self._cleaning_lock)
+            self._cleaning_lock = cleaning_lock
+
+
+class DirectoryLost(OSError):
+    """The path of a data directory leads to a directory that this process must not use."""
+
+
+class _LockedFiles(RealFiles):
+    """The files of a data directory. The lock is checked before names are listed or changed,
+    because another process may have taken a directory whose lock file was deleted.
+    """
+
+    def __init__(self, path: Path, keep_locked: Callable[[], None]) -> None:
+        super().__init__(path)
+        self._keep_locked = keep_locked
+
+    def names(self) -> list[str]:
+        self._keep_locked()
+        return super().names()
+
+    def create(self, name: str) -> RealFile:
+        self._keep_locked()
+        return super().create(name)
+
+    def rename(self, name: str, new_name: str) -> None:
+        self._keep_locked()
+        super().rename(name, new_name)
+
+    def remove(self, name: str) -> None:
+        self._keep_locked()
+        super().remove(name)

@@ -3,6 +3,9 @@
 Only one thread at a time may use it. When a method returns, its changes are durable. After an
 OSError it is unknown what is durable, and the log must not be used again: after a failed sync, the
 next one may succeed although data was lost.
+
+Files that somebody else deletes do not stop the log. `DiskLog.expected` finds them, and a *rewrite*
+replaces all files by a new segment and a new snapshot.
 """
 
 from __future__ import annotations
@@ -11,9 +14,10 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from raftudp.core.consensus.vocabulary import Cluster, HardState, Index, ServerId
+from raftudp.core.consensus.vocabulary import Cluster, Entry, HardState, Index, ServerId
 from raftudp.limits import SECTOR_BYTES, SEGMENT_BYTES, SET_ASIDE_MAXIMUM
-from raftudp.system.disk.files import ASIDE_PREFIX, Files
+from raftudp.system.disk.expected_files import NO_FILE, ExpectedFiles, read_sample
+from raftudp.system.disk.files import ASIDE_PREFIX, Files, despite_deletion
 from raftudp.system.disk.log_file import (
     Segment,
     make_segment,
@@ -21,7 +25,15 @@ from raftudp.system.disk.log_file import (
     segment_number,
     size_for,
 )
-from raftudp.system.disk.log_records import Header, Record, RecordBoundary, Writing
+from raftudp.system.disk.log_records import (
+    Header,
+    Record,
+    RecordBoundary,
+    Writing,
+    cut_record,
+    entry_records,
+)
+from raftudp.system.disk.manifest import NAME as MANIFEST
 from raftudp.system.disk.manifest import Manifest, write_manifest
 from raftudp.system.disk.snapshot_file import snapshot_index, snapshot_name
 
@@ -64,6 +76,8 @@ class DiskLog:
         """
         self._snapshots: list[Index] = []
         """The last log index of each snapshot file, in ascending order."""
+        self.expected: Final = ExpectedFiles(files)
+        """The files of the log. Any thread may ask which of them are lost."""
 
     # ---- instances
 
@@ -81,14 +95,14 @@ class DiskLog:
         log_state: LogState,
         segments: Iterable[tuple[int, Index]],
         snapshots: Sequence[Index],
-        tail: list[Record],
+        entries: Sequence[Entry],
         *,
         level: int = 0,
     ) -> None:
         """Continue with the recovered state. All of it is written again, because the data that was
         read may have been only in the page cache.
 
-        `tail`: the records after the latest of `snapshots`. `level`: the feature level in the
+        `entries`: the log after the latest of `snapshots`. `level`: the feature level in the
         manifest.
         """
         self._identity = identity
@@ -96,9 +110,13 @@ class DiskLog:
         self._level = level
         self._last_index_before = dict(segments)
         self._snapshots = list(snapshots)
-        self._roll(
-            tail, has_first_batch=True, covered=self._snapshots[-1] if self._snapshots else 0
-        )
+
+        for name in map(segment_name, self._last_index_before):
+            self.expected.add(name, read_sample(self._files, name, at_end=False))
+        for name in map(snapshot_name, snapshots):
+            self.expected.add(name, read_sample(self._files, name, at_end=True))
+
+        self.write_again(snapshots[-1] if snapshots else 0, entries)
         self._drop_old()
 
     def set_aside(self) -> None:
@@ -111,8 +129,9 @@ class DiskLog:
         self._last_index_before = {}
         self._snapshots = []
         self._level = 0
+        self.expected.forget_all()
         set_all_aside(self._files)
-        write_manifest(self._files, Manifest(self._server))
+        self._write_manifest(0)
 
     # ---- writing
 
@@ -157,28 +176,64 @@ class DiskLog:
                 covered = self._log_state.last_index
                 self._roll([], has_first_batch=False, covered=covered, room_for_bytes=size_bytes)
             assert self._segment is not None
-            self._segment.append(records)
+            try:
+                self._segment.append(records)
+            except FileNotFoundError:
+                # An older copy may have taken the segment's name. The new segment records where
+                # this one ends, so that a reader can't take such a copy for the whole log.
+                self._roll(records, has_first_batch=True, covered=self._log_state.last_index)
 
         for writing in writings:
             self._update_state(writing)
 
         if installed is not None:
-            # The installed snapshot and the new segment replace all earlier ones.
-            while self._snapshots[0] != installed:
-                oldest = self._snapshots.pop(0)
-                self._files.remove(snapshot_name(oldest))
-            newest_segment = max(self._last_index_before)
-            self._drop_before(newest_segment)
+            self._drop_all_before(installed)
 
-    def adopt_snapshot(self, aside: str, index: Index) -> None:
+    def adopt_snapshot(self, aside: str, index: Index) -> bool:
         """Give a complete, durable snapshot its final name. Then delete what is no longer needed.
         The previous snapshot and the log from there on are kept.
+
+        Returns False if somebody has deleted the file. The snapshot then counts as a lost file, and
+        nothing is deleted.
         """
-        self._files.rename(aside, snapshot_name(index))
-        self._files.sync_names()
-        if index not in self._snapshots:
-            self._snapshots = sorted([*self._snapshots, index])
+        name = snapshot_name(index)
+        self._snapshots = sorted({*self._snapshots, index})
+        self.expected.forget(name)
+        try:
+            sample = read_sample(self._files, aside, at_end=True)
+            self._files.rename(aside, name)
+            self._files.sync_names()
+        except FileNotFoundError:
+            self.expected.add(name, NO_FILE)
+            return False
+
+        self.expected.add(name, sample)
         self._drop_old()
+        return True
+
+    def write_again(self, index: Index, entries: Sequence[Entry]) -> None:
+        """Write the manifest and a new segment with `entries`, the whole log after `index`. With a
+        snapshot up to `index`, no earlier file is needed. Without it, the earlier files and the new
+        segment still form the same log.
+        """
+        if self._log_state.cluster is None:
+            self._write_manifest(0)  # an empty instance has no segment
+            return
+
+        assert index + len(entries) == self._log_state.last_index
+        tail = [cut_record(index), *entry_records(index + 1, entries)]
+        self._roll(tail, has_first_batch=True, covered=index)
+
+    def finish_rewrite(self, index: Index) -> None:
+        """Delete the files that `write_again` and the snapshot up to `index` have replaced. Set
+        aside the segments and snapshots that somebody else has put into the directory.
+        """
+        self._drop_all_before(index)
+        names = filter(is_data_file, self._files.names())
+        set_aside(self._files, [name for name in names if name not in self.expected])
+
+        # If an old segment came back after a crash, the gap behind it would count as damage.
+        self._files.sync_names()
 
     def close(self) -> None:
         """Release the file of the current segment. A second call does nothing."""
@@ -193,8 +248,13 @@ class DiskLog:
         entries that older versions can't read.
         """
         self._level = level
-        newest = max(self._last_index_before, default=0)
-        write_manifest(self._files, Manifest(self._server, newest, level))
+        self._write_manifest(max(self._last_index_before, default=0))
+
+    def _write_manifest(self, newest_segment: int) -> None:
+        manifest = Manifest(self._server, newest_segment, self._level)
+        self.expected.forget(MANIFEST)
+        sample = despite_deletion(lambda: write_manifest(self._files, manifest))
+        self.expected.add(MANIFEST, sample)
 
     def _update_state(self, writing: Writing) -> None:
         assert self._segment is not None
@@ -231,31 +291,47 @@ class DiskLog:
         )
 
         is_large = self._segment is not None and self._segment.has_large_batches
-        if self._segment is not None:
-            self._segment.close()
-        self._segment = make_segment(self._files, header, ASIDE, for_large_batches=is_large)
-        if tail:
-            self._segment.append(tail)
-            log_state.place = self._segment.place
 
-        self._files.rename(ASIDE, segment_name(number))
-        self._files.sync_names()
-        write_manifest(self._files, Manifest(self._server, number, self._level))
+        def write_segment() -> Segment:
+            self.close()
+            self._segment = make_segment(self._files, header, ASIDE, for_large_batches=is_large)
+            if tail:
+                self._segment.append(tail)
+
+            self._files.rename(ASIDE, segment_name(number))
+            self._files.sync_names()
+            return self._segment
+
+        segment = despite_deletion(write_segment)
+        log_state.place = segment.place
+        self.expected.add(segment_name(number), segment.sample)
+
+        self._write_manifest(number)
         self._last_index_before[number] = covered
 
     def _drop_old(self) -> None:
         """Delete everything that neither the latest snapshot nor the previous one needs."""
         while len(self._snapshots) > SNAPSHOTS_KEPT:
-            self._files.remove(snapshot_name(self._snapshots.pop(0)))
-        first = first_segment_for(self.fallback_index, self._last_index_before)
-        if first is not None:
-            self._drop_before(first)
+            self._remove(snapshot_name(self._snapshots.pop(0)))
+        self._drop_segments(self.fallback_index)
 
-    def _drop_before(self, first: int) -> None:
+    def _drop_all_before(self, index: Index) -> None:
+        """Delete everything that the snapshot up to `index` does not need."""
+        while self._snapshots and self._snapshots[0] < index:
+            self._remove(snapshot_name(self._snapshots.pop(0)))
+        self._drop_segments(index)
+
+    def _drop_segments(self, index: Index) -> None:
+        """Delete the segments that a snapshot up to `index` replaces."""
+        first = first_segment_for(index, self._last_index_before)
         for number in sorted(self._last_index_before):
-            if number < first:
-                self._files.remove(segment_name(number))
+            if first is not None and number < first:
+                self._remove(segment_name(number))
                 del self._last_index_before[number]
+
+    def _remove(self, name: str) -> None:
+        self.expected.forget(name)
+        self._files.remove(name)
 
     @property
     def fallback_index(self) -> Index:

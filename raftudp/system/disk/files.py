@@ -11,14 +11,20 @@ import errno
 import os
 import re
 import shutil
+from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
-from typing import Final, Protocol
+from typing import Final, Protocol, TypeVar
 
 from raftudp.common.system import IS_LINUX
 from raftudp.system.disk.durability import sync, sync_descriptor
 
 ASIDE_PREFIX: Final = "aside-"
 """The prefix of unfinished files. Such files are deleted at the next start."""
+_WRITE_ATTEMPTS: Final = 3
+"""`rm -r` can disturb two attempts: it deletes the files, and then the directory."""
+
+T = TypeVar("T")
 
 
 class File(Protocol):
@@ -67,7 +73,7 @@ class Files(Protocol):
         """Rename a file, atomically. It replaces an existing one."""
 
     def remove(self, name: str) -> None:
-        """Delete a file."""
+        """Delete a file, if it exists."""
 
     def sync_names(self) -> None:
         """Wait until all created, renamed and deleted names are durable."""
@@ -170,7 +176,7 @@ class RealFiles:
 
     def remove(self, name: str) -> None:
         """Delete a file. The removal is durable only after `sync_names`."""
-        (self.path / name).unlink()
+        (self.path / name).unlink(missing_ok=True)
 
     def sync_names(self) -> None:
         """`fsync` the folders into which files were moved, then the directory."""
@@ -198,6 +204,14 @@ class ReadOnlyFiles(RealFiles):
     def open(self, name: str) -> RealFile:
         # This needs no permission to write, and a write to the file fails.
         return RealFile(self.path / name, os.O_RDONLY)
+
+
+def despite_deletion(write: Callable[[], T]) -> T:
+    """Call `write`, and repeat it if somebody deletes its file or the directory meanwhile."""
+    for _ in range(_WRITE_ATTEMPTS - 1):
+        with suppress(FileNotFoundError):
+            return write()
+    return write()
 
 
 def number_in_name(name: str, prefix: str, digits_count: int) -> int | None:

@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 
 from raftudp.errors import DamageError, DecodeError
 from raftudp.limits import LARGE_BATCH_BYTES, MIB, SECTOR_BYTES, SEGMENT_NUMBER_MAXIMUM
+from raftudp.system.disk.expected_files import Sample
 from raftudp.system.disk.files import File, Files, number_in_name
 from raftudp.system.disk.log_records import (
     HEAD_BYTES,
@@ -52,15 +53,15 @@ def segment_number(name: str) -> int | None:
 class Segment:
     """A segment that is being written."""
 
-    def __init__(self, file: File, header: Header, sector: int, place: RecordBoundary) -> None:
-        """Continue writing `file` at the free sector `sector`.
-
-        `place` has the sequence number and the initial checksum of the next record.
-        """
+    def __init__(self, file: File, header: Header, header_sector: bytes) -> None:
+        """Continue writing `file`, which has only `header_sector`, the encoded `header`."""
         self.header = header
-        self.place = place
+        self.place = header.before
+        """The sequence number and the initial checksum of the next record."""
+        self.sample = Sample(header.size_bytes, (0, header_sector))
+        """The latest sector that was written. An older copy of the file lacks it."""
         self._file = file
-        self._sector = sector
+        self._sector = 1
         self._batches = 0
 
     @property
@@ -75,7 +76,8 @@ class Segment:
 
     def append(self, records: list[Record]) -> None:
         """Write records as one batch and wait until they are durable. After an OSError it is
-        unknown whether they are, and nothing more may be written.
+        unknown whether they are, and nothing more may be written. Raises FileNotFoundError if the
+        file was deleted.
         """
         batch, place = frame(records, self.place)
         data = to_sectors(batch)
@@ -86,6 +88,7 @@ class Segment:
         self.place = place
         self._sector += len(data) // SECTOR_BYTES
         self._batches += 1
+        self.sample.part = ((self._sector - 1) * SECTOR_BYTES, data[-SECTOR_BYTES:])
 
     def close(self) -> None:
         self._file.close()
@@ -114,7 +117,7 @@ def make_segment(files: Files, header: Header, name: str, *, for_large_batches: 
     assert len(data) == SECTOR_BYTES, "a header fits one sector"
     file.write(0, data)
     file.sync()
-    return Segment(file, header, 1, header.before)
+    return Segment(file, header, data)
 
 
 # ---- reading

@@ -19,6 +19,7 @@ from raftudp.errors import ConfigurationError, DamageError
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.formats.encoding.fields import is_name
 from raftudp.limits import KIB, SEGMENT_NUMBER_MAXIMUM
+from raftudp.system.disk.expected_files import Sample
 from raftudp.system.disk.files import ASIDE_PREFIX, Files
 from raftudp.system.disk.log_records import FORMAT
 
@@ -38,16 +39,20 @@ class Manifest(NamedTuple):
     """The highest feature level that the log ever had."""
 
 
-def write_manifest(files: Files, manifest: Manifest) -> None:
-    """Replace the manifest, durably. This also makes all earlier renames durable."""
+def write_manifest(files: Files, manifest: Manifest) -> Sample:
+    """Replace the manifest, durably. This also makes all earlier renames durable. Returns a sample
+    with the whole file.
+    """
+    data = _encode(manifest)
     file = files.create(ASIDE)
     try:
-        file.write(0, _encode(manifest))
+        file.write(0, data)
         file.sync()
     finally:
         file.close()
     files.rename(ASIDE, NAME)
     files.sync_names()
+    return Sample(len(data), (0, data))
 
 
 def read_manifest(files: Files) -> Manifest | None:

@@ -43,9 +43,7 @@ from raftudp.system.disk.log_records import (
     RecordType,
     any_names,
     binding_from,
-    cut_record,
     entries_record_from,
-    entry_records,
     hard_state_from,
     index_from,
 )
@@ -215,8 +213,9 @@ def _read_state(
         return
 
     log_state.was_member |= head.membership.is_filled_by(identity)
-    tail = [cut_record(index), *entry_records(index + 1, content.entries)]
-    recovery.log.resume(identity, log_state, covered.items(), snapshots, tail, level=found.level)
+    recovery.log.resume(
+        identity, log_state, covered.items(), snapshots, content.entries, level=found.level
+    )
 
     assert log_state.cluster is not None
     state = RecoveredState(

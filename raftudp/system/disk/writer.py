@@ -3,7 +3,7 @@ event loop continues.
 
 One thread writes the log. All writes that wait when a sync returns are its next batch (group
 commit). Only this thread renames and deletes files. Another thread writes snapshots under temporary
-names, so that a large one does not delay votes and acknowledgements.
+names, so that a large one does not delay votes and acknowledgements. It also looks for lost files.
 
 On a fast disk, a sync takes less time than passing the write to a thread and back. So the event
 loop writes directly while the thread is idle, at the end of its iteration. If a write took long,
@@ -18,14 +18,14 @@ from __future__ import annotations
 
 import errno
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from queue import Empty, SimpleQueue
 from typing import Final, TypeAlias
 
 from raftudp.common.clock import monotonic_us
 from raftudp.common.histogram import Durations, Histogram
 from raftudp.core.consensus.lag import Lag
-from raftudp.core.consensus.vocabulary import Index, ServerId
+from raftudp.core.consensus.vocabulary import Entry, Index, ServerId
 from raftudp.errors import StorageError
 from raftudp.limits import (
     BATCH_BYTES_MAXIMUM,
@@ -33,6 +33,7 @@ from raftudp.limits import (
     SYNC_QUICK_US,
     WRITTEN_AT_ONCE_BYTES_MAXIMUM,
 )
+from raftudp.system.disk.data_directory import DirectoryLost
 from raftudp.system.disk.disk_log import DiskLog
 from raftudp.system.disk.files import ASIDE_PREFIX, Files
 from raftudp.system.disk.log_records import Writing
@@ -93,9 +94,9 @@ DISK_IS_FULL: Final = (
     "Free space or enlarge the disk, but do not delete the replica's log or snapshots. Then start"
     " again: everything that was acknowledged is still there"
 )
-DIRECTORY_IS_GONE: Final = (
-    "Restore the directory as it was and start again. If that is not possible, start with an empty"
-    " one: the replica gets the data from the other servers"
+FILES_ARE_LOST: Final = (
+    "Files of the directory were lost, and could not be written again. Remove the cause and start"
+    " again: if the other files are not enough, the replica gets the data from the other servers"
 )
 
 
@@ -326,18 +327,26 @@ class DiskWriter:
         wake: Callable[[], None],
         *,
         may_block_loop: bool = True,
+        find_lost_lock: Callable[[], list[str]] = list,
     ) -> None:
         """Start the threads that write the log and the snapshots.
 
         `where` names the data directory in messages. The threads call `wake` when `take_durable`
         has something to report. If `may_block_loop` is False, the event loop never writes the log
-        itself.
+        itself. `find_lost_lock` is `DataDirectory.find_lost`.
         """
         self._log = log
         self._files = files
         self._where = where
         self._reported = 0
         self._streams = 0
+
+        self._find_lost_lock = find_lost_lock
+        self._is_checking = False
+        self.lost_files: Sequence[str] = ()
+        """The names of the files that a check has found deleted or replaced. Each loss has a new
+        list. It is empty again when the rewrite is durable.
+        """
 
         self._snapshots = Worker("snapshot-writer", wake)
         self._writer = LogWorker(log, wake, writes_all=not may_block_loop)
@@ -373,6 +382,38 @@ class DiskWriter:
         def job() -> None:
             stream.wait()
             self._log.adopt_snapshot(stream.aside, index)
+
+        self._writer.put(job)
+
+    def check_files(self) -> None:
+        """Queue a search for lost files, unless one is unfinished or has found some."""
+
+        def job() -> None:
+            self.lost_files = self._find_lost_lock() + self._log.expected.find_lost()
+            self._is_checking = False
+
+        if not self._is_checking and not self.lost_files:
+            self._is_checking = True
+            self._snapshots.put(job)
+
+    def begin_rewrite(self, index: Index, entries: Sequence[Entry]) -> None:
+        """Queue the writing of `entries`, the whole log after `index`, into a new segment."""
+        self._writer.put(lambda: self._log.write_again(index, entries))
+
+    def finish_rewrite(self, stream: SnapshotFileStream | None, index: Index) -> None:
+        """Like `adopt`, for the snapshot of `begin_rewrite`, which replaces all earlier files.
+        There is no snapshot if `index` is 0.
+        """
+
+        def job() -> None:
+            if stream is not None:
+                stream.wait()
+                if not self._log.adopt_snapshot(stream.aside, index):
+                    self.lost_files = [stream.aside]
+                    return
+
+            self._log.finish_rewrite(index)
+            self.lost_files = ()
 
         self._writer.put(job)
 
@@ -423,9 +464,10 @@ class DiskWriter:
 
     def _error_of(self, failure: OSError) -> StorageError:
         advice = DISK_IS_FULL if failure.errno in (errno.ENOSPC, errno.EDQUOT) else DATA_IS_SAFE
+        if self.lost_files or isinstance(failure, FileNotFoundError | DirectoryLost):
+            advice = FILES_ARE_LOST
         return StorageError(
-            f"{self._where}: {failure.strerror or failure}; nothing more is acknowledged."
-            f" {DIRECTORY_IS_GONE if isinstance(failure, FileNotFoundError) else advice}"
+            f"{self._where}: {failure.strerror or failure}; nothing more is acknowledged. {advice}"
         )
 
     def close(self) -> None:

@@ -128,13 +128,16 @@ def test_an_overdrawn_iteration_produces_no_further_slice(work: SnapshotWork) ->
 class SlowDisk:
     """Snapshot files with one stream, which writes only when the test says so."""
 
-    is_due = False
+    is_due = needs_rewrite = False
 
     def __init__(self) -> None:
         self.backlog_bytes = 0
 
     def note_work(self, work: int) -> None:
         raise AssertionError("nothing is applied")
+
+    def begin_rewrite(self, index: int, entries: object) -> None:
+        raise AssertionError("nothing is lost")
 
     def begin_own(self) -> SlowDisk:
         raise AssertionError("nothing is due")
@@ -189,7 +192,7 @@ class Scene:
         execute(self.machine, Put(b"k", b"old"))
         self.own = mock.Mock(backlog_bytes=0)
         self.received = mock.Mock(backlog_bytes=0)
-        self.files = mock.Mock(is_due=False)
+        self.files = mock.Mock(is_due=False, needs_rewrite=False)
         self.files.begin_own.return_value = self.own
         self.files.begin_received.return_value = self.received
         self.work = work_for(self.machine, self.files)

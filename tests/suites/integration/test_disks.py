@@ -410,22 +410,6 @@ def test_a_disk_that_fills_ends_its_replica_alone(tmp_path: Path) -> None:
             assert instance_ids(run) == before
 
 
-def test_a_directory_that_vanishes_ends_its_replica(tmp_path: Path) -> None:
-    """Writes to deleted files are lost, so the replica must not acknowledge anything more."""
-    with cluster(tmp_path) as run, run.client(timeout=TIMEOUT_S) as client:
-        write(client, 0, 5)
-        leader = run.leader(client)
-        victim = next(name for name in NAMES if name != leader)
-        shutil.rmtree(disks(tmp_path)[victim])
-        write(client, 5, 5)
-        assert run.wait_until_ended(victim) == 1
-        last_line = run.log(victim).splitlines()[-1]
-        assert "the log was deleted" in last_line and "start with an empty one" in last_line
-        run.start(victim)
-        wait_until_ready(client)
-        assert has(client, 10)
-
-
 # ---- refused directories
 
 

@@ -29,7 +29,6 @@ from tests.system.disk.written_instance import (
     ME,
     Kept,
     command,
-    created,
     creation,
     head_at,
     kept_of,
@@ -426,15 +425,6 @@ def test_the_root_of_a_new_volume_can_be_used(tmp_path: Path) -> None:
     with started(tmp_path) as recovery:
         assert recovery.damage is None and recovery.instance is None
     assert (tmp_path / "lost+found").is_dir()
-
-
-def test_a_log_that_was_removed_is_noticed(tmp_path: Path) -> None:
-    """A write to a file without a name succeeds and is lost."""
-    with created(tmp_path) as log:
-        for path in tmp_path.glob("log-*"):
-            path.unlink()
-        with pytest.raises(FileNotFoundError, match="deleted while it was in use"):
-            log.write([entry(2)])
 
 
 def test_slow_writes_are_remembered_for_a_while(

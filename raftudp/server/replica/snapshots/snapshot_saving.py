@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Protocol
 
-from raftudp.core.consensus.vocabulary import Index
+from raftudp.core.consensus.vocabulary import Entry, Index
 
 
 class SnapshotStream(Protocol):
@@ -29,6 +30,15 @@ class SnapshotFiles(Protocol):
     @property
     def is_due(self) -> bool:
         """Whether the log is so long that this replica should save a snapshot."""
+
+    @property
+    def needs_rewrite(self) -> bool:
+        """Whether files were lost, so that the log and a snapshot must be written from memory."""
+
+    def begin_rewrite(self, index: Index, entries: Sequence[Entry]) -> None:
+        """Write `entries`, the whole log after `index`, again. Unless `index` is 0, call
+        `begin_own` at once, for a snapshot up to `index`.
+        """
 
     def note_work(self, work: int) -> None:
         """Count the work of applying a command, so that the next snapshot is due sooner. A restart

@@ -267,13 +267,11 @@ class SnapshotWork:
 
         if 0 < self._retry_us <= now_us:
             self._retry_us = 0
-        if (
-            self._files is not None
-            and self._files.is_due
-            and self._can_freeze
-            and not self._retry_us
-        ):
-            self._begin_saving(self._files)
+        if self._files is not None and not self._retry_us:
+            if self._files.needs_rewrite:
+                self._begin_rewrite(self._files, now_us)
+            elif self._files.is_due and self._can_freeze:
+                self._begin_saving(self._files)
 
         if has_backup:
             self._back_up(now_us)
@@ -316,10 +314,25 @@ class SnapshotWork:
         self._core_inputs.append(LogCompacted(last))
         return (last + 1 - first) // PASSED_PER_KEY
 
-    def _begin_saving(self, files: SnapshotFiles) -> None:
-        """Begin to save a snapshot, because the log on disk is long. Saving a snapshot shortens
-        it.
+    def _begin_rewrite(self, files: SnapshotFiles, now_us: int) -> None:
+        """Write the unapplied entries and a snapshot, because files on disk were lost. The entries
+        are taken at once, because a compaction may drop them while the snapshot is saved.
         """
+        if self._is_busy:
+            return
+        if not self._save_retries.is_savable(self._state_machine.own_machine, now_us):
+            self.alarm.reset()
+            return
+
+        applied = self._state_machine.last_applied
+        last = self._server.last_log_index
+        _, unapplied = self._server.latest_entries(last, last - applied)
+        files.begin_rewrite(applied, unapplied)
+        if applied:
+            self._begin_saving(files)
+
+    def _begin_saving(self, files: SnapshotFiles) -> None:
+        """Begin to save a snapshot, which replaces a part of the log on disk."""
         head = self._server.snapshot_head(self._state_machine.last_applied)
         self._source = SnapshotSource(self._state_machine, head)
         self._stream = files.begin_own()
@@ -368,7 +381,9 @@ class SnapshotWork:
         """Whether a snapshot or backup is waiting to freeze the store, so that applying must pause
         before the next command.
         """
-        is_due = self.backups.is_wanted or (self._files is not None and self._files.is_due)
+        files = self._files
+        is_file_due = files is not None and (files.is_due or files.needs_rewrite)
+        is_due = is_file_due or self.backups.is_wanted
         return self._is_wanted or (is_due and not self._is_frozen)
 
     def abandon(self) -> None:
