@@ -103,7 +103,7 @@ def backup_command(
 
     The backup has every write that was acknowledged before this command started. The cluster
     continues to work. `-` stands for standard output; a success then prints messages only if
-    standard error is a terminal. `raftudp inspect FILE` checks a backup.
+    standard error is a terminal, or with --json. `raftudp inspect FILE` checks a backup.
 
     The complete backup replaces an empty FILE, or a backup of the same cluster and recovery epoch
     that is not newer. Any other backup is moved to FILE.kept-N, and other files are refused.
@@ -121,7 +121,7 @@ def backup_command(
     is_stdout = not isinstance(place, Path)
 
     with (
-        protecting_backup(place, "no backup was made"),
+        protecting_backup(is_stdout=is_stdout, as_json=as_json),
         explaining("backup", _FIELDS, as_json=as_json, to_stderr=is_stdout),
     ):
         for warning in misspelt_settings(os.environ):

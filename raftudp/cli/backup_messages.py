@@ -10,43 +10,51 @@ from collections.abc import Iterator
 from contextlib import contextmanager, redirect_stderr
 from pathlib import Path
 
-from raftudp.operations.administration.backup_places import StandardOutput
 from raftudp_shell.program.options import WrongSettings
 
 
 @contextmanager
-def protecting_backup(place: Path | StandardOutput, refusal: str) -> Iterator[None]:
-    """Drop this block's messages if it succeeds and has written a backup to standard output, unless
+def protecting_backup(*, is_stdout: bool, as_json: bool) -> Iterator[None]:
+    """Drop the messages of a block that succeeds in writing a backup to standard output, unless
     standard error is a terminal. A `2>&1` outside `ssh` or `kubectl exec` can't be seen from here.
 
-    If the output has a message already, raise an error whose text begins with `refusal`.
+    With `as_json` the user has asked for a result, so it is dropped only if it is known to damage
+    the backup.
     """
-    if isinstance(place, Path) or sys.stderr.isatty():
+    is_joined = are_outputs_joined()
+    if not is_stdout or sys.stderr.isatty() or (as_json and not is_joined):
         yield
         return
 
-    if _has_message():
+    if is_joined and _has_text():
         raise WrongSettings(
-            f"{refusal}: standard output and standard error go to the same file, and it already"
-            " has text. Give the name of a file in place of -, or add 2> LOG at the end"
+            "no backup was made: standard output and standard error go to the same file, and it"
+            " already has text. Give the name of a file in place of -, or add 2> LOG at the end"
         )
 
     messages = io.StringIO()
-    has_backup = False
     try:
         with redirect_stderr(messages):
             yield
-        has_backup = place.is_partly_out
-    finally:
-        if not has_backup:
-            sys.stderr.write(messages.getvalue())
+    except BaseException:
+        sys.stderr.write(messages.getvalue())
+        raise
 
 
-def _has_message() -> bool:
-    """Whether both outputs go to one file that has text, such as the notice of `nohup`."""
+def are_outputs_joined() -> bool:
+    """Whether standard error goes to the same place as standard output, as after `2>&1`. /dev/null
+    does not count, because nothing can be mixed up there.
+    """
     try:
         output = os.fstat(sys.stdout.fileno())
         errors = os.fstat(sys.stderr.fileno())
+        nowhere = Path(os.devnull).stat()
     except (OSError, ValueError):  # a program may have replaced the streams
         return False
-    return os.path.samestat(output, errors) and stat.S_ISREG(output.st_mode) and output.st_size > 0
+    return os.path.samestat(output, errors) and not os.path.samestat(output, nowhere)
+
+
+def _has_text() -> bool:
+    """Whether standard output is a file that has text, such as the notice of `nohup`."""
+    output = os.fstat(sys.stdout.fileno())
+    return stat.S_ISREG(output.st_mode) and output.st_size > 0

@@ -187,8 +187,8 @@ def main(context: click.Context) -> None:
     COMMAND --help` explains a command.
     """
     start_collecting()
-    # `serve` writes these warnings to its log. The other two must keep them out of a backup.
-    if context.invoked_subcommand not in ("serve", "backup", "restore"):
+    # `serve` writes these warnings to its log, and `backup` must keep them out of its data.
+    if context.invoked_subcommand not in ("serve", "backup"):
         for warning in misspelt_settings(os.environ):
             click.echo(f"Warning: {warning}", err=True)
 

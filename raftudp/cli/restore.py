@@ -27,8 +27,7 @@ from raftudp.cli.administration import (
     servers_option,
     yes_option,
 )
-from raftudp.cli.backup_messages import protecting_backup
-from raftudp.cli.misspelt_settings import misspelt_settings
+from raftudp.cli.backup_messages import are_outputs_joined
 from raftudp.cli.work_display import WorkDisplay
 from raftudp.common.program import examples, json_option, key_file_option, timeout_option
 from raftudp.common.sizes import size_text
@@ -187,7 +186,6 @@ def restore_command(
     """
     _check_combination(file, lost, gone, resume=resume, cancel=cancel, dry_run=dry_run)
     if file is None:
-        _warn_of_misspelt_settings()
         _cancel(servers, marker, key_file, timeout, as_json=as_json)
         return
 
@@ -200,54 +198,48 @@ def restore_command(
     save_to = destination(save_current, "nothing was changed")
     is_stdout = isinstance(save_to, StandardOutput)
     confirm_replacement = _asking(yes, output)
+    if is_stdout and are_outputs_joined():
+        confirm_replacement = _refusing_to_save(confirm_replacement)
 
     # A bar would erase a question of the program that writes to the pipe.
     hidden_step = _READING_STEP if is_pipe_or_terminal(str(file)) else None
 
-    with protecting_backup(save_to, "nothing was changed"):
-        _warn_of_misspelt_settings()
+    with (
+        explaining("restore", _FIELDS, as_json=as_json, to_stderr=is_stdout),
+        _signals_as_interrupts(),
+        closing(WorkDisplay(output, hidden_step=hidden_step)) as display,
+    ):
+        backup = source_at(file, lambda: sys.stdin.buffer, timeout)
+        expected = parse_named_servers(servers)
+        place = marker_at(marker)
+        key = optional_text(key_file)
+        loss = None
+        if lost is not None:
+            confirm = _ask_nothing if dry_run else display.hidden_for(confirming(yes, output))
+            loss = AfterLoss(parse_cluster_id("--after-total-loss", lost), gone, confirm)
 
-        with (
-            explaining("restore", _FIELDS, as_json=as_json, to_stderr=is_stdout),
-            _signals_as_interrupts(),
-            closing(WorkDisplay(output, hidden_step=hidden_step)) as display,
-        ):
-            backup = source_at(file, lambda: sys.stdin.buffer, timeout)
-            expected = parse_named_servers(servers)
-            place = marker_at(marker)
-            key = optional_text(key_file)
-            loss = None
-            if lost is not None:
-                confirm = _ask_nothing if dry_run else display.hidden_for(confirming(yes, output))
-                loss = AfterLoss(parse_cluster_id("--after-total-loss", lost), gone, confirm)
+        # After a total loss the marker file may be gone too, but the cluster is not a first one.
+        in_memory = in_memory or loss is not None
+        settings = CommandSettings(
+            timeout, display.note, key, show_work=display.show, in_memory=in_memory
+        )
 
-            # After a total loss the marker file may be gone too, but this is no first cluster.
-            in_memory = in_memory or loss is not None
-            settings = CommandSettings(
-                timeout, display.note, key, show_work=display.show, in_memory=in_memory
+        with client_of(expected, key_file, marker) as client:
+            done = restore(
+                backup,
+                expected,
+                place,
+                client,
+                settings,
+                replacement=Replacement(display.hidden_for(confirm_replacement), save_to),
+                options=options,
+                loss=loss,
+                is_dry=dry_run,
             )
 
-            with client_of(expected, key_file, marker) as client:
-                done = restore(
-                    backup,
-                    expected,
-                    place,
-                    client,
-                    settings,
-                    replacement=Replacement(display.hidden_for(confirm_replacement), save_to),
-                    options=options,
-                    loss=loss,
-                    is_dry=dry_run,
-                )
-
-        text = _dry_text(done) if dry_run else _result_line(done, str(backup))
-        result = _as_json(done, file) if as_json else text
-        _report(done, result, output, dry_run=dry_run, to_stderr=is_stdout)
-
-
-def _warn_of_misspelt_settings() -> None:
-    for warning in misspelt_settings(os.environ):
-        click.echo(f"Warning: {warning}", err=True)
+    text = _dry_text(done) if dry_run else _result_line(done, str(backup))
+    result = _as_json(done, file) if as_json else text
+    _report(done, result, output, dry_run=dry_run, to_stderr=is_stdout)
 
 
 def _report(done: Restored, result: str, output: Output, *, dry_run: bool, to_stderr: bool) -> None:
@@ -395,6 +387,22 @@ def _asking(yes: str | None, output: Output) -> Confirm:
         raise BackupError(
             "The cluster has data that is not in this backup. To replace it,"
             f" add this to the same command:\n--yes {cluster_id.hex()}"
+        )
+
+    return refuse
+
+
+def _refusing_to_save(confirm: Confirm) -> Confirm:
+    """Wrap `confirm` so that it raises BackupError after the confirmation, because messages would
+    damage the saved data. A restore that saves nothing needs no confirmation, so it still works.
+    """
+
+    def refuse(cluster_id: bytes, lines: Sequence[str]) -> None:
+        confirm(cluster_id, lines)
+        raise BackupError(
+            "The present data can't be saved: standard output and standard error go to the same"
+            " place, so messages would damage it. Name a file with --save-current FILE, or add"
+            " 2> LOG at the end."
         )
 
     return refuse

@@ -60,8 +60,11 @@ def run(arguments: list[str], saved: Path, errors: io.StringIO | None) -> None:
         main.main([*arguments, SERVERS], standalone_mode=False)
 
 
-@pytest.mark.parametrize("arguments", [BACKUP, [*BACKUP, "--json"], RESTORE])
-@pytest.mark.parametrize("is_joined", [False, True], ids=["as under ssh", "2>&1"])
+@pytest.mark.parametrize(
+    ("arguments", "is_joined"),
+    [(BACKUP, False), (BACKUP, True), ([*BACKUP, "--json"], True)],
+    ids=["as under ssh", "2>&1", "--json 2>&1"],
+)
 def test_a_success_prints_no_message(saved: Path, arguments: list[str], is_joined: bool) -> None:
     errors = io.StringIO()
 
@@ -82,20 +85,28 @@ def test_a_terminal_gets_the_messages(saved: Path, arguments: list[str], result:
     assert verify(saved).keys == len(ITEMS)
 
 
-def test_a_restore_that_saves_nothing_prints_its_messages(saved: Path) -> None:
+@pytest.mark.parametrize(
+    ("arguments", "wanted"), [([*BACKUP, "--json"], '"cluster_id"'), (RESTORE, "Go on.")]
+)
+def test_a_script_gets_what_it_needs(saved: Path, arguments: list[str], wanted: str) -> None:
     errors = io.StringIO()
 
-    run([*RESTORE, "--dry-run"], saved, errors)
+    run(arguments, saved, errors)
 
-    assert "1 key changes" in errors.getvalue()
+    assert wanted in errors.getvalue()
+    assert verify(saved).keys == len(ITEMS)
 
 
-@pytest.mark.parametrize("arguments", [BACKUP, RESTORE])
-def test_a_file_with_the_notice_of_nohup_is_refused(saved: Path, arguments: list[str]) -> None:
+def test_a_restore_refuses_to_save_among_its_messages(saved: Path) -> None:
+    with pytest.raises(Exception, match="The present data can't be saved"):
+        run(RESTORE, saved, None)
+
+
+def test_a_file_with_the_notice_of_nohup_is_refused(saved: Path) -> None:
     saved.write_text("nohup: ignoring input\n")
 
     with pytest.raises(Exception, match="already has text"):
-        run(arguments, saved, None)
+        run(BACKUP, saved, None)
 
 
 @pytest.fixture

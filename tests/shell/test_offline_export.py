@@ -53,6 +53,16 @@ def test_a_backup(export: Export, monkeypatch: pytest.MonkeyPatch) -> None:
     assert keys == [*APP, "other"] and "'other': the key has a time to live" in errors
 
 
+def test_expiring_keys_before_the_prefix_hide_none_in_it(export: Export) -> None:
+    keys = [b"a", b"b", b"c/1", b"c/2"]
+    ttls = TtlsSlice(0, keys[:3], [(3).to_bytes(8) + (60_000).to_bytes(8)] * 3)
+    writer = BackupWriter(NewFile(Path("timed")))
+    writer.write(stream(held=[Item(key, b"v", 3) for key in keys], leases=[ttls]))
+    writer.finish()
+
+    assert export("c/", "--from", "timed", "--skip-expiring")[:2] == (0, ["c/2"])
+
+
 def test_a_file_of_etcd(export: Export) -> None:
     """Only the latest state is exported."""
     changes = [etcd_files.put(2, b"app/a", lease=7), etcd_files.put(3, b"app/b")]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from base64 import b64encode
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -19,6 +20,7 @@ from raftudp.gateways.shared.access.tokens import (
     new_token,
     record_key,
 )
+from raftudp.gateways.shared.access_log import OLD_TOKEN_ADDRESSES_MAXIMUM, AccessLog
 from raftudp.limits import KEY_BYTES_MAXIMUM, TOKEN_MARK_PREFIX
 from raftudp.server.runtime.log.telemetry import LINES_PER_SECOND
 from tests.gateways.etcd.logins import call, log_in
@@ -184,3 +186,17 @@ def test_an_idle_watch_from_before_the_rotation_is_logged(world: GatewayWorld, a
     world.until(lambda: world.lines("old_token_used"))
 
     assert found(world, "old_token_used", "token_name")[0] == ("app",)
+    assert world.lines("old_token_used")[0]["address"]
+
+
+def test_many_addresses_do_not_hide_another_old_token() -> None:
+    log = Mock()
+    access_log = AccessLog(log)
+    for number in range(OLD_TOKEN_ADDRESSES_MAXIMUM):
+        access_log.note_use(Mock(is_old=True), str(number))
+
+    other = Mock(is_old=True)
+    access_log.note_use(other, "last")
+
+    fields = log.warning.call_args.kwargs
+    assert (fields["token_name"], fields["address"]) == (other.name, None)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 from typing import Any
 
 import pytest
@@ -16,6 +17,7 @@ from raftudp.gateways.etcd.context.etcd_caller import EtcdCaller
 from raftudp.gateways.etcd.etcd_settings import EtcdSettings
 from raftudp.gateways.etcd.loading import etcd_api
 from raftudp.gateways.etcd.protocol.messages import pb
+from raftudp.gateways.etcd.protocol.streams import Arrival
 from raftudp.gateways.etcd.services.range_service import SMALL_TRANSACTION_PARTS
 from tests.gateways.etcd.grpc_caller import framed
 from tests.gateways.etcd.watch_stream import Watches
@@ -258,3 +260,22 @@ def test_only_a_watch_without_a_revision_waits_and_only_for_its_own_connection(
 
     assert Watches(world, served).create(KEY).header.revision == written
     assert stream.create(KEY, start_revision=written + 1).header.revision == written
+
+
+def test_a_connection_keeps_no_arrivals_of_earlier_requests(
+    world: GatewayWorld, stream: Watches
+) -> None:
+    def count() -> int:
+        gc.collect()
+        return sum(type(one) is Arrival for one in gc.get_objects())
+
+    before = count()
+    for _ in range(10):
+        stream.create(b"quiet")
+        write(stream, "KV/Put", **PUT)
+    assert count() <= before + 1
+
+    stream.caller.http2.reset_stream(stream.call, ErrorCodes.CANCEL)
+    write(stream, "KV/Put", **PUT)
+    run_for_a_while(world)
+    assert count() <= before

@@ -8,6 +8,7 @@ import sys
 import sysconfig
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -167,6 +168,19 @@ def test_a_program_that_does_not_run_is_refused(program: Path, script: str, why:
         installation.require_suitable_machine(program.parent)
 
     assert "mv " not in str(refusal.value)  # the usual environment may work
+
+
+def test_the_program_is_tried_as_another_user(
+    program: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Root could run a program that the services can't."""
+    run = Mock(return_value=Mock(returncode=0))
+    monkeypatch.setattr(subprocess, "run", run)
+    monkeypatch.setattr(installation, "_service_identity", lambda: {"user": 4711})
+
+    installation.require_suitable_machine(program.parent)
+
+    assert [call.kwargs.get("user") for call in run.call_args_list] == [4711, 4711]
 
 
 def test_an_unusable_environment_is_moved_before_it_is_made_again(

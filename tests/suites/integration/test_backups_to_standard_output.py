@@ -107,12 +107,14 @@ def test_a_backup_refuses_a_file_that_has_text(cluster: LocalCluster) -> None:
 
 
 @pytest.mark.parametrize("redirection", ["> saved 2>&1", "2>&1 | cat > saved"])
-def test_a_restore_leaves_out_its_messages(cluster: LocalCluster, redirection: str) -> None:
+def test_a_restore_refuses_to_save_among_its_messages(
+    cluster: LocalCluster, redirection: str
+) -> None:
     done = run(cluster, f"raftudp restore monday --yes $id --save-current - {redirection}")
 
-    assert done.returncode == 0
-    assert saved_colour("saved") == b"red"
-    assert present_colour(cluster) == b"blue"
+    assert done.returncode == 1
+    assert "Nothing was changed. The present data can't be saved" in Path("saved").read_text()
+    assert present_colour(cluster) == b"red"
     assert run(cluster, "raftudp put colour green").returncode == 0
 
 

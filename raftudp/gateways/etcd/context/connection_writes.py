@@ -64,18 +64,13 @@ class ConnectionWrites:
         finally:
             self.end(write, outcome)
 
-    async def start_of_watch(self, arrival: Arrival, current: int) -> int:
-        """Wait for the running writes, and return the revision after which a new watch starts.
-
-        `current` is a committed revision. A write that goes to the cluster after this call gets a
-        higher one, so it needs no wait.
-        """
+    async def wait_for_running(self) -> None:
+        """Wait until the writes that are running now have ended, so that the arrivals know them."""
         for write in list(self._running):
             if write in self._running:
                 ended = self._running[write] or asyncio.Event()
                 self._running[write] = ended
                 await ended.wait()
-        return min(current, arrival.first_change - 1)
 
     def add_arrival(self) -> Arrival:
         """Return an arrival that learns of each change from now on, until `remove_arrival`."""

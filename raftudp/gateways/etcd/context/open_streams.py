@@ -30,8 +30,9 @@ class OpenStream:
     cancelled.
     """
 
-    def __init__(self, token: ValidToken, *, requires_leader: bool) -> None:
+    def __init__(self, token: ValidToken, address: str, *, requires_leader: bool) -> None:
         self.token: Final = token
+        self.address: Final = address
         self.requires_leader: Final = requires_leader
         self.on_new_cluster: Callable[[], None] | None = None
         """An optional callback for when the cluster was replaced by one with a different ID."""
@@ -116,8 +117,11 @@ class OpenStreams:
                 except HttpError as error:
                     if not is_unchecked(error):
                         _end(streams, partial(HttpError, error.status, str(error)))
-                else:
-                    self._gateway.access_log.note_use(present, None)
+                    continue
+
+                if present.is_old:
+                    for stream in streams:
+                        self._gateway.access_log.note_use(present, stream.address)
         finally:
             del self._by_token[token]
 

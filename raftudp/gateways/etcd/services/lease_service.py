@@ -78,7 +78,9 @@ class _KeepAlive:
         self._caller = caller
         self._stream = stream
         self._share = Share(caller.shared.lease_turns)
-        self._running = OpenStream(caller.token, requires_leader=caller.origin.requires_leader)
+        self._running = OpenStream(
+            caller.token, caller.origin.address, requires_leader=caller.origin.requires_leader
+        )
         self._sending = asyncio.Lock()
 
         self._held: deque[tuple[list[int], dict[int, LeaseInfo], float]] = deque()

@@ -304,7 +304,9 @@ async def _as_stream(caller: EtcdCaller, work: Coroutine[Any, Any, None]) -> Non
     """Run the coroutine `work` as an open stream. It is cancelled with an error if the token
     becomes invalid, the gateway stops, the cluster is replaced, or a required leader is lost.
     """
-    running = OpenStream(caller.token, requires_leader=caller.origin.requires_leader)
+    running = OpenStream(
+        caller.token, caller.origin.address, requires_leader=caller.origin.requires_leader
+    )
     running.on_new_cluster = partial(running.end, EtcdError(*failures.STOPPED))
     running.start(work, is_last=True)
     try:

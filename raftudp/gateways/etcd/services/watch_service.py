@@ -255,9 +255,15 @@ class _Watches:
         self.feed = caller.shared.feed
         self.outbox = _Outbox(caller, stream)
         self._stream = stream
-        self._open = OpenStream(caller.token, requires_leader=caller.origin.requires_leader)
+        self._open = OpenStream(
+            caller.token, caller.origin.address, requires_leader=caller.origin.requires_leader
+        )
         self._latest = caller.shared.streams.latest
         self._burst_ends_s = 0.0
+        self._settled: int | None = None
+        """The revision at which the present batch of requests began to wait for the connection's
+        writes. None before that. Later writes get higher revisions, so one wait serves the batch.
+        """
         self._running: dict[int, _Watch] = {}
         self._next_id = 0
         self._behind: OrderedDict[_Watch, None] = OrderedDict()
@@ -302,6 +308,7 @@ class _Watches:
         stream waits for more.
         """
         is_recent = time.monotonic() < self._burst_ends_s
+        self._settled = None
         for request in requests:
             await self.caller.share.take(2 * MESSAGE_WORK)
             if self.outbox.room_bytes <= 0:
@@ -339,8 +346,10 @@ class _Watches:
 
         start = self._latest.revision
         if not request.start_revision:
-            writes = self.caller.shared.writes.part_of(self.caller.share)
-            start = await writes.start_of_watch(arrival, start)
+            if self._settled is None:
+                self._settled = start
+                await self.caller.shared.writes.part_of(self.caller.share).wait_for_running()
+            start = min(self._settled, arrival.first_change - 1)
 
         await self.caller.take_new_rights()
         return min(start, self._latest.revision)  # the cluster may have been replaced meanwhile

@@ -57,7 +57,7 @@ _ESCAPE = re.compile(
     r"""\\(["\\$`])|(\\\n)|\\(?:[nrt]|x[\da-fA-F]{2}|u[\da-fA-F]{4}|U[\da-fA-F]{8})"""
 )
 _BACKSLASH_AND_NEXT = re.compile(r"\\(.)", re.DOTALL)
-_VARIABLE = re.compile(r"\$(?:[{(]|[A-Z_]{2})")
+_VARIABLE = re.compile(r"(?<!\\)\$[{(A-Za-z_]")
 
 _NO_ENTRY: Final = "NAME=VALUE is expected. A value with several lines needs quotes"
 _NO_VALUE: Final = "left out, because the line has no = and no value."
@@ -86,7 +86,7 @@ def read_env(
     """Parse a `.env` file, and call `add` with each key and value. Raises ValueError, with the line
     number, for an invalid entry. After the last entry, it raises ValueError for ambiguous values.
     """
-    ambiguities = FileWarnings()
+    ambiguities = FileWarnings(examples=100)  # the user must correct each one
     has_keys = False
     alone: dict[str, int] = {}
     """Maps each name that has appeared only without `=` and a value to its first line number."""

@@ -17,7 +17,8 @@ class FileWarnings:
     it affects.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, examples: int = EXAMPLES) -> None:
+        self._examples = examples
         self._counts: Counter[str] = Counter()
         self._places: dict[str, list[str]] = {}
 
@@ -28,7 +29,7 @@ class FileWarnings:
         places = self._places.setdefault(reason, [])
         if name is not None:
             self._counts[reason] += 1
-            if len(places) < EXAMPLES:
+            if len(places) < self._examples:
                 places.append(shown_name(name))
 
     def lines(self, label: str = "Warning: ") -> list[str]:
