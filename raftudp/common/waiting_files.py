@@ -33,7 +33,7 @@ class WaitingInput(io.FileIO):
         return size
 
     # The methods of `FileIO` would not call `readinto`.
-    read = io.RawIOBase.read
+    read = io.RawIOBase.read  # type: ignore[assignment]  # `FileIO` also accepts None
     readall = io.RawIOBase.readall
 
 

@@ -16,6 +16,7 @@ import pytest
 from raftudp import NotDone
 from raftudp.cli import restore, up, work_display
 from raftudp.common.user_files import is_pipe_or_terminal
+from raftudp.common.waiting_files import open_input
 from raftudp.operations.administration.backup_file import BackupWriter
 from raftudp.operations.administration.backup_places import InMemory
 from raftudp_shell.printing.command_results import ExitStatus
@@ -140,19 +141,13 @@ def test_the_message_follows_a_named_pipe_and_the_terminal_keeps_its_settings(
     """Opening the pipe already waits. With other settings, the terminal would cut a long paste."""
     pipe = tmp_path / "pipe"
     os.mkfifo(pipe)
-    open_path = Path.open
 
-    def write() -> None:
-        with open_path(pipe, "wb") as file:
-            file.write(DATA)
+    def open_slowly(path: Path) -> Any:
+        messages.wait()
+        Thread(target=pipe.write_bytes, args=[DATA], daemon=True).start()
+        return open_input(path)
 
-    def open_slowly(path: Path, *arguments: Any, **options: Any) -> Any:
-        if path == pipe:
-            messages.wait()
-            Thread(target=write, daemon=True).start()
-        return open_path(path, *arguments, **options)
-
-    monkeypatch.setattr(Path, "open", open_slowly)
+    monkeypatch.setattr("raftudp_shell.running.value_files.open_input", open_slowly)
     monkeypatch.setenv("HOME", str(tmp_path))
     cluster = SilentCluster(messages)
     release_terminal = Mock()

@@ -85,8 +85,16 @@ class DataDirectory:
             return not isinstance(error, FileNotFoundError)
 
     def _lock_again(self) -> None:
+        before = os.fstat(self._cleaning_lock)
+        is_in_place = self.path.exists() and os.path.samestat(before, self.path.stat())
+        if before.st_nlink and not is_in_place:
+            # It would stay behind as a whole, but older, copy.
+            raise DirectoryMoved(errno.ESTALE, "it was moved")
+        if not self.path.parent.is_dir():
+            raise DirectoryLost(errno.ENOENT, "the directory above it was deleted")
+
         make_directory(self.path)
-        if self.path.stat().st_dev != os.fstat(self._cleaning_lock).st_dev:
+        if self.path.stat().st_dev != before.st_dev:
             # An unmounted volume would come back as an old copy of the directory.
             raise DirectoryLost(errno.EXDEV, "it is on another file system than at the start")
 
@@ -109,6 +117,10 @@ class DataDirectory:
 
 class DirectoryLost(OSError):
     """The path of a data directory leads to a directory that this process must not use."""
+
+
+class DirectoryMoved(DirectoryLost):
+    """A data directory still has all data, but at another path."""
 
 
 class _LockedFiles(RealFiles):

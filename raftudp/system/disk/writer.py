@@ -33,7 +33,7 @@ from raftudp.limits import (
     SYNC_QUICK_US,
     WRITTEN_AT_ONCE_BYTES_MAXIMUM,
 )
-from raftudp.system.disk.data_directory import DirectoryLost
+from raftudp.system.disk.data_directory import DirectoryLost, DirectoryMoved
 from raftudp.system.disk.disk_log import DiskLog
 from raftudp.system.disk.files import ASIDE_PREFIX, Files
 from raftudp.system.disk.log_records import Writing
@@ -464,7 +464,9 @@ class DiskWriter:
 
     def _error_of(self, failure: OSError) -> StorageError:
         advice = DISK_IS_FULL if failure.errno in (errno.ENOSPC, errno.EDQUOT) else DATA_IS_SAFE
-        if self.lost_files or isinstance(failure, FileNotFoundError | DirectoryLost):
+        if isinstance(failure, DirectoryMoved):
+            advice = "Start the replica with the moved directory, which has all data"
+        elif self.lost_files or isinstance(failure, FileNotFoundError | DirectoryLost):
             advice = FILES_ARE_LOST
         return StorageError(
             f"{self._where}: {failure.strerror or failure}; nothing more is acknowledged. {advice}"

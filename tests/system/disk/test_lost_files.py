@@ -8,17 +8,20 @@ from contextlib import closing, suppress
 from itertools import combinations, count
 from pathlib import Path
 from random import Random
+from unittest.mock import Mock
 
 import pytest
 
 from raftudp.core.consensus.outputs import Outputs
 from raftudp.core.consensus.vocabulary import HardState
 from raftudp.errors import ConfigurationError
+from raftudp.server.runtime.disk_storage import DiskStorage
 from raftudp.simulation.environment.disk import PowerLost, SimulatedFile, SimulatedFiles
-from raftudp.system.disk.data_directory import DataDirectory, DirectoryLost
+from raftudp.system.disk.data_directory import DataDirectory, DirectoryLost, DirectoryMoved
 from raftudp.system.disk.disk_log import DiskLog
 from raftudp.system.disk.log_file import segment_name
 from raftudp.system.disk.snapshot_file import snapshot_name
+from raftudp.system.disk.writer import DiskWriter
 from tests.system.disk.crash_points import after_crash, before_operation, put_file
 from tests.system.disk.written_instance import (
     ASIDE,
@@ -233,6 +236,33 @@ def test_a_check_that_the_log_overtakes_finds_nothing(monkeypatch: pytest.Monkey
     assert files.names() == ["manifest"]
 
 
+def test_a_rewrite_whose_snapshot_is_deleted_keeps_the_earlier_files() -> None:
+    files, log = used()
+    with closing(DiskWriter(log, files, "data", lambda: None)) as writer:
+        writer.begin_rewrite(APPLIED, [ENTRIES[14], ENTRIES[15]])
+        stream = writer.stream()
+        stream.write(b"snapshot")
+        stream.finish()
+        stream.wait()
+        files.remove(stream.aside)
+        writer.finish_rewrite(stream, APPLIED)
+
+    assert writer.lost_files == [stream.aside]
+    assert is_whole(files)
+
+
+def test_a_snapshot_from_before_a_loss_is_not_taken_for_the_rewrite() -> None:
+    writer = Mock(lost_files=["manifest"])
+    writer.stream.return_value.given_bytes = 0
+    storage = DiskStorage(writer, None, 0)
+
+    storage.begin_own()
+    storage.check_files(0)
+    storage.finish_own(APPLIED)
+
+    assert storage.needs_rewrite and not writer.finish_rewrite.called
+
+
 # ---- the lock
 
 
@@ -255,3 +285,30 @@ def test_a_directory_that_another_process_has_taken_is_not_changed(tmp_path: Pat
             directory.files.create("manifest")
 
     assert [path.name for path in tmp_path.iterdir()] == ["lock"]
+
+
+@pytest.mark.parametrize("is_replaced", [False, True])
+def test_a_moved_directory_is_not_left_behind_as_an_old_copy(
+    tmp_path: Path, is_replaced: bool
+) -> None:
+    path = tmp_path / "data"
+    with closing(DataDirectory(path)) as directory:
+        path.rename(tmp_path / "moved")
+        if is_replaced:
+            path.mkdir()
+
+        with pytest.raises(DirectoryMoved):
+            directory.find_lost()
+
+    assert path.exists() == is_replaced
+
+
+def test_a_deleted_parent_is_not_created_again(tmp_path: Path) -> None:
+    """It may have had the key and the marker file of `raftudp up`."""
+    with closing(DataDirectory(tmp_path / "cluster/ss-0")) as directory:
+        shutil.rmtree(tmp_path / "cluster")
+
+        with pytest.raises(DirectoryLost, match="above it was deleted"):
+            directory.find_lost()
+
+    assert not list(tmp_path.iterdir())
