@@ -11,7 +11,7 @@ from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, NoReturn, TextIO
 
 from raftudp.common.start import end_at_once_by_interrupts, raise_interrupts
-from raftudp.common.waiting_files import WaitingOutput, waiting_standard_input
+from raftudp.common.waiting_files import WaitingInput, WaitingOutput
 from raftudp.common.working_directory import explaining_deleted_directory
 
 if TYPE_CHECKING:
@@ -126,9 +126,11 @@ def _guard_streams() -> None:
             assert opened == descriptor, "the lowest free descriptor is given out first"
             os.set_inheritable(opened, True)
 
-    sys.stdin = waiting_standard_input(
+    sys.stdin = io.TextIOWrapper(
+        io.BufferedReader(WaitingInput(_INPUT, closefd=False)),
         encoding="utf-8" if sys.stdin is None else sys.stdin.encoding,
         errors="surrogateescape" if sys.stdin is None else sys.stdin.errors,
+        newline="\n",
     )
     sys.stdout = _text(_Output(io.FileIO(_OUTPUT, "w", closefd=False)), sys.stdout)
     sys.stderr = _text(_Errors(io.FileIO(_ERRORS, "w", closefd=False)), sys.stderr)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import io
 import os
 import select
+import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from typing import IO, TYPE_CHECKING
@@ -65,10 +66,23 @@ def open_input(path: str | os.PathLike[str]) -> io.BufferedReader:
     return io.BufferedReader(WaitingInput(os.fspath(path)))
 
 
-def waiting_standard_input(encoding: str, errors: str | None) -> io.TextIOWrapper:
-    """Open a new text stream on standard input, whose reads wait."""
-    binary = io.BufferedReader(WaitingInput(0, closefd=False))
-    return io.TextIOWrapper(binary, encoding=encoding, errors=errors, newline="\n")
+def read_whole_line(file: IO[str]) -> str:
+    """Like `readline`, but wait also if `file` is Python's own stream, as in a user's program. That
+    program may read from the stream too, so it can't be replaced.
+    """
+    line = file.readline()
+    while not line.endswith("\n") and _can_pause(file):
+        select.select([file], [], [])
+        if not (rest := file.readline()):
+            break
+        line += rest
+    return line
+
+
+def _can_pause(file: IO[str]) -> bool:
+    if file is not sys.__stdin__:
+        return False
+    return not os.get_blocking(file.fileno()) and not is_looking_ahead(file)
 
 
 @contextmanager

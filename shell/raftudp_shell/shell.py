@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import cmd
 import inspect
-import os
 import select
 import sys
 import threading
@@ -18,7 +17,7 @@ from functools import partial
 from typing import IO, TYPE_CHECKING, Any, NoReturn, Self
 
 from raftudp.client.blocking_client import Client
-from raftudp.common.waiting_files import waiting_standard_input, without_waiting
+from raftudp.common.waiting_files import read_whole_line, without_waiting
 from raftudp_shell.parsing.arguments import Node, WrongUsage, first_word
 from raftudp_shell.parsing.command_lines import (
     END_OF_INPUT,
@@ -876,10 +875,6 @@ class Shell(cmd.Cmd):
             return any(text and name not in ("exit", "quit") for name, _, text in parsed)
 
     def _run_without_editor(self) -> None:
-        # In a user's program, this is Python's own stream, which takes a pause for the end.
-        if self.stdin is sys.__stdin__ and not os.get_blocking(self.stdin.fileno()):
-            self.stdin = waiting_standard_input(self.stdin.encoding, self.stdin.errors)
-
         runner = self._runner
         is_typed = is_terminal(self.stdin)
         before = runner.context.ask
@@ -955,7 +950,7 @@ class Shell(cmd.Cmd):
     def _prompted_lines(self) -> Iterator[str]:
         while True:
             print(self.prompt, end="", file=self.stdout, flush=True)
-            if not (line := self.stdin.readline()):
+            if not (line := read_whole_line(self.stdin)):
                 return
             yield line.removeprefix("\N{BYTE ORDER MARK}").rstrip("\r\n")
 

@@ -117,9 +117,10 @@ class MyShell(Shell):
     def do_echo(self, text):
         print(text)
 
+input()
 MyShell(MagicMock()).cmdloop()
 """
-    assert output_for(["-c", program], b"echo app/", b"old/\n") == b"app/old/\n"
+    assert output_for(["-c", program], b"first\necho app/", b"old/\n") == b"app/old/\n"
 
 
 def test_a_backup_with_a_pause_is_read_whole(tmp_path: Path) -> None:
