@@ -23,20 +23,19 @@ from raftudp.cli.timeline import write_page
 from raftudp.common.program import Duration, Option, examples, json_option, option
 from raftudp.errors import ConfigurationError
 from raftudp.limits import VOTERS_MAXIMUM
-from raftudp.simulation.bug_timeline import bug_timeline, catch, has_timeline
+from raftudp.simulation.bug_timeline import bug_timeline
 from raftudp.simulation.checks.violations import Violation
-from raftudp.simulation.planted_bugs.all_bugs import all_planted_bugs, find_planted_bug
-from raftudp.simulation.planted_bugs.planting import Caught, Missed, PlantedBug
+from raftudp.simulation.planted_bugs.planting import Caught, Missed, PlantedBug, run_planted_bug
+from raftudp.simulation.planted_bugs.scene_bugs import SCENE_BUGS
 from raftudp.simulation.runner import (
     Failed,
     Report,
     RunFailure,
     WorkerStartError,
-    run_planted_bugs,
     run_seeds,
     run_world,
 )
-from raftudp.simulation.schedules.scenes import BUG_SCENES, SCENES, Scene
+from raftudp.simulation.schedules.scenes import SCENES, Scene
 from raftudp.simulation.servers.tested_machine import find_tested_machine
 from raftudp.simulation.settings import FAULTS, Settings
 from raftudp.simulation.state_machines.machine_trial import MISTAKES, read_problem, try_machine
@@ -140,8 +139,12 @@ class _ServersOption(Option):
 )
 @option(
     "--plant",
+    type=click.Choice([*SCENE_BUGS, "all"]),
     metavar="BUG|all",
-    help="Put a known bug into the code, or each in turn, to see whether the checks find it.",
+    help=(
+        "Put a known bug into the code, or each in turn, to see whether the checks find it:"
+        f" {', '.join(SCENE_BUGS)}."
+    ),
 )
 @option("--replay", "--seed", type=click.IntRange(0), metavar="SEED", help="Run only this seed.")
 @option(
@@ -218,7 +221,7 @@ def simulate(
     jobs = jobs or os.cpu_count() or 1
     try:
         if plant is not None:
-            sys.exit(_plant(plant, first_seed, jobs, timeline, as_json))
+            sys.exit(_plant(plant, first_seed, timeline, as_json))
         if replay is not None:
             sys.exit(_replay(settings, replay, trace, timeline, as_json))
         chosen = range(first_seed, first_seed + seeds)
@@ -301,7 +304,7 @@ def _simulate(
     failures_shown = FAILURES_SHOWN if settings.machine is None else 1
     is_interrupted = False
 
-    with _progress("seeds", as_json) as progress:
+    with _progress(as_json) as progress:
         task = progress.add_task("", total=len(seeds))
         try:
             for outcome in run_seeds(settings, seeds.start, len(seeds), jobs):
@@ -321,10 +324,10 @@ def _simulate(
     return report.status
 
 
-def _progress(what: str, as_json: bool) -> Progress:
+def _progress(as_json: bool) -> Progress:
     console = Console(stderr=True)
     return Progress(
-        TextColumn(what),
+        TextColumn("seeds"),
         BarColumn(),
         MofNCompleteColumn(),
         TimeRemainingColumn(),
@@ -466,48 +469,25 @@ def _replay(
     return report.status
 
 
-def _plant(name: str, first_seed: int, jobs: int, timeline: Path | None, as_json: bool) -> int:
+def _plant(name: str, first_seed: int, timeline: Path | None, as_json: bool) -> int:
     """Simulate with the deliberate bug `name`, or with each bug in turn for `all`, and print which
-    check detected it. Returns the exit status: 1 if a bug was missed, otherwise 0.
+    check detected it. Write the bug's HTML page to `timeline` if that is given. Returns the exit
+    status: 1 if a bug was missed, otherwise 0.
     """
-    known = all_planted_bugs()
-    found = find_planted_bug(name)
-    chosen = known if found is None else (found,)
-    if found is None and name != "all":
-        names = ", ".join(plant.name for plant in known)
-        raise click.BadParameter(f"unknown bug {name}; use all, or one of {names}")
+    chosen = list(SCENE_BUGS.values()) if name == "all" else [SCENE_BUGS[name]]
 
-    if timeline is not None:
-        return _show_bug(chosen[0], first_seed, timeline, as_json)
+    status = 0
+    for plant in chosen:
+        outcome = run_planted_bug(plant, first_seed)
+        _print_plant(plant, outcome, as_json)
 
-    missed = 0
-    with _progress("bugs", as_json) as progress:
-        task = progress.add_task("", total=len(chosen))
-        for plant, outcome in run_planted_bugs(chosen, first_seed, jobs):
-            if isinstance(outcome, Missed):
-                missed += 1
-            progress.update(task, advance=1)
-            _print_plant(plant, outcome, as_json)
-    return 1 if missed else 0
-
-
-def _show_bug(plant: PlantedBug, first_seed: int, timeline: Path, as_json: bool) -> int:
-    """Search for a run that detects the planted bug, and write the bug's HTML page to `timeline`.
-    Returns the exit status: 1 if the bug was not detected, otherwise 0.
-    """
-    if not has_timeline(plant):
-        raise click.UsageError(
-            f"{plant.name} has no timeline, because a test of one part finds it. Leave out"
-            f" --timeline, or plant another bug, such as {', '.join(BUG_SCENES)}"
-        )
-    outcome = catch(plant, first_seed)
-    _print_plant(plant, outcome, as_json)
-    if isinstance(outcome, Missed):
-        return 1
-    shown, verdict = bug_timeline(plant, outcome)
-    click.echo(verdict, err=as_json)
-    write_page(shown, timeline)
-    return 0
+        if isinstance(outcome, Missed):
+            status = 1
+        elif timeline is not None:
+            shown, verdict = bug_timeline(plant)
+            click.echo(verdict, err=as_json)
+            write_page(shown, timeline)
+    return status
 
 
 def _print_plant(plant: PlantedBug, outcome: Caught | Missed, as_json: bool) -> None:

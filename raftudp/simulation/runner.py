@@ -10,7 +10,7 @@ import os
 import signal
 import traceback
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from concurrent.futures import Future, ProcessPoolExecutor
 from contextlib import contextmanager
 from enum import IntEnum
@@ -21,8 +21,6 @@ from typing import NamedTuple
 
 from raftudp.server.runtime.stopping.parent_death_signal import kill_after
 from raftudp.simulation.checks.violations import Stuck, Violation
-from raftudp.simulation.planted_bugs.all_bugs import find_planted_bug
-from raftudp.simulation.planted_bugs.planting import Caught, Missed, PlantedBug, run_planted_bug
 from raftudp.simulation.settings import Settings
 from raftudp.simulation.trace_lines import line
 from raftudp.simulation.world import LAST_EVENTS, Counts, RunResult, World
@@ -158,30 +156,6 @@ def _settle() -> None:
     """Collect garbage once, and exclude all remaining objects from later collections."""
     gc.collect()
     gc.freeze()
-
-
-def run_planted_bugs(
-    planted_bugs: Sequence[PlantedBug], first_seed: int, jobs: int
-) -> Iterator[tuple[PlantedBug, Caught | Missed]]:
-    """Run each planted bug, in order. With several jobs, the bugs run in worker processes."""
-    if jobs <= 1:
-        for planted_bug in planted_bugs:
-            yield planted_bug, run_planted_bug(planted_bug, first_seed)
-        return
-    with _pool(jobs) as pool:
-        with _starting_workers():
-            running = [
-                pool.submit(_run_named_bug, first_seed, planted_bug.name)
-                for planted_bug in planted_bugs
-            ]
-        for planted_bug, outcome in zip(planted_bugs, running, strict=True):
-            yield planted_bug, outcome.result()
-
-
-def _run_named_bug(first_seed: int, name: str) -> Caught | Missed:
-    planted_bug = find_planted_bug(name)
-    assert planted_bug is not None
-    return run_planted_bug(planted_bug, first_seed)
 
 
 class Report:

@@ -9,8 +9,6 @@ from pathlib import Path
 import pytest
 
 from raftudp.cli.main import main
-from raftudp.simulation.bug_timeline import has_timeline
-from raftudp.simulation.planted_bugs.all_bugs import all_planted_bugs
 from raftudp.simulation.schedules.scenes import SCENES
 from tests.command_runner import CommandRunner
 
@@ -129,9 +127,6 @@ def test_a_printed_scene() -> None:
         ("prior-term-commit", "Leader Completeness is broken. E leads term 5 without entry 5"),
         ("consistency-unchecked", "Log Matching is broken."),
         ("commit-beyond-verified", "State Machine Safety is broken."),
-        ("vote-counted-twice", "which protects Election Safety."),  # a script
-        ("half-is-a-quorum", "which protects Election Safety."),  # a random run
-        ("noop-skipped", "none of the properties of figure 3."),
     ],
 )
 def test_a_planted_bug(tmp_path: Path, bug: str, sentence: str) -> None:
@@ -141,14 +136,6 @@ def test_a_planted_bug(tmp_path: Path, bug: str, sentence: str) -> None:
     assert done.exit_code == 0, done.output
     assert done.stdout.startswith(f"{bug} caught by") and sentence in done.stdout
     assert sentence.partition(".")[0] in output.read_text()
-
-
-def test_a_planted_bug_without_a_timeline(tmp_path: Path) -> None:
-    """The error names bugs that have one."""
-    bug = next(bug.name for bug in all_planted_bugs() if not has_timeline(bug))
-    options = ["--plant", bug, "--timeline", str(tmp_path / "run.html")]
-    done = CommandRunner().invoke(main, ["simulate", *options])
-    assert done.exit_code == 2 and "prior-term-commit" in done.stderr
 
 
 def test_a_seed(tmp_path: Path) -> None:

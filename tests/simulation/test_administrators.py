@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from raftudp.simulation.schedules.world_schedules import ScriptedWorld
 from raftudp.system.marker.content import MarkerState
+from tests.simulation.schedules.world_schedules import ScriptedWorld
 
 
 def test_a_recovery_names_a_server_that_only_the_marker_file_knows() -> None:

@@ -6,6 +6,7 @@ import json
 from collections.abc import Iterator
 from concurrent.futures.process import BrokenProcessPool
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from click.testing import Result
@@ -14,11 +15,12 @@ from raftudp.cli import simulate as command
 from raftudp.cli.simulate import simulate
 from raftudp.simulation import runner
 from raftudp.simulation.checks.violations import Stuck
-from raftudp.simulation.planted_bugs.all_bugs import find_planted_bug
 from raftudp.simulation.planted_bugs.planting import Missed, planted
+from raftudp.simulation.schedules.scenes import BUG_SCENES
 from raftudp.simulation.settings import FAULTS, Settings
 from raftudp.simulation.world import RunResult, World
 from tests.command_runner import CommandRunner
+from tests.simulation.planted_bugs.all_bugs import find_planted_bug
 
 FIELDS = [
     *("seeds", "servers", "digest", "leaders", "commits", "crashes", "returns"),
@@ -123,8 +125,10 @@ def test_an_interruption_is_no_violation(monkeypatch: pytest.MonkeyPatch) -> Non
     assert result.exit_code == 130
     assert "interrupted after 1 of 3 seeds" in result.stderr
     assert json.loads(result.stdout)["seeds"] == 1
-    for options in (("--replay", "1"), ("--plant", "half-is-a-quorum", "--first-seed", "1")):
-        assert run(*options).exit_code == 130
+    assert run("--replay", "1").exit_code == 130
+
+    monkeypatch.setattr(command, "run_planted_bug", Mock(side_effect=KeyboardInterrupt))
+    assert run("--plant", "all").exit_code == 130
 
 
 def test_a_process_that_is_killed_is_no_violation(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -174,7 +178,7 @@ def test_wrong_usage_says_what_to_do() -> None:
     assert "can't be used together" in run("--machine", "a:B", "--plant", "all").stderr
     unknown = run("--plant", "no-such-bug")
     assert unknown.exit_code == 2
-    assert "vote-not-kept" in unknown.stderr
+    assert "prior-term-commit" in unknown.stderr
 
 
 def test_a_planted_bug_is_caught_and_named() -> None:
@@ -182,14 +186,21 @@ def test_a_planted_bug_is_caught_and_named() -> None:
 
     See raftudp/simulation/README.md.
     """
-    result = run("--plant", "half-is-a-quorum")
+    result = run("--plant", "prior-term-commit")
     assert result.exit_code == 0
-    assert result.stdout == "half-is-a-quorum caught by election at seed 0 after 1 seeds\n"
+    assert result.stdout == "prior-term-commit caught by commitment at seed 0 after 1 seeds\n"
+
+
+def test_all_means_the_bugs_that_have_a_scene() -> None:
+    result = run("--plant", "all", "--json")
+
+    assert result.exit_code == 0
+    assert [json.loads(line)["plant"] for line in result.stdout.splitlines()] == list(BUG_SCENES)
 
 
 def test_a_planted_bug_in_json() -> None:
     """The line has the same facts."""
-    report = json.loads(run("--plant", "half-is-a-quorum", "--json").stdout)
+    report = json.loads(run("--plant", "prior-term-commit", "--json").stdout)
     assert (
         list(report) == ["plant", "caught", "check", "seed", "seeds"] and report["caught"] is True
     )
@@ -199,14 +210,13 @@ def test_a_missed_bug_is_a_failure(monkeypatch: pytest.MonkeyPatch, tmp_path: Pa
     """No page is written for it."""
     missed = Missed(1, ())
     page = tmp_path / "page.html"
-    monkeypatch.setattr(command, "run_planted_bugs", lambda bugs, *_: [(bugs[0], missed)])
-    monkeypatch.setattr(command, "catch", lambda *_: missed)
+    monkeypatch.setattr(command, "run_planted_bug", lambda *_: missed)
     for options in ((), ("--timeline", str(page))):
-        result = run("--plant", "half-is-a-quorum", *options)
-        assert (result.exit_code, result.stdout) == (1, "half-is-a-quorum MISSED\n")
+        result = run("--plant", "prior-term-commit", *options)
+        assert (result.exit_code, result.stdout) == (1, "prior-term-commit MISSED\n")
     assert not page.exists()
-    report = json.loads(run("--plant", "half-is-a-quorum", "--json").stdout)
-    assert report == {"plant": "half-is-a-quorum", "caught": False}
+    report = json.loads(run("--plant", "prior-term-commit", "--json").stdout)
+    assert report == {"plant": "prior-term-commit", "caught": False}
 
 
 @pytest.mark.thorough

@@ -6,7 +6,7 @@ import pytest
 
 from raftudp.core.consensus.vocabulary import Role
 from raftudp.simulation.checks.violations import Violation
-from raftudp.simulation.schedules.world_schedules import ScriptedWorld
+from tests.simulation.schedules.world_schedules import ScriptedWorld
 
 
 def test_a_learner_stops_naming_a_dead_leader() -> None:

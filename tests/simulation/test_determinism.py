@@ -10,9 +10,9 @@ import sys
 import pytest
 
 from raftudp.simulation.runner import Report, run_seeds
-from raftudp.simulation.schedules.service_schedules import ServiceWorld
 from raftudp.simulation.settings import Settings
 from raftudp.simulation.world import World
+from tests.simulation.schedules.service_schedules import ServiceWorld
 
 SHORT = Settings(seconds=3)
 

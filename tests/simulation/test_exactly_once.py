@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from raftudp.simulation.schedules import service_schedules as schedules
+from tests.simulation.schedules import service_schedules as schedules
 
 
 def test_late_repeated_and_forgotten_answers_change_no_result() -> None:
-    """`raftudp simulate --plant all` shows that both schedules find mistakes with this seed."""
+    """test_every_bug.py shows that both schedules find mistakes with this seed."""
     assert schedules.disturbed_answers(0).counts.commits
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftudp.simulation.schedules.world_schedules import ScriptedWorld
+from tests.simulation.schedules.world_schedules import ScriptedWorld
 
 
 def test_a_removed_replica_does_not_join_again() -> None:

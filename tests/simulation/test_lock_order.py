@@ -16,7 +16,7 @@ from raftudp.server.replica.requests.lock_queues import LockQueues
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients.clients import CallerEnvironment, SimulatedCaller
 from raftudp.simulation.planted_bugs.planting import Caught, Patch, PlantedBug, run_planted_bug
-from raftudp.simulation.schedules.world_schedules import ScriptedWorld
+from tests.simulation.schedules.world_schedules import ScriptedWorld
 
 MINUTE_MS = 60_000
 FAULTS = (

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.simulation.long_times.runs import CONDITIONS, long_run, random_long_run
-from raftudp.simulation.planted_bugs import long_time_bugs
 from raftudp.simulation.planted_bugs.planting import Caught, PlantedBug, run_planted_bug
+from tests.simulation.long_times.runs import CONDITIONS, long_run, random_long_run
+from tests.simulation.planted_bugs import long_time_bugs
 
 BUGS = [one for one in vars(long_time_bugs).values() if isinstance(one, PlantedBug)]
 

@@ -7,18 +7,20 @@ import pytest
 from raftudp.core.consensus.vocabulary import Entry, EntryKind
 from raftudp.core.store.commands import Command, Put
 from raftudp.formats.encoding.records import encode_command
-from raftudp.simulation.bug_timeline import bug_timeline, catch, has_timeline
+from raftudp.simulation.bug_timeline import bug_timeline
 from raftudp.simulation.checks.figure_3 import LEADER_APPEND_ONLY, Figure3, ServerView
+from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.pictures.labels import entry_text
 from raftudp.simulation.pictures.links import Links
-from raftudp.simulation.planted_bugs.all_bugs import all_planted_bugs, find_planted_bug
-from raftudp.simulation.planted_bugs.planting import PlantedBug
+from raftudp.simulation.planted_bugs.planting import planted
+from raftudp.simulation.planted_bugs.scene_bugs import SCENE_BUGS
 from raftudp.simulation.schedules.scenes import BUG_SCENES, SCENES
 from raftudp.simulation.settings import Settings
 from raftudp.simulation.world import World
 from raftudp.timeline.details import LogEnd
 from raftudp.timeline.lanes import DOWN, FOLLOWER, JOINING, cuts, spans
 from raftudp.timeline.page import Timeline
+from tests.simulation.planted_bugs.all_bugs import find_planted_bug
 
 
 def played(name: str) -> Timeline:
@@ -90,22 +92,10 @@ def test_without_its_bug_a_scene_breaks_nothing(bug: str) -> None:
     assert BUG_SCENES[bug].play(checks=0).breach is None
 
 
-@pytest.mark.thorough
-@pytest.mark.parametrize(
-    "bug", [bug for bug in all_planted_bugs() if bug.script_name], ids=lambda bug: bug.name
-)
-def test_each_script_of_a_bug_has_a_page(bug: PlantedBug) -> None:
-    """Its last step is the one in which the bug is caught."""
-    shown, _ = bug_timeline(bug, catch(bug, 0))
-    assert shown.notes[-1].verdict
-
-
-def test_random_runs_give_a_page_to_a_bug_with_a_schedule_in_python() -> None:
-    """The schedule here would catch nothing."""
-    bug = next(bug for bug in all_planted_bugs() if bug.name == "half-is-a-quorum")
-    bug = bug._replace(script=lambda _: None, timeline_settings=bug.settings)
-    assert has_timeline(bug)
-    assert "“election” fails" in bug_timeline(bug, catch(bug, 0))[1]
+@pytest.mark.parametrize("name", BUG_SCENES)
+def test_the_scene_of_a_bug_ends_with_the_broken_property(name: str) -> None:
+    shown, _ = bug_timeline(SCENE_BUGS[name])
+    assert shown.notes[-1].verdict.endswith(" is broken.")
 
 
 def test_a_leader_that_removes_an_entry() -> None:
@@ -171,11 +161,14 @@ def test_a_recorded_run() -> None:
     pytest.fail(f"only {sorted(seen)} were recorded")
 
 
-@pytest.mark.parametrize("name", ["vote-counted-twice", "half-is-a-quorum"])
-def test_the_step_that_breaks_a_rule_is_drawn(name: str) -> None:
-    """In a script and in a random run. The check ends both before the step has any effect."""
-    bug = find_planted_bug(name)
-    shown, _ = bug_timeline(bug, catch(bug, 0))
+def test_the_step_that_breaks_a_rule_is_drawn() -> None:
+    """The check ends the run before the step has any effect."""
+    bug = find_planted_bug("half-is-a-quorum")
+    world = World(bug.settings, 0, keep_all_events=True)
+    with planted(bug), pytest.raises(Violation):
+        world.run()
+
+    shown = world.timeline("A violation", "")
     (broken,) = (event for event in shown.events if event.name == "broken")
     own = [event.name for event in shown.events if event[:2] == broken[:2]]
     assert "become_leader" in own

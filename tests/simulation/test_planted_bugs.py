@@ -8,7 +8,6 @@ from contextlib import ExitStack
 import pytest
 
 from raftudp.simulation.checks.violations import Violation
-from raftudp.simulation.planted_bugs.all_bugs import all_planted_bugs, find_planted_bug
 from raftudp.simulation.planted_bugs.planting import (
     SHORT,
     Caught,
@@ -18,6 +17,8 @@ from raftudp.simulation.planted_bugs.planting import (
     planted,
     run_planted_bug,
 )
+from raftudp.simulation.planted_bugs.scene_bugs import SCENE_BUGS
+from tests.simulation.planted_bugs.all_bugs import all_planted_bugs, find_planted_bug
 
 
 class Victim:
@@ -62,7 +63,7 @@ def test_random_runs_catch_bugs(name: str) -> None:
     "plant", [one for one in all_planted_bugs() if one.script], ids=lambda plant: plant.name
 )
 def test_a_schedule_catches_its_bug(plant: PlantedBug) -> None:
-    """The other bugs need a search over seeds, which `tox -e release-units` runs."""
+    """The other bugs need a search over seeds, which test_every_bug.py runs."""
     assert isinstance(run_planted_bug(plant), Caught)
 
 
@@ -86,6 +87,7 @@ def test_every_bug_has_a_name_of_its_own() -> None:
     assert [find_planted_bug(plant.name) for plant in plants] == list(plants)
     assert len({plant.name for plant in plants}) == len(plants) >= 40
     assert find_planted_bug("no-such-bug") is None
+    assert all(find_planted_bug(name) for name in SCENE_BUGS)
 
 
 @pytest.mark.parametrize("plant", all_planted_bugs(), ids=lambda plant: plant.name)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftudp.simulation.schedules.world_schedules import ScriptedWorld
+from tests.simulation.schedules.world_schedules import ScriptedWorld
 
 
 def test_a_duplicate_with_the_only_data_stays_if_its_namesake_has_ended() -> None:

@@ -11,17 +11,17 @@ import pytest
 
 from raftudp.core.store.restores.commands import LeaseRule, Source
 from raftudp.operations.administration.restore_steps import RestoreStage
-from raftudp.simulation.planted_bugs import holder_bugs, restore_bugs
 from raftudp.simulation.planted_bugs.planting import PlantedBug
 from raftudp.simulation.restores.files import empty_backup
 from raftudp.simulation.runner import Report
-from raftudp.simulation.schedules.restore_schedules import (
+from raftudp.simulation.settings import Settings
+from raftudp.simulation.world import Counts, World
+from tests.simulation.planted_bugs import holder_bugs, restore_bugs
+from tests.simulation.schedules.restore_schedules import (
     RestoreWorld,
     Victim,
     kill_at_every_step_of_opening,
 )
-from raftudp.simulation.settings import Settings
-from raftudp.simulation.world import Counts, World
 
 SCHEDULES = {
     bug.script: None

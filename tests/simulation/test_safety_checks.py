@@ -28,10 +28,10 @@ from raftudp.simulation.checks.membership_rules import (
     check_vacated,
 )
 from raftudp.simulation.checks.violations import Violation
-from raftudp.simulation.planted_bugs.all_bugs import find_planted_bug
 from raftudp.simulation.planted_bugs.planting import planted
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER, ScriptedCluster, opened
 from tests.core.consensus.one_server import head_of, identity, membership_of
+from tests.simulation.planted_bugs.all_bugs import find_planted_bug
 
 pytestmark = pytest.mark.release
 

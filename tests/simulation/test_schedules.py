@@ -12,16 +12,19 @@ import pytest
 
 from raftudp.simulation.checks.membership_rules import MembershipChecks
 from raftudp.simulation.checks.violations import Stuck, Violation
-from raftudp.simulation.planted_bugs import long_time_bugs
-from raftudp.simulation.planted_bugs.all_bugs import all_planted_bugs, find_planted_bug
 from raftudp.simulation.planted_bugs.planting import Caught, PlantedBug, planted, run_planted_bug
-from raftudp.simulation.schedules import restore_schedules, service_schedules
 from raftudp.simulation.schedules.scenes import BUG_SCENES, SCENES
-from raftudp.simulation.schedules.script import SCRIPTS, SEPARATOR, Script, schedule
+from raftudp.simulation.schedules.script import SCRIPTS as SCENE_SCRIPTS
+from raftudp.simulation.schedules.script import SEPARATOR, Script
+from tests.simulation.planted_bugs import long_time_bugs
+from tests.simulation.planted_bugs.all_bugs import all_planted_bugs, find_planted_bug
+from tests.simulation.schedules import restore_schedules, service_schedules
+from tests.simulation.schedules.text_schedules import SCRIPTS, schedule
 
 SCENARIOS = Path(__file__).with_name("scenarios")
+SCRIPT_FILES = [*SCRIPTS.iterdir(), *SCENE_SCRIPTS.iterdir()]
 WITH_OUTPUT = sorted(
-    [*SCENARIOS.iterdir(), *(p for p in SCRIPTS.iterdir() if SEPARATOR in p.read_text())]
+    [*SCENARIOS.iterdir(), *(p for p in SCRIPT_FILES if SEPARATOR in p.read_text())]
 )
 SCHEDULED_BUGS = [
     bug
@@ -45,7 +48,7 @@ ALSO_FOUND_BY = {
     "consistency-unchecked": "bug_no_check",
     "conflict-kept": "figure_8",
 }
-"""Bugs that `simulate --plant` finds by random runs, or by another script."""
+"""Bugs that test_every_bug.py finds by random runs, or by another script."""
 
 
 @pytest.mark.parametrize("path", WITH_OUTPUT, ids=lambda path: path.stem)
@@ -98,7 +101,7 @@ def test_further_schedules_find_a_planted_bug(name: str, script: str) -> None:
 @pytest.mark.release
 @pytest.mark.parametrize("bug", SCHEDULED_BUGS, ids=lambda bug: bug.name)
 def test_schedules_find_their_planted_bugs_with_another_seed(bug: PlantedBug) -> None:
-    """An intended check stops the first run. `simulate --plant all` begins with seed 0."""
+    """An intended check stops the first run. test_every_bug.py begins with seed 0."""
     assert isinstance(run_planted_bug(bug, 1, 1), Caught)
 
 

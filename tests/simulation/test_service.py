@@ -10,13 +10,13 @@ import pytest
 from raftudp.core.store.restores.commands import LeaseRule, Source
 from raftudp.formats.wire.admin_messages import OpenForRestore
 from raftudp.simulation.environment.simulated_clock import MILLION
-from raftudp.simulation.schedules.service_schedules import (
+from raftudp.simulation.users.operators import Operator, init_after_total_loss, recovery
+from raftudp.simulation.world import RunResult
+from tests.simulation.schedules.service_schedules import (
     ServiceWorld,
     failing_workers,
     restore_in_place,
 )
-from raftudp.simulation.users.operators import Operator, init_after_total_loss, recovery
-from raftudp.simulation.world import RunResult
 
 
 @contextmanager
@@ -94,7 +94,7 @@ def recovery_of_a_stale_replica(seed: int, *, is_idle: bool, is_quick: bool) -> 
 
 
 def test_jobs_outlive_their_workers() -> None:
-    """`raftudp simulate --plant all` shows that the checks of these schedules find mistakes."""
+    """test_every_bug.py shows that the checks of these schedules find mistakes."""
     failing_workers(0)
 
 

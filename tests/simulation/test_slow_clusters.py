@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.simulation.schedules.slow_schedules import (
+from raftudp.simulation.settings import Settings
+from raftudp.simulation.users.operators import creation
+from raftudp.simulation.world import World
+from tests.marks import thorough
+from tests.simulation.schedules.slow_schedules import (
     ROUND_TRIP_US,
     SYNC_US,
     SlowWorld,
     running_cluster,
 )
-from raftudp.simulation.settings import Settings
-from raftudp.simulation.users.operators import creation
-from raftudp.simulation.world import World
-from tests.marks import thorough
 
 HUNG_US = 100_000_000
 SLOW = pytest.mark.parametrize(("sync_us", "round_trip_us"), [(SYNC_US, 0), (0, ROUND_TRIP_US)])

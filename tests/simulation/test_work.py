@@ -8,11 +8,11 @@ import pytest
 
 from raftudp.core.store.commands import Put
 from raftudp.limits import DATAGRAMS_PER_WAKEUP
-from raftudp.simulation.schedules.crowd_schedules import CrowdedWorld, snapshots_under_crowds
-from raftudp.simulation.schedules.world_schedules import ScriptedWorld
 from raftudp.simulation.servers.process import DATAGRAM_US, RECEIVE_BUFFER_PACKETS, Process
 from raftudp.simulation.settings import SLOW_PROCESSORS, Settings
 from raftudp.simulation.world import World
+from tests.simulation.schedules.crowd_schedules import CrowdedWorld, snapshots_under_crowds
+from tests.simulation.schedules.world_schedules import ScriptedWorld
 
 
 @pytest.fixture

@@ -25,21 +25,6 @@ MEANINGS: Final = {
     LEADER_COMPLETENESS: "every later leader has each committed entry",
     STATE_MACHINE_SAFETY: "all servers apply the same entry at an index",
 }
-PROTECTED_BY: Final = {
-    "one vote": ELECTION_SAFETY,
-    "election": ELECTION_SAFETY,
-    "one leader": ELECTION_SAFETY,
-    "leader append-only": LEADER_APPEND_ONLY,
-    "leader append": LOG_MATCHING,
-    "log matching": LOG_MATCHING,
-    "commitment": LEADER_COMPLETENESS,
-    "leader completeness": LEADER_COMPLETENESS,
-    "committed truncated": STATE_MACHINE_SAFETY,
-    "state machine safety": STATE_MACHINE_SAFETY,
-}
-"""Maps the name of a check in `between_servers` to the Raft property that it protects. Checks that
-are not listed concern none of the five properties.
-"""
 
 
 class ServerView(NamedTuple):

@@ -1,8 +1,8 @@
 """Planting a bug: some functions are replaced during the runs, and restored afterwards.
 
-The bugs are in this folder, and the product does not know them. A bug is caught if a check that is
-meant for it stops a run. Other checks do not count, because the intended check may be broken while
-another one finds the bug by chance.
+The replaced code does not know the bugs. A bug is caught if a check that is meant for it stops a
+run. Other checks do not count, because the intended check may be broken while another one finds the
+bug by chance.
 
 A bug is a function with the decorators `bug` and `replaces`. Its docstring describes the mistake.
 """
@@ -15,11 +15,7 @@ from contextlib import ExitStack, contextmanager
 from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.core.consensus import invariants
-from raftudp.core.consensus.messages import AddressedMessage, Message
-from raftudp.core.consensus.server import Server
-from raftudp.core.consensus.state import State
 from raftudp.simulation.checks.violations import Stuck, Violation
-from raftudp.simulation.schedules.script import schedule
 from raftudp.simulation.settings import BASIC_FAULTS, Settings
 from raftudp.simulation.world import World
 
@@ -71,14 +67,6 @@ class PlantedBug(NamedTuple):
     script: Callable[[int], object] | None = None
     """A function that takes a seed and runs a scripted scenario that shows the bug. It is for bugs
     that random runs rarely find. With None, random runs are used.
-    """
-    script_name: str = ""
-    """The name of the text script in raftudp/simulation/schedules/scripts that `script` runs,
-    without `.txt`. Empty if `script` is None or is written in Python.
-    """
-    timeline_settings: Settings | None = None
-    """The settings of the random runs from which the bug's timeline is made if `script` is written
-    in Python, because such a script records no timeline. With None, such a bug has no timeline.
     """
 
 
@@ -155,17 +143,10 @@ def bug(
     caught_by: Sequence[str],
     *,
     settings: Settings = SHORT,
-    script: str | Callable[[int], object] | None = None,
-    timeline_settings: Settings | None = None,
+    script: Callable[[int], object] | None = None,
 ) -> Callable[[Patches], PlantedBug]:
-    """Return a decorator that turns patches, such as those from `replaces`, into a `PlantedBug`.
-    `script` is a function, or the name of a text script.
-    """
-    run = schedule(script) if isinstance(script, str) else script
-    script_name = script if isinstance(script, str) else ""
-    return lambda changes: PlantedBug(
-        name, tuple(caught_by), changes, settings, run, script_name, timeline_settings
-    )
+    """Return a decorator that turns patches, such as those from `replaces`, into a `PlantedBug`."""
+    return lambda changes: PlantedBug(name, tuple(caught_by), changes, settings, script)
 
 
 def replaces(owner: object, name: str) -> Callable[[Callable[..., object]], Patches]:
@@ -186,11 +167,6 @@ def do_nothing(*_: object) -> None:
     """Ignore all arguments. Planted bugs use this replacement to disable a function."""
 
 
-def always(*_: object, **__: object) -> bool:
-    """A replacement for a condition. It always returns True."""
-    return True
-
-
 UNGUARDED: Final = (
     Patch(invariants, "check_state", do_nothing),
     Patch(invariants, "check_step", do_nothing),
@@ -198,16 +174,3 @@ UNGUARDED: Final = (
 """The patches that switch the core's own invariants off, so that a run continues until a check of
 the simulator sees the consequence of the bug.
 """
-
-
-def rewriting(rewrite: Callable[[State, Message], Message]) -> Patches:
-    """Return patches that pass each incoming message through `rewrite` before a server handles
-    it.
-    """
-    receive_message = Server._receive_message
-
-    def take_rewritten(server: Server, addressed: AddressedMessage, now_us: int) -> None:
-        message = rewrite(server._state, addressed.message)
-        receive_message(server, addressed._replace(message=message), now_us)
-
-    return (Patch(Server, "_receive_message", take_rewritten),)

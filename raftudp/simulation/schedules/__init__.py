@@ -1,3 +1,1 @@
-"""Scripted sequences of events that break simpler designs, and that the current design must
-pass.
-"""
+"""Scripts that drive servers by hand, and the scenes that are written with them."""

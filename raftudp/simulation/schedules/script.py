@@ -105,11 +105,6 @@ def read_script(name: str) -> str:
     return (SCRIPTS / f"{name}.txt").read_text("utf-8")
 
 
-def schedule(name: str) -> Callable[[int], object]:
-    """A function that runs a script in `scripts/` with a seed."""
-    return lambda seed: Script(seed).run(read_script(name))
-
-
 def selection(*words: str) -> tuple[str, str, MessageType]:
     """Parse the optional words with which a script selects messages, such as `a->b AppendEntries`,
     into senders, receivers and message type.

@@ -18,10 +18,9 @@ from raftudp.core.consensus.state import State
 from raftudp.core.consensus.vocabulary import Role, ServerId
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.figure_3 import Breach, Figure3, ServerView
-from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.pictures.links import Links
 from raftudp.simulation.pictures.server_samples import ServerSamples
-from raftudp.simulation.pictures.timeline_events import timeline_events, violation_events
+from raftudp.simulation.pictures.timeline_events import timeline_events
 from raftudp.simulation.pictures.traffic import Traffic
 from raftudp.simulation.schedules.script import Script, read_script
 from raftudp.simulation.schedules.scripted_cluster import Machine, ScriptedCluster
@@ -130,10 +129,6 @@ class _RecordedCluster(ScriptedCluster):
 
         try:
             return super().step(name, *inputs)
-        except Violation as violation:
-            recording.events += violation_events(recording.now_us, violation)
-            violation.server = ""  # a step around this one must not record it again
-            raise
         finally:
             self._record_steps()
 

@@ -1,5 +1,5 @@
 """Timeouts follow slow disks, long round trips and pauses. Whole clusters are in
-raftudp/simulation/schedules/slow_schedules.py.
+tests/simulation/schedules/slow_schedules.py.
 """
 
 from __future__ import annotations

@@ -12,7 +12,6 @@ from raftudp.server.runtime.marker_file.marker_updater import _wanted
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.environment.simulated_clock import MILLION
 from raftudp.simulation.network.transport import address_of
-from raftudp.simulation.schedules.world_schedules import ScriptedWorld
 from raftudp.simulation.servers.process import Environment, Process
 from raftudp.simulation.settings import DrawnFaults
 from raftudp.simulation.users.administrators import _log_of
@@ -25,6 +24,7 @@ from tests.simulation.cautious_recovery.writes import (
     check_kept,
     writes_on_disks,
 )
+from tests.simulation.schedules.world_schedules import ScriptedWorld
 
 SERVERS: Final = (3, 5, 7)
 MACHINES: Final = tuple(f"ss-{number}" for number in range(10))

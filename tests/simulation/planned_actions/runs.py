@@ -16,7 +16,6 @@ from raftudp.diagnosis.scaled_down import with_missing_pods
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.environment.simulated_clock import MILLION
 from raftudp.simulation.network.transport import address_of
-from raftudp.simulation.schedules.world_schedules import ScriptedWorld
 from raftudp.simulation.servers.process import Environment, Process
 from raftudp.simulation.settings import DrawnFaults
 from raftudp.simulation.trace_lines import Incident
@@ -28,6 +27,7 @@ from tests.simulation.planned_actions.stateful_set import (
     ordinal_of,
 )
 from tests.simulation.planned_actions.stop_checks import StopChecks
+from tests.simulation.schedules.world_schedules import ScriptedWorld
 
 REPLICAS_MINIMUM: Final = 3
 REPLICAS_MAXIMUM: Final = 7

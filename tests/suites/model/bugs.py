@@ -10,7 +10,8 @@ from raftudp.core.consensus.replication_messages import AppendEntriesResponse, a
 from raftudp.core.consensus.role_state import Leadership
 from raftudp.core.consensus.state import State
 from raftudp.core.consensus.vocabulary import HardState, Index, Term
-from raftudp.simulation.planted_bugs.planting import bug, replaces, rewriting
+from raftudp.simulation.planted_bugs.planting import bug, replaces
+from tests.simulation.planted_bugs.patches import rewriting
 
 _resume = transitions.resume
 _advance_commit_index = replication.advance_commit_index

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from raftudp.simulation.planted_bugs.all_bugs import all_planted_bugs
 from raftudp.simulation.planted_bugs.planting import PlantedBug
+from tests.simulation.planted_bugs.all_bugs import all_planted_bugs
 from tests.suites.model import bugs
 from tests.suites.model.spin import Bounds
 

@@ -1,3 +1,0 @@
-"""Runs of many simulated minutes that test long times to live under faults. See
-raftudp/simulation/long_times/README.md.
-"""

@@ -1,0 +1,1 @@
+"""Planted bugs. Each replaces a function of the product, and one of the checks must find it."""

@@ -1,0 +1,3 @@
+"""Scripted sequences of events that break simpler designs, and that the current design must
+pass.
+"""
