@@ -27,7 +27,7 @@ from raftudp.limits import (
     MIB,
     SNAPSHOT_SYNC_BYTES,
 )
-from raftudp.system.disk.durability import sync
+from raftudp.system.disk.durability import put_in_place
 
 if TYPE_CHECKING:
     from _typeshed import WriteableBuffer
@@ -128,8 +128,9 @@ class NewFile:
 
     def finish(self) -> None:
         """Sync the file and give it its name."""
-        self._file.flush()
-        os.fsync(self._file.fileno())
+        put_in_place(self._file, self._give_name, self._path.parent)
+
+    def _give_name(self) -> None:
         if not self._has_name:
             _link(self._file, self._aside)  # a link can't replace a file
         self._file.close()
@@ -141,7 +142,6 @@ class NewFile:
                 _require_regular_file(self._path)
                 self._make_room(self._aside)
             self._aside.replace(self._path)
-        sync(self._path.parent)
 
     def abandon(self) -> None:
         """Remove the file that is not complete."""

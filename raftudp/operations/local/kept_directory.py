@@ -22,10 +22,10 @@ from raftudp.diagnosis.places import Places
 from raftudp.errors import ConfigurationError
 from raftudp.limits import KIB, VOTERS_MAXIMUM
 from raftudp.operations.local.ports import HOST, consecutive
-from raftudp.server.runtime.key_files.key_creation import create_key_file
+from raftudp.server.runtime.key_files.key_creation import new_key_text
 from raftudp.system.disk.directory_lock import prevent_cleaning, take_lock
 from raftudp.system.disk.disk_log import SET_ASIDE
-from raftudp.system.disk.durability import make_directory, sync
+from raftudp.system.disk.durability import make_directory, sync, whole_file
 
 FORMAT: Final = 1
 REPLICAS: Final = 3
@@ -117,10 +117,7 @@ class KeptDirectory:
         """
         key = self.path / _KEY
         if is_new and not key.exists():
-            aside = self.path / (_KEY + _NEW)
-            aside.unlink(missing_ok=True)
-            create_key_file(aside)
-            _put_in_place(aside, key)
+            _write(key, new_key_text(), 0o600)
         if not key.exists():
             raise ConfigurationError(
                 f"its key is missing: restore {key}; if no client uses that key, you can create a"
@@ -134,10 +131,8 @@ class KeptDirectory:
         Call this only after all start-up checks have passed, because a refused run must change
         nothing.
         """
-        aside = self.path / (_CLUSTER + _NEW)
         facts = {"format": FORMAT, **self.layout._asdict()}
-        aside.write_text(json.dumps(facts) + "\n", "ascii")
-        _put_in_place(aside, self.path / _CLUSTER)
+        _write(self.path / _CLUSTER, json.dumps(facts) + "\n", 0o666)
         for log in self.path.glob("ss-*.log"):
             log.replace(log.with_name(log.name + ".before"))
 
@@ -251,8 +246,10 @@ def _merged(
     )
 
 
-def _put_in_place(aside: Path, path: Path) -> None:
-    """Give a file its final name, durably."""
-    sync(aside)
-    aside.replace(path)
-    sync(path.parent)
+def _write(path: Path, text: str, mode: int) -> None:
+    """Write a file durably. Its temporary name is fixed, so that `_BEGUN` can list it."""
+    aside = path.with_name(path.name + _NEW)
+    aside.unlink(missing_ok=True)
+
+    with whole_file(path, mode=mode, aside=aside) as file:
+        file.write(text.encode("ascii"))

@@ -14,7 +14,6 @@ import sysconfig
 from collections.abc import Iterator, Mapping
 from importlib import metadata
 from pathlib import Path
-from tempfile import NamedTemporaryFile
 from typing import Any, Final
 
 from raftudp.errors import ConfigurationError, RaftudpError
@@ -25,7 +24,7 @@ from raftudp.operations.systemd.machine_files import (
     MachineFile,
     MachineSettings,
 )
-from raftudp.system.disk.durability import sync
+from raftudp.system.disk.durability import whole_file
 
 HIDDEN: Final = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")  # noqa: S108  # nothing is put there
 """The directories that raftudp's systemd units hide from their services, so raftudp and Python must
@@ -236,17 +235,10 @@ def write_files(root: Path, files: Mapping[str, MachineFile], group: int = -1) -
                 directory.mkdir()
                 directory.chmod(0o755)  # whatever the umask is: the services must get in
 
-        with NamedTemporaryFile("w", encoding="utf-8", dir=path.parent, delete=False) as aside:
-            try:
-                os.fchown(aside.fileno(), -1, -1 if file.mode & 0o004 else group)
-                os.fchmod(aside.fileno(), file.mode)
-                aside.write(file.text)
-                aside.flush()
-                os.fsync(aside.fileno())
-                Path(aside.name).replace(path)
-            finally:
-                Path(aside.name).unlink(missing_ok=True)
-        sync(path.parent)
+        with whole_file(path) as aside:
+            os.fchown(aside.fileno(), -1, -1 if file.mode & 0o004 else group)
+            os.fchmod(aside.fileno(), file.mode)
+            aside.write(file.text.encode())
 
 
 def start_services(wanted: MachineSettings, files: Mapping[str, MachineFile]) -> list[str]:

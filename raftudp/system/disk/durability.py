@@ -1,5 +1,5 @@
-"""Makes file names durable. A new file survives a power failure only if its directory was synced
-too.
+"""Makes files and their names durable. A new file survives a power failure only if its directory
+was synced too.
 """
 
 from __future__ import annotations
@@ -7,7 +7,13 @@ from __future__ import annotations
 import errno
 import fcntl
 import os
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
+from typing import BinaryIO, Final
+
+_NO_DIRECTORY_SYNC: Final = (errno.EACCES, errno.EINVAL)
+"""The errors for a directory that the user can't read, or whose file system can't sync it."""
 
 
 def sync_descriptor(descriptor: int) -> None:
@@ -37,6 +43,62 @@ def sync(path: Path) -> None:
         sync_descriptor(descriptor)
     finally:
         os.close(descriptor)
+
+
+@contextmanager
+def whole_file(
+    path: Path,
+    *,
+    mode: int = 0o600,
+    aside: Path | None = None,
+    rename: Callable[[Path, Path], object] = Path.replace,
+    must_sync_directory: bool = True,
+) -> Iterator[BinaryIO]:
+    """Yield a temporary file that durably becomes `path` at the end of the block. If the block
+    fails, the file is deleted and `path` is unchanged. May raise OSError.
+
+    The file is created with `mode`, less the umask, under the unused name `aside`. The default is a
+    random name beside `path`. `rename` gets that name and `path`; by default it replaces what is at
+    `path`, also a symbolic link. For `must_sync_directory`, see `put_in_place`.
+    """
+    temporary = aside or path.parent / f".raftudp-{os.urandom(8).hex()}.part"
+    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
+
+    def give_name() -> None:
+        file.close()  # some network file systems can't rename an open file
+        rename(temporary, path)
+
+    try:
+        with os.fdopen(descriptor, "wb") as file:
+            yield file
+            put_in_place(file, give_name, path.parent, must_sync_directory=must_sync_directory)
+    finally:
+        temporary.unlink(missing_ok=True)
+
+
+def put_in_place(
+    file: BinaryIO,
+    give_name: Callable[[], None],
+    directory: Path,
+    *,
+    must_sync_directory: bool = True,
+) -> None:
+    """Sync a complete file, let `give_name` name it in `directory`, and sync the directory. In this
+    order, a power failure can't leave the name on a part of the content. May raise OSError.
+
+    Without `must_sync_directory`, a directory that allows no sync is accepted. An I/O error is
+    always raised.
+    """
+    file.flush()
+    sync_descriptor(file.fileno())
+
+    give_name()
+
+    try:
+        sync(directory)
+    except OSError as error:
+        if must_sync_directory or error.errno not in _NO_DIRECTORY_SYNC:
+            raise
 
 
 def make_directory(path: Path) -> None:

@@ -4,16 +4,15 @@ from __future__ import annotations
 
 import fcntl
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from tempfile import NamedTemporaryFile
 from typing import Final
 
 from raftudp.common.user_files import read_limited
 from raftudp.errors import FoundingError
 from raftudp.limits import MARKER_BYTES_MAXIMUM
-from raftudp.system.disk.durability import sync
+from raftudp.system.disk.durability import whole_file
 from raftudp.system.marker.content import MarkerContent, content_read, content_to_json
 
 NEW_MODE: Final = 0o644
@@ -46,14 +45,10 @@ class FileMarker:
         False if the marker file exists already.
         """
         with self._explaining():
-            aside = _write_aside(content, self.path, NEW_MODE, self.path.parent.stat())
             try:
-                os.link(aside, self.path)
+                _write(content, self.path, NEW_MODE, self.path.parent.stat(), _rename_if_unused)
             except FileExistsError:
                 return False
-            finally:
-                aside.unlink()
-            sync(self.path.parent)
         return True
 
     def replace(self, expected: MarkerContent, content: MarkerContent) -> bool:
@@ -66,8 +61,7 @@ class FileMarker:
                 return False
             place = self.path.resolve()
             before = place.stat()
-            _write_aside(content, place, before.st_mode & 0o777, before).replace(place)
-            sync(place.parent)
+            _write(content, place, before.st_mode & 0o777, before, Path.replace)
         return True
 
     @contextmanager
@@ -90,19 +84,23 @@ class FileMarker:
             yield
 
 
-def _write_aside(content: MarkerContent, place: Path, mode: int, owner: os.stat_result) -> Path:
-    """Write `content` to a temporary file in the directory of `place`, sync it, and return its
-    path.
-    """
-    with NamedTemporaryFile(
-        "w", encoding="utf-8", dir=place.parent, prefix=place.name, delete=False
-    ) as file:
+def _write(
+    content: MarkerContent,
+    place: Path,
+    mode: int,
+    owner: os.stat_result,
+    rename: Callable[[Path, Path], object],
+) -> None:
+    with whole_file(place, rename=rename) as file:
         _give_to(file.fileno(), owner)
         os.fchmod(file.fileno(), mode)
-        file.write(content_to_json(content))
-        file.flush()
-        os.fsync(file.fileno())
-    return Path(file.name)
+        file.write(content_to_json(content).encode())
+
+
+def _rename_if_unused(aside: Path, place: Path) -> None:
+    """Rename a file. Raises FileExistsError if `place` exists."""
+    os.link(aside, place)
+    aside.unlink()
 
 
 def _give_to(descriptor: int, owner: os.stat_result) -> None:

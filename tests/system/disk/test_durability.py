@@ -6,7 +6,7 @@ import errno
 import fcntl
 import os
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, nullcontext, suppress
 from pathlib import Path
 
 import pytest
@@ -15,9 +15,10 @@ from raftudp.operations.local.kept_directory import KeptDirectory, delete_data
 from raftudp.server.runtime.key_files.key_creation import create_key_file
 from raftudp.system.disk.data_directory import DataDirectory
 from raftudp.system.disk.disk_log import set_aside
-from raftudp.system.disk.durability import sync_descriptor
+from raftudp.system.disk.durability import sync_descriptor, whole_file
 from raftudp.system.disk.files import RealFiles
 from raftudp.system.marker.file_marker import FileMarker
+from raftudp_shell.running.commands import export
 from tests.operations.administration.backup_source import Source, backed_up
 from tests.system.marker.example_markers import CREATED, CREATING
 
@@ -73,6 +74,59 @@ def test_a_backup(tmp_path: Path, synced: list[Path]) -> None:
     """The content is synced before the name."""
     backed_up(Source(), tmp_path / "backup")
     assert len(synced) == 2 and synced[-1] == tmp_path
+
+
+def test_an_export(tmp_path: Path, synced: list[Path]) -> None:
+    """The content is synced under its temporary name, and then the directory."""
+    path = tmp_path / "keys"
+    export._save(path, ["a", "b"])
+
+    content, directory = synced
+    assert (content.parent, directory) == (tmp_path, tmp_path) and content != path
+    assert (path.read_text(), path.stat().st_mode & 0o777) == ("ab", 0o600)
+
+
+@pytest.mark.parametrize("number", [errno.EACCES, errno.EINVAL, errno.EIO])
+def test_only_an_export_accepts_a_directory_that_allows_no_sync(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, number: int
+) -> None:
+    """An I/O error is never hidden."""
+
+    def refuse(_path: Path) -> None:
+        raise OSError(number, "refused")
+
+    monkeypatch.setattr("raftudp.system.disk.durability.sync", refuse)
+    with pytest.raises(OSError, match="refused"), whole_file(tmp_path / "other"):
+        pass
+
+    with pytest.raises(OSError, match="refused") if number == errno.EIO else nullcontext():
+        export._save(tmp_path / "keys", ["a"])
+    assert (tmp_path / "keys").read_text() == "a"
+
+
+def test_an_interrupted_write_leaves_only_the_earlier_file(tmp_path: Path) -> None:
+    path = tmp_path / "file"
+    path.write_text("earlier")
+
+    with suppress(KeyboardInterrupt), whole_file(path) as file:
+        file.write(b"later")
+        raise KeyboardInterrupt
+
+    assert list(tmp_path.iterdir()) == [path]
+    assert path.read_text() == "earlier"
+
+
+def test_the_files_of_up_after_a_killed_first_run(tmp_path: Path, synced: list[Path]) -> None:
+    """Its temporary files are replaced."""
+    for name in ("key.new", "cluster.new"):
+        (tmp_path / name).write_text("a part")
+
+    directory = KeptDirectory(tmp_path, replicas=1, base_port=1, machine=None)
+    directory.settle()
+    directory.remove()
+
+    assert synced[1:] == [tmp_path / "key.new", tmp_path, tmp_path / "cluster.new", tmp_path]
+    assert not list(tmp_path.glob("*.new"))
 
 
 def test_files_that_are_set_aside(tmp_path: Path, synced: list[Path]) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import errno
-import os
 import tempfile
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
@@ -13,6 +12,7 @@ from typing import BinaryIO, Final, NamedTuple
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.core.store.keys.items import Item
 from raftudp.errors import ClientError, NotDone, RaftudpError
+from raftudp.system.disk.durability import whole_file
 from raftudp_shell.parsing.arguments import WrongUsage, typed_revision
 from raftudp_shell.parsing.texts import bytes_of, counted, revision_note, text_of
 from raftudp_shell.printing.command_results import CommandResult, FailedCommand, LongResult
@@ -287,15 +287,9 @@ def _save(path: Path, texts: Iterable[str]) -> None:
     """Write the export to a file. The file gets its name when it is complete. Only the user can
     read it.
     """
-    descriptor, name = tempfile.mkstemp(dir=path.parent, prefix=".raftudp-export-")
-    try:
-        with os.fdopen(descriptor, "wb") as file:
-            file.writelines(map(bytes_of, texts))
-            file.flush()
-            os.fsync(descriptor)
-        Path(name).replace(path)
-    finally:
-        Path(name).unlink(missing_ok=True)
+    # An export may go to a shared folder, or to one that the user can write but not read.
+    with whole_file(path, must_sync_directory=False) as file:
+        file.writelines(map(bytes_of, texts))
 
 
 def failed_fields(_failed: FailedCommand) -> JsonObject:
