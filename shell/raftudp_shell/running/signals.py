@@ -7,7 +7,7 @@ import os
 import signal
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from functools import cache
 from types import FrameType
@@ -34,29 +34,29 @@ def ending_by_signals() -> Iterator[None]:
     """
     _wake_main_thread_after_signals()
     end = StopSignals().handler(_end)
-    before = {
-        number: signal.signal(number, end)
-        for number in _SIGNALS
-        if signal.getsignal(number) is not signal.SIG_IGN
-    }
-    try:
+    numbers = [number for number in _SIGNALS if signal.getsignal(number) is not signal.SIG_IGN]
+    with _handled_by(end, numbers):
         yield
-    finally:
-        for number, handler in before.items():
-            signal.signal(number, handler)
 
 
 @contextmanager
 def undisturbed() -> Iterator[None]:
     """Ignore SIGTERM, SIGHUP and Ctrl-C in this block, which must be short."""
-    before = {
-        number: signal.signal(number, signal.SIG_IGN) for number in (*_SIGNALS, signal.SIGINT)
-    }
+    with _handled_by(signal.SIG_IGN, (*_SIGNALS, signal.SIGINT)):
+        yield
+
+
+@contextmanager
+def _handled_by(
+    handler: Callable[[int, FrameType | None], object] | signal.Handlers, numbers: Iterable[int]
+) -> Iterator[None]:
+    """Give the signals `numbers` another handler in this block."""
+    before = {number: signal.signal(number, handler) for number in numbers}
     try:
         yield
     finally:
-        for number, handler in before.items():
-            signal.signal(number, handler)
+        for number, earlier in before.items():
+            signal.signal(number, earlier)
 
 
 @contextmanager
