@@ -20,6 +20,7 @@ import pytest
 from raftudp.client.blocking_client import Client
 from raftudp.client.connection import pytest_run
 from raftudp.common.connection import TEST_SERVERS, ConnectionSettings
+from raftudp.common.server_lists import addresses_in
 from raftudp.errors import RaftudpError
 from raftudp.operations.local.local_cluster import LocalCluster, is_of_this_process
 
@@ -226,8 +227,8 @@ def _connection_of(cluster: LocalCluster) -> ConnectionSettings:
 
 def _is_own(servers: str) -> bool:
     """Whether `servers` names a `LocalCluster` of this process."""
-    first = servers.split(",", maxsplit=1)[0]
-    return is_of_this_process(first.rpartition("=")[2])
+    addresses = addresses_in(servers)
+    return bool(addresses) and is_of_this_process(addresses[0])
 
 
 def _variables_of(cluster: LocalCluster) -> dict[str, str]:

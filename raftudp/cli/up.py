@@ -16,6 +16,7 @@ from raftudp.client.blocking_client import Client
 from raftudp.client.steps import AdminSteps
 from raftudp.common.connection import find_connection, recorded
 from raftudp.common.program import examples, option, possible_path
+from raftudp.common.server_lists import addresses_in
 from raftudp.common.user_files import is_pipe
 from raftudp.core.state_machines.loading import find_machine
 from raftudp.diagnosis.advice import SET_ASIDE
@@ -478,7 +479,7 @@ def _is_found(cluster: LocalCluster) -> bool:
         found = find_connection()
     except ConfigurationError:
         return False
-    servers = {part.rpartition("=")[2] for part in found.servers.split(",")}
+    servers = set(addresses_in(found.servers))
     is_own_key = found.key_file == str(cluster.key_file.absolute())
     return is_own_key and servers == set(cluster.addresses.values())
 

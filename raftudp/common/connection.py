@@ -18,6 +18,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from raftudp.common.server_lists import addresses_in
 from raftudp.common.user_text import without_residue
 from raftudp.errors import ConfigurationError
 
@@ -61,7 +62,7 @@ def running_gateways() -> list[RunningUp]:
     return [
         up
         for up in _running_clusters()
-        if up.gateway_url and (not named or _addresses(named) <= _addresses(up.connection.servers))
+        if up.gateway_url and (not named or _is_part_of(named, up.connection.servers))
     ]
 
 
@@ -70,7 +71,8 @@ def up_at(servers: str) -> ConnectionSettings | None:
     None.
     """
     running = (up.connection for up in _running_clusters())
-    return next((up for up in running if _addresses(up.servers) & _addresses(servers)), None)
+    wanted = set(addresses_in(servers))
+    return next((up for up in running if wanted.intersection(addresses_in(up.servers))), None)
 
 
 def is_up_running() -> bool:
@@ -90,8 +92,10 @@ def is_found_up(connection: ConnectionSettings) -> bool:
     return [up.connection for up in _running_clusters()] == [connection]
 
 
-def _addresses(servers: str) -> set[str]:
-    return {part.rpartition("=")[2].strip() for part in servers.split(",")}
+def _is_part_of(named: str, servers: str) -> bool:
+    """Whether the list `named` has at least one address, and only addresses of `servers`."""
+    addresses = set(addresses_in(named))
+    return bool(addresses) and addresses.issubset(addresses_in(servers))
 
 
 def find_connection(
@@ -134,7 +138,7 @@ def require_test_servers() -> None:
     """
     shared = _given_or(None, TEST_SERVERS)
     named = _given_or(None, "RAFTUDP_SERVERS") or ""
-    if shared and not _addresses(named) <= _addresses(shared):
+    if shared and not _is_part_of(named, shared):
         raise ConfigurationError(
             f"RAFTUDP_SERVERS was changed to {named!r} in a test that uses the shared cluster of"
             " raftudp.testing, so this process could change real keys. If `load_dotenv` did that,"

@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from ipaddress import IPv6Address, ip_address
 from typing import Final, NamedTuple
 
-from raftudp.common.user_text import split_list
+from raftudp.common.server_lists import addresses_in
 from raftudp.diagnosis.failed_request import NOT_ANSWERED
 from raftudp.errors import ConfigurationError
 from raftudp.system.network.addresses import LookUp, Starter, parse_host_port, start_thread
@@ -48,8 +48,7 @@ def parse_servers(servers: str | Iterable[str]) -> list[str]:
     for text in [given] if isinstance(given, str) else given:
         if not isinstance(text, str):
             raise ConfigurationError(f"a server is given as text, HOST:PORT, not as {text!r}")
-        addresses = [part.rpartition("=")[2] for part in split_list(text)]
-        parsed.extend(str(parse_host_port(address)) for address in addresses)
+        parsed.extend(str(parse_host_port(address)) for address in addresses_in(text))
 
     if not parsed:
         raise ConfigurationError("no servers given; name at least one, as HOST:PORT,...")

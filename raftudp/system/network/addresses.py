@@ -11,7 +11,8 @@ from collections import OrderedDict, deque
 from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple, TypeAlias
 
-from raftudp.common.user_text import split_list, unusual_characters
+from raftudp.common.server_lists import split_servers
+from raftudp.common.user_text import unusual_characters
 from raftudp.core.consensus.vocabulary import ANY_INSTANCE, ServerId
 from raftudp.errors import ConfigurationError
 from raftudp.limits import ADDRESS_BYTES_MAXIMUM, MEMBERS_MAXIMUM, NAME_BYTES_MAXIMUM
@@ -97,11 +98,10 @@ def parse_named_servers(text: str) -> tuple[tuple[str, str], ...]:
     Names are DNS labels. No name and no address may occur twice.
     """
     servers: dict[str, str] = {}
-    for part in split_list(text):
-        name, equals, address = part.partition("=")
-        if not equals:
+    for name, address in split_servers(text):
+        if name is None:
             raise ConfigurationError(
-                f"{part!r} is not NAME=HOST:PORT{unusual_characters(part)}; write it as in"
+                f"{address!r} is not NAME=HOST:PORT{unusual_characters(address)}; write it as in"
                 " ss-0=10.0.0.1:6000"
             )
 
