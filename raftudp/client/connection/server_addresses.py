@@ -19,7 +19,13 @@ from typing import Final, NamedTuple
 from raftudp.common.server_lists import addresses_in
 from raftudp.diagnosis.failed_request import NOT_ANSWERED
 from raftudp.errors import ConfigurationError
-from raftudp.system.network.addresses import LookUp, Starter, parse_host_port, start_thread
+from raftudp.system.network.addresses import (
+    LookUp,
+    Starter,
+    is_ip_address,
+    parse_host_port,
+    start_thread,
+)
 from raftudp.system.network.udp import SocketAddress
 
 LOOK_UP_US: Final = 1_000_000
@@ -60,14 +66,6 @@ def is_in_pod() -> bool:
     there.
     """
     return "KUBERNETES_SERVICE_HOST" in os.environ
-
-
-def _is_numeric(host: str) -> bool:
-    try:
-        ip_address(host)
-    except ValueError:
-        return False
-    return True
 
 
 def _is_loopback(address: SocketAddress) -> bool:
@@ -232,7 +230,7 @@ class ServerAddresses:
         if not self.has_name(server):
             return
         host, port = parse_host_port(address)
-        if _is_numeric(host):
+        if is_ip_address(host):
             addresses, _ = self._look_up_safely(host, port)
             if all(_is_loopback(found) for found in addresses) and not self.is_loopback(reporter):
                 return  # this loopback address belongs to the reporter's machine
@@ -307,7 +305,7 @@ class ServerAddresses:
             host, port = parse_host_port(server)
         except ConfigurationError:
             return  # a hint from elsewhere that is no address leads nowhere
-        if _is_numeric(host):
+        if is_ip_address(host):
             place.is_fixed = True
             self._take(place, _Found(server, *self._look_up_safely(host, port)))
             return

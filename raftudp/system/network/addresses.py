@@ -132,11 +132,16 @@ def check_name(name: str) -> None:
         )
 
 
+def is_ip_address(host: str) -> bool:
+    """Whether a host is given as an IPv4 or IPv6 address, without brackets."""
+    return _is_ip(host, 4) or _is_ip(host, 6)
+
+
 def is_loopback(host: str) -> bool:
     """Whether a host name or address always means this machine."""
     if host.lower() == "localhost":
         return True
-    return (_is_ip(host, 4) or _is_ip(host, 6)) and ipaddress.ip_address(host).is_loopback
+    return is_ip_address(host) and ipaddress.ip_address(host).is_loopback
 
 
 def is_numeric(host_port: str) -> bool:
