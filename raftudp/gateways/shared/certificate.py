@@ -65,10 +65,6 @@ class Certificate:
         """The TLS context for new connections. Each reload creates a new context, so a client can't
         resume its TLS session after its certificate authority was removed.
         """
-        self.has_rules = bool(settings.client_crl_file or settings.client_hostnames)
-        """Whether a revocation list or a list of allowed host names is configured. Either can
-        refuse a client certificate that a trusted authority has signed.
-        """
         self.loads = 0
         """Number of times that the certificates or the revocation lists were loaded successfully.
         When it rises, open connections must be checked again.

@@ -1,4 +1,4 @@
-"""Accepts connections with TLS, and tells a refused client and the log why it was refused.
+"""Accepts connections with TLS, logs why a client is refused, and sends it OpenSSL's alert.
 
 The servers of asyncio and uvloop can't do that. After a failed handshake, they close the connection
 without sending OpenSSL's alert, and report neither the error nor the address.
@@ -12,13 +12,12 @@ import ssl
 import time
 import weakref
 from collections.abc import Callable
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from contextvars import ContextVar
 from typing import Any, Final
 
 from raftudp.gateways.shared.certificate import Certificate
 from raftudp.gateways.shared.gateway_log import GatewayLog
-from raftudp.gateways.shared.tls_alerts import AlertWriter
 from raftudp.gateways.shared.tls_refusals import WITHOUT_TLS, TlsRefusal, TlsRefusals, refusal_of
 
 LINGER_S: Final = 1.0
@@ -43,7 +42,7 @@ event loop calls `wrap_bio`, which needs the callback, and offers no way to pass
 
 class _Handshake:
     """Replaces `SSLObject.do_handshake` for one connection, to apply the gateway's certificate
-    rules and to tell a refused client the reason.
+    rules and to learn the reason of a refusal.
     """
 
     def __init__(
@@ -59,12 +58,11 @@ class _Handshake:
         self._on_refusal = _ON_REFUSAL.get()
         # With a cycle, the memory of refused clients would wait for the garbage collector.
         self._tls: ssl.SSLObject = weakref.proxy(tls)
-        self._alerts = AlertWriter(self._tls)
         self._is_refused = False
 
     def step(self) -> None:
         """Do one step of the handshake."""
-        # The event loop sees a refused handshake as unfinished, so it still sends the alert.
+        # The event loop sees a refused handshake as unfinished, so it still sends any alert.
         if self._incoming.pending and not self._is_refused:
             if (refusal := self._continue()) is None:
                 del vars(self._tls)["do_handshake"]
@@ -79,21 +77,20 @@ class _Handshake:
         accepted. Raises SSLWantReadError while the handshake is unfinished.
         """
         try:
-            with self._alerts.noting_secret() if self._certificate.has_rules else nullcontext():
-                ssl.SSLObject.do_handshake(self._tls)
+            ssl.SSLObject.do_handshake(self._tls)
         except ssl.SSLWantReadError:
             raise
         except ssl.SSLError as error:
             if (failure := refusal_of(error)) is WITHOUT_TLS:
-                self._send_instead(_PLAIN_ANSWER)
+                self._outgoing.read()
+                self._outgoing.write(_PLAIN_ANSWER)
             return failure
-        if refusal := self._certificate.check_new(self._tls, time.time()):
-            self._send_instead(self._alerts.record(refusal.reason))
-        return refusal
 
-    def _send_instead(self, data: bytes) -> None:
-        self._outgoing.read()
-        self._outgoing.write(data)
+        if refusal := self._certificate.check_new(self._tls, time.time()):
+            # The module `ssl` can't send an alert. The output is dropped, because it would complete
+            # the client's handshake and give it a session ticket.
+            self._outgoing.read()
+        return refusal
 
 
 class _LatestContext(ssl.SSLContext):
