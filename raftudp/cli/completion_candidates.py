@@ -16,7 +16,6 @@ from raftudp.errors import ConfigurationError, RaftudpError
 from raftudp_shell.parsing.arguments import HELP, JSON
 from raftudp_shell.parsing.command_table import command_tree
 from raftudp_shell.program import shell_program
-from raftudp_shell.program.launcher import connection_in
 from raftudp_shell.program.program_arguments import CONNECTION_OPTIONS, ProgramArguments, separate
 from raftudp_shell.program.session import connect
 from raftudp_shell.reading.line_completion import next_words
@@ -77,9 +76,11 @@ def _of_shell(given: ProgramArguments, typed: str) -> list[str]:
     """
 
     def look_up(ask: Callable[[Lookups], list[str]]) -> list[str]:
-        options = [(name, value and _expanded(value)) for name, value in given.options]
+        options = {name: value and _expanded(value) for name, value in given.options}
         with suppress(RaftudpError):
-            connection = connection_in(given._replace(options=options))
+            connection = find_connection(
+                options.get("--servers"), options.get("--key-file"), options.get("--marker")
+            )
             with connect(connection, LOOKUP_TIMEOUT_S) as client:
                 return ask(Lookups(client, Servers(client, {}), LOOKUP_TIMEOUT_S))
         return []

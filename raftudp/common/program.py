@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import reduce
+from functools import partial, reduce
 from pathlib import Path
 from typing import Any, Final, NoReturn, TypeVar
 
@@ -11,7 +11,7 @@ import click
 from click.core import ParameterSource
 from click.decorators import FC
 
-from raftudp.common.connection import find_connection, require_test_servers
+from raftudp.common.connection import ConnectionSettings, find_connection, require_test_servers
 from raftudp.common.durations import parse_duration
 from raftudp.common.standard_streams import run_guarded
 from raftudp.common.user_files import why_not_new
@@ -60,7 +60,7 @@ class Option(click.Option):
     """An option whose environment variable may come from a file with Windows line ends."""
 
     def resolve_envvar_value(self, ctx: click.Context) -> str | None:
-        """The value without a line end or byte-order mark."""
+        """The value without a line end or byte-order mark. None if nothing else is in it."""
         value = super().resolve_envvar_value(ctx)
         if value is not None and self.envvar == variable("--servers"):
             try:
@@ -68,7 +68,7 @@ class Option(click.Option):
             except ConfigurationError as error:
                 raise click.UsageError(str(error)) from None
 
-        return None if value is None else without_residue(value)
+        return without_residue(value or "") or None
 
 
 def option(name: str, *names: str, **attributes: Any) -> Callable[[FC], FC]:
@@ -164,36 +164,53 @@ class Duration(click.ParamType):  # type: ignore[type-arg]  # it is not generic 
         return f"{lowest} to {self._maximum_s:,.0f} seconds"
 
 
+def require_connection(
+    servers: str | None = None, key_file: Path | None = None, marker: str | None = None
+) -> ConnectionSettings:
+    """Complete these options of the running command by `find_connection`. If it finds no servers,
+    the error says that `--servers` is missing.
+    """
+    try:
+        return find_connection(servers, key_file, marker)
+    except ConfigurationError as error:
+        text = str(error)
+        context = click.get_current_context()
+        missing = next(one for one in context.command.params if one.name == "servers")
+        raise click.MissingParameter(f"{text[0].upper()}{text[1:]}", context, missing) from None
+
+
 def _find_servers(context: click.Context, _option: click.Parameter, servers: str | None) -> str:
     """The callback of `--servers`. If no servers are given, it returns the servers of the running
     `raftudp up`, and makes that cluster's key file and marker file the defaults.
     """
     if servers is not None:
         return servers
-    try:
-        servers, key_file, marker = find_connection()
-    except ConfigurationError as error:
-        text = str(error)
-        raise click.MissingParameter(f"{text[0].upper()}{text[1:]}") from None
+
+    servers, key_file, marker = require_connection()
     context.default_map = {**(context.default_map or {}), "key_file": key_file, "marker": marker}
     return servers
 
 
-def cluster_option(metavar: str, help_text: str) -> Callable[[FC], FC]:
-    """The option `--servers` of a command that uses a running cluster."""
+def cluster_option(metavar: str, help_text: str, *, is_required: bool = True) -> Callable[[FC], FC]:
+    """The option `--servers` of a command that uses a running cluster. Without `is_required`, its
+    value may be None, and the command calls `require_connection` when it needs the cluster.
+    """
     help_text += " Default: the servers of your running `raftudp up`."
-    return option(
-        "--servers", is_eager=True, callback=_find_servers, metavar=metavar, help=help_text
-    )
+    callback = _find_servers if is_required else None
+    return option("--servers", is_eager=True, callback=callback, metavar=metavar, help=help_text)
 
 
 json_option = option("--json", "as_json", is_flag=True, help="Print one JSON object per line.")
-some_servers_option = cluster_option(
-    "HOST:PORT,...", "Some or all servers of the cluster; NAME=HOST:PORT,... works too."
+_some_servers = partial(
+    cluster_option,
+    "HOST:PORT,...",
+    "Some or all servers of the cluster; NAME=HOST:PORT,... works too.",
 )
+some_servers_option = _some_servers()
+optional_servers_option = _some_servers(is_required=False)
 key_file_option = option(
     "--key-file",
-    type=click.Path(path_type=Path),
+    type=click.Path(path_type=Path, readable=False),  # `help` and `export --from` need no key
     callback=possible_path,
     help="The cluster's key file, made by `raftudp keygen`. Without a key, only replicas on this"
     " machine answer.",

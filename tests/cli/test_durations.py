@@ -8,8 +8,7 @@ import click
 import pytest
 
 from raftudp.common.program import Duration
-from raftudp_shell.program import launcher
-from raftudp_shell.program.program_arguments import separate
+from raftudp_shell.program import shell_program
 from tests.command_runner import CommandRunner
 from tests.suites.released.names import COMMANDS
 
@@ -85,14 +84,13 @@ def test_the_limits_apply_with_and_without_units(
 def test_a_single_command_takes_units(
     monkeypatch: pytest.MonkeyPatch, text: str, seconds: float
 ) -> None:
-    """It reads its options without click."""
     connect = Mock()
-    monkeypatch.setattr(launcher, "connect", connect)
-    monkeypatch.setattr(launcher, "run_connected", Mock(return_value=0))
-    words = ["get", "a", "--servers", "127.0.0.1:1", "--timeout", text]
+    monkeypatch.setattr(shell_program, "connect", connect)
+    monkeypatch.setattr(shell_program, "run_connected", Mock(return_value=0))
+    words = ["--servers", "127.0.0.1:1", "--timeout", text, "get", "a"]
 
     with pytest.raises(SystemExit):
-        launcher.launch(separate(words), "raftudp")
+        shell_program.main.main(words)
 
     connect.assert_called_once_with(ANY, seconds)
 

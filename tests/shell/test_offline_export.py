@@ -15,12 +15,11 @@ from raftudp.core.store.keys.items import Item
 from raftudp.core.store.keys.slices import TtlsSlice
 from raftudp.operations.administration.backup_file import BackupWriter
 from raftudp.operations.administration.backup_places import NewFile
-from raftudp_shell.program import launcher
-from raftudp_shell.program.program_arguments import separate
+from raftudp_shell.program import shell_program
 from tests.operations.administration import etcd_files
 from tests.operations.administration.backup_source import stream
 
-Export: TypeAlias = Callable[..., tuple[int | None, list[object], str]]
+Export: TypeAlias = Callable[..., tuple[object, list[object], str]]
 KEYS = (b"app/a", b"app/\xff", b"other", b"raftudp/lock/x", b"raftudp/system/x")
 APP = ["app/a", {"base64": "YXBwL/8="}]
 
@@ -31,16 +30,18 @@ def export(
 ) -> Export:
     """Runs it beside the file `backup`. Returns exit status, printed keys and standard error."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.delattr(launcher, "connect")
+    monkeypatch.delattr(shell_program, "connect")
     writer = BackupWriter(NewFile(Path("backup")))
     ttl = TtlsSlice(0, [b"other"], [(3).to_bytes(8) + (60_000).to_bytes(8)])
     writer.write(stream(held=[Item(key, b"v", 3) for key in KEYS], leases=[ttl]))
     writer.finish()
 
-    def run(*words: str) -> tuple[int | None, list[object], str]:
-        status = launcher._run_directly(separate(["export", *words]), "raftudp")
+    def run(*words: str) -> tuple[object, list[object], str]:
+        with pytest.raises(SystemExit) as ended:
+            shell_program.main.main(["export", *words])
+
         out, errors = capsys.readouterr()
-        return status, [json.loads(line).get("key") for line in out.splitlines()], errors
+        return ended.value.code, [json.loads(line).get("key") for line in out.splitlines()], errors
 
     return run
 
@@ -51,6 +52,12 @@ def test_a_backup(export: Export, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(Path("backup").read_bytes())))
     _, keys, errors = export("--from", "-")
     assert keys == [*APP, "other"] and "'other': the key has a time to live" in errors
+
+
+def test_the_variable_for_json_applies(export: Export, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("RAFTUDP_JSON", "1")
+
+    assert export("--from", "missing")[:2] == (1, [None])
 
 
 def test_expiring_keys_before_the_prefix_hide_none_in_it(export: Export) -> None:

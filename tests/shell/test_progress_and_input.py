@@ -21,9 +21,8 @@ from raftudp.operations.administration.backup_file import BackupWriter
 from raftudp.operations.administration.backup_places import InMemory
 from raftudp_shell.printing.command_results import ExitStatus
 from raftudp_shell.printing.output import Output
-from raftudp_shell.program import launcher
-from raftudp_shell.program.program_arguments import separate
 from raftudp_shell.program.session import run_shell
+from raftudp_shell.program.without_cluster import run_without_cluster
 from raftudp_shell.running.commands import export, why
 from raftudp_shell.running.signals import Ended
 from raftudp_shell.shell import Shell
@@ -200,7 +199,7 @@ def test_a_link_to_a_pipe_counts_as_a_pipe(tmp_path: Path) -> None:
 
 
 def export_offline(words: list[str]) -> int | None:
-    return launcher._run_directly(separate(words), "raftudp")
+    return run_without_cluster(words, as_json=False, names_options=False)
 
 
 def export_in_the_shell(words: list[str]) -> int | None:

@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-import os
 import sys
 from functools import partial
-
-import click
 
 from raftudp.common.start import start_collecting
 from raftudp.common.working_directory import with_deleted_directory
@@ -23,11 +20,6 @@ from raftudp_shell.running.value_files import input_once
 def run_export(call: CommandCall, *, as_json: bool) -> ExitStatus:
     """Run the command, and print its result or error as the shell does."""
     start_collecting()
-    try:
-        as_json = as_json or call.as_json or bool(click.BOOL(os.getenv("RAFTUDP_JSON") or "0"))
-    except click.BadParameter as error:
-        Output().error(f"RAFTUDP_JSON: {error}")
-        return ExitStatus.WRONG_USAGE
 
     output = Output(as_json=as_json)
     can_ask = sys.stdin.isatty() and sys.stdout.isatty() and not as_json

@@ -1,9 +1,11 @@
 """Separates the arguments of `raftudp` and `raftudp-shell` into options and a command."""
 
-from collections.abc import Container, Iterable
+from collections.abc import Container, Iterable, Sequence
 from typing import Final, NamedTuple
 
-from raftudp_shell.parsing.arguments import OPTIONS_END
+from raftudp_shell.parsing.arguments import OPTIONS_END, CommandCall, WrongUsage, parse
+from raftudp_shell.parsing.command_table import command_tree
+from raftudp_shell.parsing.words import words_of
 
 CONNECTION_OPTIONS: Final = ("--servers", "--key-file", "--marker", "--timeout")
 """The options for reaching the cluster. They can come before or after the command."""
@@ -47,3 +49,12 @@ def separate(
         else:
             found.options.append((text, None))
     return found
+
+
+def call_in(words: Sequence[str]) -> CommandCall | None:
+    """Parse `words` as a command. Returns None if they are not a valid command."""
+    try:
+        parsed = parse(command_tree(with_start=False), words_of(words))
+    except WrongUsage:
+        return None
+    return parsed if isinstance(parsed, CommandCall) else None

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import click
 
+from raftudp.client.blocking_client import Client
 from raftudp.client.calls import TIMEOUT_S
 from raftudp.common.connection import ConnectionSettings
 from raftudp.common.program import (
@@ -15,7 +16,8 @@ from raftudp.common.program import (
     examples,
     key_file_option,
     option,
-    some_servers_option,
+    optional_servers_option,
+    require_connection,
     timeout_option,
 )
 from raftudp.errors import ClientError, ConfigurationError
@@ -29,6 +31,8 @@ from raftudp_shell.program.options import (
     reading_options,
 )
 from raftudp_shell.program.session import connect, run_connected
+from raftudp_shell.program.without_cluster import run_without_cluster
+from raftudp_shell.running.signals import Ended
 
 _EXAMPLES = examples(
     "raftudp shell --servers 127.0.0.1:6000,127.0.0.1:6001,127.0.0.1:6002 --key-file key",
@@ -43,7 +47,7 @@ _EXAMPLES = examples(
     context_settings={**SETTINGS, "allow_interspersed_args": False},
 )
 @click.version_option(__version__, prog_name="raftudp-shell", message=VERSION_MESSAGE)
-@some_servers_option
+@optional_servers_option
 @key_file_option
 @option(
     "--marker",
@@ -66,9 +70,12 @@ _EXAMPLES = examples(
     " terminal then has no prompt and no line editor.",
 )
 @click.argument("words", nargs=-1, metavar="[COMMAND]...")
+@click.pass_obj
 def main(
+    typed: Sequence[str] | None,
+    /,
     *,
-    servers: str,
+    servers: str | None,
     key_file: Path | None,
     marker: str | None,
     timeout: float,
@@ -91,21 +98,38 @@ def main(
             "--keep-going and --stop-on-error can't be used together; leave out one of them"
         )
 
-    connection = ConnectionSettings(servers, None if key_file is None else str(key_file), marker)
+    # `typed` has the program and its options as the user gave them. Advised commands begin with it.
+    is_single = bool(words) and not commands
+    program = typed if typed and is_single else ()
+    lines: Sequence[str | Words] = [*commands, words_of(words)] if words else commands
+
     try:
-        client_addresses(servers)  # its errors name the option
-        client = connect(connection, timeout)
+        status = None
+        if is_single:
+            status = run_without_cluster(words, as_json=as_json, names_options=bool(program))
+
+        if status is None:
+            connection = require_connection(servers, key_file, marker)
+            status = run_connected(
+                _client(connection, timeout),
+                connection,
+                timeout,
+                lines,
+                as_json=as_json,
+                encoding=encoding,
+                program=program,
+                stop_on_error=stop_on_error,
+                keep_going=keep_going,
+            )
+    except (KeyboardInterrupt, Ended):
+        sys.exit("interrupted")
+    sys.exit(status)
+
+
+def _client(connection: ConnectionSettings, timeout_s: float) -> Client:
+    """Return a client of the cluster. Raises WrongSettings."""
+    try:
+        client_addresses(connection.servers)  # its errors name the option
+        return connect(connection, timeout_s)
     except (ConfigurationError, ClientError) as error:
         raise WrongSettings(str(error)) from error
-    lines: Sequence[str | Words] = [*commands, words_of(words)] if words else commands
-    status = run_connected(
-        client,
-        connection,
-        timeout,
-        lines,
-        as_json=as_json,
-        encoding=encoding,
-        stop_on_error=stop_on_error,
-        keep_going=keep_going,
-    )
-    sys.exit(status)

@@ -81,6 +81,7 @@ def test_options_can_be_before_or_behind(cluster: LocalCluster, line: str) -> No
         ("raftudp-shell put b --timeout=5", 0, "b = --timeout=5 "),
         ("raftudp export a | raftudp import - --prefix copy/ --yes", 0, "done: 1 added"),
         ("raftudp shell -c 'get a'", 0, "a = 1"),
+        ("RAFTUDP_SERVERS='\r' RAFTUDP_KEY_FILE='\r' raftudp get a", 0, "a = 1"),
         ("raftudp get a --timeout 0", 2, "--timeout"),
         ("raftudp get a --servers", 2, "requires an argument"),
     ],
@@ -103,13 +104,23 @@ def test_without_a_cluster(words: str, status: int, text: str) -> None:
     assert done.returncode == status
 
 
+def test_help_needs_no_right_to_read_the_key(tmp_path: Path) -> None:
+    key = tmp_path / "key"
+    key.touch(0o000)
+
+    done = run(f"RAFTUDP_KEY_FILE={key} raftudp help get")
+
+    assert done.returncode == 0, done.stderr
+    assert "get KEY" in done.stdout
+
+
 @pytest.mark.parametrize("program", ["raftudp", "raftudp-shell"])
 def test_a_read_loads_only_what_it_needs(up: None, program: str) -> None:
     """Each of these modules would make it noticeably slower."""
     done = run(f"PYTHONPROFILEIMPORTTIME=1 {program} get a")
     loaded = {line.rpartition("|")[2].strip() for line in done.stderr.splitlines()}
     assert done.returncode == 0 and "cbor2" in loaded
-    assert not loaded & {"click", "rich", "readline", "raftudp.operations.local"}
+    assert not loaded & {"rich", "readline", "raftudp.operations.local"}
     assert not loaded & {"raftudp.operations.administration", "raftudp.core.store.keys.history"}
     assert not loaded & {"asyncio", "raftudp.core.consensus.server"}
     assert not loaded & {"importlib.metadata", "structlog"}
