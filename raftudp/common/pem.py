@@ -6,11 +6,13 @@ damaged file.
 
 from __future__ import annotations
 
-import codecs
 import re
 from base64 import b64decode, b64encode
 from collections.abc import Collection
 from typing import Final, NamedTuple
+
+from raftudp.common.user_text import decode
+from raftudp.errors import TextError
 
 CERTIFICATES: Final = ("CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE")
 KEYS: Final = ("PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY")
@@ -89,13 +91,18 @@ def parse(data: bytes, labels: Collection[str]) -> list[PemBlock]:
 
 
 def _plain_text(data: bytes) -> bytes:
-    """Convert UTF-16 to UTF-8 and CR to LF, and remove byte-order marks and comments. Other input
-    is not decoded, so the text between blocks may use any superset of ASCII.
+    """Convert a file to UTF-8 with LF, and remove comments. Undecodable bytes stay, so the text
+    between blocks may use any superset of ASCII.
     """
-    # A block in ASCII that was appended to UTF-16 would be decoded as a description.
-    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) and b"-----" not in data:
-        try:
-            data = data.decode("utf-16").encode()
-        except UnicodeError:
-            raise PemError("only a part of it is UTF-16") from None
-    return _COMMENT.sub(b"", b"\n" + data.replace(codecs.BOM_UTF8, b"").replace(b"\r", b"\n"))
+    try:
+        text = decode(data, "surrogateescape").encode(errors="surrogateescape")
+    except TextError as error:
+        raise PemError(f"it is not text in one encoding: {error}") from None
+
+    # A block in ASCII that was appended to UTF-16 is decoded as a description.
+    if b"-----" in data and not data.endswith(text):
+        raise PemError("only a part of it is UTF-16")
+
+    # Each of the files that were joined to a bundle can have a byte-order mark.
+    text = text.replace("\ufeff".encode(), b"").replace(b"\r", b"\n")
+    return _COMMENT.sub(b"", b"\n" + text)

@@ -1,7 +1,7 @@
 """Turns bytes that a user gives into text, whatever editor, spreadsheet or terminal wrote them.
 
-UTF-8 is read with or without a byte-order mark, and UTF-16 with one. Other encodings can't be told
-apart, so they are rejected unless the user names one. A line ends with LF, CR LF or CR.
+`webencodings` reads UTF-8 and UTF-16 by their byte-order marks. Bytes without a mark are UTF-8,
+unless the user names another encoding. A line ends with LF, CR LF or CR.
 """
 
 import codecs
@@ -9,23 +9,22 @@ import io
 import re
 import unicodedata
 from collections.abc import Iterable, Iterator
+from itertools import chain
 from typing import Final, NamedTuple, Protocol
+
+import webencodings
 
 from raftudp.errors import TextError
 from raftudp.limits import LINE_CHARACTERS_MAXIMUM
 
 CHUNK_BYTES: Final = 65_536
-_ERRORS: Final = "raftudp-undecodable"
-"""The name under which `_escape` is registered as a codec error handler."""
-_MARK_CHARACTER: Final = "\ufeff"
 _INVISIBLE: Final = "\xa0\u200b\u2060\ufeff"
 """Invisible characters that often come with copied text: the non-breaking space, the zero-width
 space, the word joiner and the byte-order mark.
 """
 
 # `re` compiles these on first use. Most programs need few of them.
-_UNDECODABLE: Final = "[\udc00-\udcff]"
-_LINE_END: Final = r"\r\n|\r|\n"
+_UNDECODABLE: Final = "[\udc80-\udcff]"
 _ESCAPE_SEQUENCE: Final = r"(?:\x1b\[|\x9b)[0-9;:?]*[ -/]*[@-~]|\x1b"
 _NAMES: Final = {
     "\0": "a NUL character",
@@ -55,99 +54,81 @@ class Undecodable(NamedTuple):
     """The line, with a lone surrogate for each byte that is not decoded."""
 
 
-def decode(data: bytes, encoding: str | None = None) -> str:
-    """Decode a whole file; raises TextError, which names the line and the cause."""
-    decoder, encoding = _decoder_for(data, encoding)
-    text = decoder.decode(data, final=True)
-    if re.search(_UNDECODABLE, text):
-        for number, line in enumerate(re.split(_LINE_END, text), start=1):
-            if cause := _cause(line, encoding):
-                raise TextError(f"line {number}: {cause}")
-    return text
+def decode(data: bytes, errors: str = "strict") -> str:
+    """Decode a whole file, and keep its line ends. Raises TextError."""
+    return "".join(_decoded([data], _decoder(None, errors)))
 
 
-def decode_chunks(chunks: Iterable[bytes], encoding: str | None = None) -> Iterator[str]:
-    """Decode a file chunk by chunk, like `decode`, and convert all line ends to LF. No chunk may be
-    empty. If there is a byte-order mark, the first chunk must contain all of it.
+def decode_chunks(
+    chunks: Iterable[bytes], encoding: str | None = None, errors: str = "strict"
+) -> Iterator[str]:
+    """Decode a file chunk by chunk, and convert all line ends to LF. Raises TextError, which names
+    the line.
     """
-    chunks = iter(chunks)
-    data = next(chunks, b"")
-    characters, encoding = _decoder_for(data, encoding)
-    decoder = io.IncrementalNewlineDecoder(characters, translate=True)
-
+    line_ends = io.IncrementalNewlineDecoder(None, translate=True)
     line = 1
-    column = 0
-    while True:
-        text = decoder.decode(data, final=not data)
-        fault = re.search(_UNDECODABLE, text)
-        end = fault.start() if fault else len(text)
+    try:
+        for text in map(line_ends.decode, _decoded(chunks, _decoder(encoding, errors))):
+            line += text.count("\n")
+            yield text
+    except TextError as error:
+        line += line_ends.decode("", final=True).count("\n")
+        raise TextError(f"line {line}: {error}") from None
 
-        line += text.count("\n", 0, end)
-        line_start = text.rfind("\n", 0, end) + 1
-        column = end - line_start + (0 if line_start else column)
-        if fault:
-            raise TextError(f"line {line}: {_cause(fault[0], encoding, column)}")
+    yield line_ends.decode("", final=True)
 
-        yield text
-        if not data:
-            return
-        data = next(chunks, b"")
+
+def decode_stream(stream: Chunks, errors: str) -> Iterator[str]:
+    """Yield a stream's text as it arrives, with its line ends. Raises TextError and OSError."""
+    return _decoded(_chunks(stream), _decoder(None, errors))
 
 
 def read_lines(stream: Chunks, encoding: str | None = None) -> Iterator[str | Undecodable]:
-    """Yield each line as soon as it is complete, without its end.
-
-    `encoding` is the user's choice, which a byte-order mark overrides. Raises TextError if the
-    input looks like UTF-16 without a byte-order mark, or if a line is too long, and OSError.
+    """Yield each line of a script as soon as it is complete, without its end. Raises TextError and
+    OSError.
     """
-    data = stream.read1(CHUNK_BYTES)
-    if len(data) == 1:  # the shortest command and its line end have two bytes
-        data += stream.read1(CHUNK_BYTES)
-    decoder, encoding = _decoder_for(data, encoding)
+    # With "strict", a wrong byte in a comment or in a typed line would end the shell.
+    decoder = _decoder(encoding, "surrogateescape")
+    for line in split_lines(_decoded(_chunks(stream), decoder)):
+        if escaped := re.search(_UNDECODABLE, line):
+            name = decoder.encoding.name.upper()
+            byte = ord(escaped[0]) - 0xDC00
+            yield Undecodable(f"character {escaped.end()} is not {name} (byte 0x{byte:02X})", line)
+        else:
+            yield line
 
-    pieces: list[str] = []
-    """The pieces of the line that is not complete yet."""
-    characters = 0
-    """The number of characters in `pieces`."""
-    ended_with_return = False
 
-    while True:
-        text = decoder.decode(data, final=not data)
-        if text:
-            if ended_with_return and text[0] == "\n":
-                text = text[1:]
-            ended_with_return = text.endswith("\r")
+def split_lines(texts: Iterable[str]) -> Iterator[str]:
+    """Yield each line as soon as it is complete, without its end. Raises TextError if a line is too
+    long.
 
-        first, *others = re.split(_LINE_END, text)
-        characters += len(first)
-        if characters > LINE_CHARACTERS_MAXIMUM:
-            raise TextError(f"a line has more than {LINE_CHARACTERS_MAXIMUM:,} characters")
-        pieces.append(first)
-        for other in others:
-            yield _checked("".join(pieces), encoding)
-            pieces = [other]
-            characters = len(other)
+    `io.TextIOWrapper` would hold back a line that ends with CR until it sees the next character.
+    """
+    line = io.StringIO()
+    previous = ""
+    for text in filter(None, texts):
+        rest = text.removeprefix("\n") if previous.endswith("\r") else text
+        previous = text
 
-        if not data:
-            break
-        data = stream.read1(CHUNK_BYTES)
+        for piece in io.StringIO(rest, newline=None):
+            line.write(piece.removesuffix("\n"))
+            if line.tell() > LINE_CHARACTERS_MAXIMUM:
+                raise TextError(f"a line has more than {LINE_CHARACTERS_MAXIMUM:,} characters")
+            if piece.endswith("\n"):
+                yield line.getvalue()
+                line = io.StringIO()
 
-    if last := "".join(pieces):
-        yield _checked(last, encoding)
+    if last := line.getvalue():
+        yield last
 
 
 def is_encoding(name: str) -> bool:
     """Whether this is the name of an encoding of text."""
     try:
-        bytes(4).decode(name, _ERRORS)
+        bytes(4).decode(name, "surrogateescape")
     except (LookupError, ValueError):
         return False
     return True
-
-
-def without_mark(text: str) -> str:
-    """Remove the byte-order mark that decoding elsewhere left at the start."""
-    return text.removeprefix(_MARK_CHARACTER)
 
 
 def without_residue(text: str) -> str:
@@ -192,40 +173,43 @@ def _name_of(character: str) -> str | None:
     return f"{name} (U+{ord(character):04X})"
 
 
-def _escape(error: UnicodeError) -> tuple[str, int]:
-    """Replace each byte that can't be decoded by a lone surrogate, which no decoder returns."""
-    if not isinstance(error, UnicodeDecodeError):
-        raise error
-    undecoded = error.object[error.start : error.end]
-    return "".join(chr(0xDC00 + byte) for byte in undecoded), error.end
+def _chunks(stream: Chunks) -> Iterator[bytes]:
+    return iter(lambda: stream.read1(CHUNK_BYTES), b"")
 
 
-codecs.register_error(_ERRORS, _escape)
+def _decoder(encoding: str | None, errors: str) -> webencodings.IncrementalDecoder:
+    """A decoder that uses `encoding` if there is no byte-order mark."""
+    # The library's own names are those of browsers, for which latin-1 and ascii mean cp1252.
+    name = encoding or "utf-8"
+    return webencodings.IncrementalDecoder(webencodings.Encoding(name, codecs.lookup(name)), errors)
 
 
-def _decoder_for(start: bytes, encoding: str | None) -> tuple[codecs.IncrementalDecoder, str]:
-    """Choose the decoder by the byte-order mark, else by what the user names, else UTF-8."""
-    if start.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        encoding = "utf-16"
-    elif encoding is None or start.startswith(codecs.BOM_UTF8):
-        encoding = "utf-8-sig"
-        if 0 in start[:2]:
+def _decoded(chunks: Iterable[bytes], decoder: webencodings.IncrementalDecoder) -> Iterator[str]:
+    """Yield the text of each chunk. Raises TextError."""
+    start = ""
+    for text in _until_error(chunks, decoder):
+        # UTF-16 without a mark can be valid UTF-8, with a NUL beside each ASCII character.
+        start = (start + text[:2])[:2]
+        if start.count("\0") == 1:
             raise TextError("it looks like UTF-16 without a byte-order mark")
-    return codecs.getincrementaldecoder(encoding)(_ERRORS), encoding
+        yield text
 
 
-def _checked(line: str, encoding: str) -> str | Undecodable:
-    cause = _cause(line, encoding)
-    return Undecodable(cause, line) if cause else line
+def _until_error(
+    chunks: Iterable[bytes], decoder: webencodings.IncrementalDecoder
+) -> Iterator[str]:
+    """Yield the text up to the first undecodable byte, and then raise TextError."""
+    size = 0
+    for data in chain(filter(None, chunks), [b""]):
+        # The decoder waits for three bytes unless told otherwise, but `?` and LF are only two.
+        size += len(data)
+        is_short_line = size == 2 and data.endswith((b"\n", b"\r"))
 
-
-def _cause(line: str, encoding: str, skipped: int = 0) -> str:
-    """Describe the first undecodable byte in `line`; '' if there is none. `skipped` is the number
-    of characters that precede `line` in the full line.
-    """
-    match = re.search(_UNDECODABLE, line)
-    if match is None:
-        return ""
-    name = encoding.removesuffix("-sig").upper()
-    number = skipped + match.start() + 1
-    return f"character {number} is not {name} (byte 0x{ord(match[0]) - 0xDC00:02X})"
+        try:
+            yield decoder.decode(data, final=is_short_line or not data)
+        except UnicodeDecodeError as error:
+            yield decoder.encoding.codec_info.decode(error.object[: error.start], "replace")[0]
+            name = decoder.encoding.name.upper()
+            raise TextError(f"byte 0x{error.object[error.start]:02X} is not {name}") from None
+        except UnicodeError as error:  # before Python 3.13: the codec utf-16 found no mark
+            raise TextError(str(error)) from None

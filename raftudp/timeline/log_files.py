@@ -12,12 +12,12 @@ import io
 import json
 import re
 import zlib
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime
 from typing import Any, BinaryIO, Final, NamedTuple
 
 from raftudp.common.sizes import size_text
-from raftudp.common.user_text import Chunks, Undecodable, read_lines
+from raftudp.common.user_text import Chunks, decode_stream, split_lines
 from raftudp.errors import TextError
 from raftudp.limits import LOG_BYTES_MAXIMUM
 from raftudp.server.runtime.log.text_lines import TEXT_LINE, WARNINGS
@@ -40,12 +40,10 @@ _DEPTH_MAXIMUM: Final = 3
 _CONSOLE_LEVEL: Final = re.compile(
     r"(?:debug {4}|info {5}|warning {2}|error {4}|critical )(?:\x1b\[0m)?\] "
 )
-_ARRAY_START: Final = b'[{"'
-"""The start of a JSON array of objects, without `_PADDING`. A prefix of a line, such as
+_ARRAY_START: Final = '[{"'
+"""The start of a JSON array of objects, without white space. A prefix of a line, such as
 `[pod/ss-0/raftudp]`, begins differently.
 """
-_PADDING: Final = b" \t\r\n\0\xef\xbb\xbf\xfe\xff"
-"""White space, the zero bytes of ASCII characters in UTF-16, and the bytes of byte-order marks."""
 _TIMEOUTS: Final = re.compile(r"([0-9]{1,9})-([0-9]{1,9})")
 _DECODER: Final = json.JSONDecoder()
 
@@ -85,46 +83,32 @@ class _Limited:
         return data
 
 
-class _WithoutHoles:
-    """A stream that replaces each run of zero bytes by a newline, unless the text is UTF-16.
+def _without_holes(text: str) -> str:
+    """Replace each run of NUL characters by a newline.
 
     Such runs appear after logrotate's `copytruncate`: a process that has not opened its log for
     appending keeps writing at its old offset, which leaves zeros before it. A power failure can
     also leave zeros in a log.
     """
-
-    def __init__(self, stream: Chunks) -> None:
-        self._stream = stream
-        self._is_utf_16: bool | None = None
-
-    def read1(self, size: int = -1, /) -> bytes:
-        data = self._stream.read1(size)
-        if self._is_utf_16 is None:
-            self._is_utf_16 = data.startswith((b"\xff", b"\xfe")) or data[:2].count(0) == 1
-        return data if self._is_utf_16 or 0 not in data else re.sub(rb"\0+", b"\n", data)
+    return re.sub(r"\0+", "\n", text) if "\0" in text else text
 
 
-class _RefusingArray:
-    """A stream that raises TextError if it begins with a JSON array of objects.
+def _refusing_array(texts: Iterable[str]) -> Iterator[str]:
+    """Yield the pieces of a text. Raises TextError if it begins with a JSON array of objects.
 
-    It examines bytes and not lines, because the array can be one very long line without a line end.
+    It examines pieces and not lines, because the array can be one very long line without an end.
     """
+    start = ""
+    for text in texts:
+        if missing := len(_ARRAY_START) - len(start):
+            start += "".join(text.split())[:missing]
 
-    def __init__(self, stream: Chunks) -> None:
-        self._stream = stream
-        self._start = b""
-
-    def read1(self, size: int = -1, /) -> bytes:
-        data = self._stream.read1(size)
-        if missing := len(_ARRAY_START) - len(self._start):
-            self._start += data.translate(None, _PADDING)[:missing]
-
-        if self._start == _ARRAY_START:
+        if start == _ARRAY_START:
             raise TextError(
                 "it is a JSON array, such as Grafana's download, but each event needs its own line."
                 " Decompress it if necessary, and convert it:\njq -c '.[]' FILE > lines.log"
             )
-        return data
+        yield text
 
 
 def log_lines(file: BinaryIO, *, is_limited: bool = True) -> Iterator[str]:
@@ -135,11 +119,12 @@ def log_lines(file: BinaryIO, *, is_limited: bool = True) -> Iterator[str]:
     try:
         is_compressed = buffered.peek(len(GZIP)).startswith(GZIP)
         stream = gzip.GzipFile(fileobj=buffered) if is_compressed else buffered
-        chunks = _WithoutHoles(_Limited(stream) if is_limited else stream)
-        for line in read_lines(_RefusingArray(chunks)):
-            text = line.text if isinstance(line, Undecodable) else line
-            if text.strip():
-                yield text
+
+        # A damaged line must not hide the rest of a log.
+        texts = decode_stream(_Limited(stream) if is_limited else stream, "replace")
+        for line in split_lines(_refusing_array(map(_without_holes, texts))):
+            if line.strip():
+                yield line
     finally:
         buffered.detach()  # the caller closes the file
 

@@ -28,7 +28,7 @@ def test_a_key_file_that_can_not_be_read_is_an_error(tmp_path: Path) -> None:
         key_ring(None, path)
     assert str(caught.value) == f"the key file {path} can't be read (No such file or directory)"
     path.write_bytes(b"\xff" * 32)
-    with pytest.raises(ConfigurationError, match=r"line 1: character 1 is not UTF-8"):
+    with pytest.raises(ConfigurationError, match=r"byte 0xFF is not UTF-8"):
         key_ring(None, path)
 
 

@@ -13,6 +13,7 @@ from raftudp.common import user_text
 from raftudp.common.user_text import (
     Undecodable,
     decode,
+    decode_chunks,
     is_encoding,
     read_lines,
     split_list,
@@ -65,13 +66,34 @@ def test_a_line_is_there_as_soon_as_it_is_complete() -> None:
     assert list(lines) == ["c"]
 
 
+@pytest.mark.parametrize("chunks", [[b"?\n"], [b"?", b"\n"], [b"?\r"]])
+def test_a_short_first_line_does_not_wait_for_more(chunks: list[bytes]) -> None:
+    pipe = Pipe([*chunks, b"\xc3", b"\xa9\n"])
+    lines = read_lines(pipe)
+
+    assert (next(lines), len(pipe.chunks)) == ("?", 2)
+    assert list(lines) == ["é"]
+
+
+@pytest.mark.parametrize("end", [b"\n", b"\r\n", b"\r"])
+def test_the_error_of_a_large_file_names_the_line(end: bytes) -> None:
+    with pytest.raises(TextError, match="line 3: byte 0xF1 is not UTF-8"):
+        list(decode_chunks([b"a=1" + end, b"b=2" + end + b"\xf1=3"]))
+
+
+def test_an_encoding_has_the_meaning_that_python_gives_it() -> None:
+    """A browser reads latin-1 as cp1252, and does not know cp437."""
+    assert "".join(decode_chunks([b"a=\x80"], "latin-1")) == "a=\x80"
+    assert "".join(decode_chunks([b"a=\x80"], "cp437")) == "a=Ç"
+
+
 def test_a_legacy_code_page_is_rejected_and_never_guessed() -> None:
-    """The error has the line and the byte, and other lines are read.
+    """The error has the byte, and other lines are read.
 
     With `encoding` the text is readable.
     """
     data = TEXT.encode("cp1252")
-    with pytest.raises(TextError, match=r"line 1: character 15 is not UTF-8 \(byte 0xF1\)"):
+    with pytest.raises(TextError, match="byte 0xF1 is not UTF-8"):
         decode(data)
     first, second, *others = lines_of(data, 7)
     assert isinstance(first, Undecodable) and isinstance(second, Undecodable)
@@ -88,12 +110,15 @@ def test_utf_16_without_a_mark_is_named(encoding: str) -> None:
     for read in (decode, lambda data: lines_of(data, 1_000)):
         with pytest.raises(TextError, match="UTF-16 without a byte-order mark"):
             read(data)
+    for wrong in ("cp1252", "utf-16"):
+        with pytest.raises(TextError):
+            list(decode_chunks([data], wrong))
     assert lines_of(data, 3, encoding) == LINES
 
 
 def test_a_file_that_ends_within_a_character_is_damaged() -> None:
     """An incomplete character at the end is an error. It is not dropped."""
-    with pytest.raises(TextError, match=r"line 2: character 2 is not UTF-16"):
+    with pytest.raises(TextError, match="byte 0x63 is not UTF-16"):
         decode(codecs.BOM_UTF16_LE + "a\nb".encode("utf-16-le") + b"c")
     assert lines_of(b"ab\nc\xc3", 2)[1] == Undecodable(
         "character 2 is not UTF-8 (byte 0xC3)", "c\udcc3"

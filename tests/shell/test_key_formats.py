@@ -444,3 +444,14 @@ def test_an_interrupted_import_is_checked_by_a_dry_run(
         check = capsys.readouterr().err.partition("To check, run: ")[2].strip()
         assert run(FakeCluster(), check) == 0
         assert "would change this cluster:\n- add 1 key: my app/k" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be"])
+@pytest.mark.parametrize("text", ["a=1\n", "ключ=1", "ин=1"])
+def test_utf_16_without_a_mark_gives_no_key(text: str, encoding: str) -> None:
+    values: dict[bytes, bytes] = {}
+
+    with pytest.raises(ValueError, match="UTF-16"):
+        read_keys(decode_chunks([text.encode(encoding)]), values, None)
+
+    assert values == {}

@@ -7,7 +7,7 @@ import os
 from typing import Final
 
 from raftudp.common.user_files import absolute_path, read_limited, stamp_of, why_unreadable
-from raftudp.common.user_text import decode
+from raftudp.common.user_text import decode, without_residue
 from raftudp.errors import ConfigurationError, TextError
 from raftudp.formats.wire.envelope import KeyRing
 from raftudp.limits import KEY_FILE_BYTES_MAXIMUM
@@ -38,7 +38,7 @@ def key_ring(key: str | bytes | None, key_file: str | os.PathLike[str] | None) -
 
     if key is None:
         return None
-    return KeyRing([key]) if isinstance(key, bytes) else KeyRing.parse(key)
+    return KeyRing([key]) if isinstance(key, bytes) else KeyRing.parse(without_residue(key))
 
 
 class ClientKeys:

@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
-from raftudp.common.user_text import unusual_characters, without_mark
+from raftudp.common.user_text import unusual_characters
 from raftudp.errors import KeyFileError
 from raftudp.limits import SHARED_KEYS_MAXIMUM
 
@@ -96,7 +96,7 @@ class KeyRing:
     @classmethod
     def parse(cls, text: str) -> KeyRing:
         """Read a key file: one key per line, in 64 hexadecimal digits. `#` starts a comment."""
-        lines = [line.partition("#")[0].strip() for line in without_mark(text).splitlines()]
+        lines = [line.partition("#")[0].strip() for line in text.splitlines()]
         keys = [(number, line) for number, line in enumerate(lines, start=1) if line]
         if not keys:
             raise KeyFileError("the key file holds no key", KEY_ADVICE)

@@ -9,6 +9,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
+from raftudp.common.user_text import decode_chunks
+from raftudp.errors import TextError
+
 SETTINGS_OF_ETCD: Final = ("etc/default/etcd", "etc/etcd/etcd.conf")
 """The files in which the packages of Debian and Red Hat keep etcd's variables."""
 _VARIABLE: Final = re.compile(r"""^[ \t]*(?:export )?(\w+) *= *["']?([^"'\s]*)""", re.MULTILINE)
@@ -41,9 +44,10 @@ def dropped_restrictions(of_etcd: Mapping[str, str], own: Mapping[str, object]) 
 def variables_in(path: Path) -> dict[str, str]:
     """The variables in a file of settings for systemd. There are none if it can't be read."""
     try:
-        return dict(_VARIABLE.findall(path.read_text("utf-8-sig", errors="replace")))
-    except OSError:
+        text = "".join(decode_chunks([path.read_bytes()], errors="replace"))
+    except (OSError, TextError):
         return {}
+    return dict(_VARIABLE.findall(text))
 
 
 def _restricts(value: object) -> bool:

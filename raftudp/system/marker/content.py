@@ -13,7 +13,7 @@ import json
 from enum import Enum
 from typing import NamedTuple, Protocol
 
-from raftudp.common.user_text import decode, without_mark
+from raftudp.common.user_text import decode
 from raftudp.core.consensus.vocabulary import Cluster, Member, Membership
 from raftudp.errors import FoundingError
 from raftudp.limits import IDENTIFIER_BYTES
@@ -100,7 +100,9 @@ def content_to_json(content: MarkerContent) -> str:
 def content_read(text: str | bytes, marker: object) -> MarkerContent:
     """Parse a marker file; raises FoundingError, which names the file, if it is damaged."""
     try:
-        return _content_from_json(decode(text) if isinstance(text, bytes) else text)
+        # The text of a ConfigMap keeps the byte-order mark of the file that it was made from.
+        data = text.encode() if isinstance(text, str) else text
+        return _content_from_json(decode(data))
     except KeyError as error:
         why = f"{error} is missing"
     except RecursionError:
@@ -117,7 +119,7 @@ def _content_from_json(text: str) -> MarkerContent:
     """Parse the text of `content_to_json`; raises ValueError, KeyError, TypeError,
     RecursionError.
     """
-    fields = json.loads(without_mark(text))
+    fields = json.loads(text)
     if not isinstance(fields, dict):
         raise TypeError("it is not a JSON object")
     epoch = fields["epoch"]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import os
 import sys
 from collections.abc import Callable, Iterator
@@ -159,14 +158,13 @@ def as_utf8(data: bytes) -> bytes:
 
     Windows editors and PowerShell write such files, and the mark is not part of the value.
     """
-    if not data.startswith((codecs.BOM_UTF8, codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        return data
     try:
         text = decode(data)
     except TextError:
         return data
-    is_text = all(character.isprintable() or character.isspace() for character in text)
-    return text.encode("utf-8", "surrogateescape") if is_text else data
+
+    is_text = all(character.isprintable() or character.isspace() for character in set(text))
+    return text.encode() if is_text else data
 
 
 def paths_beginning(typed: str) -> list[str]:

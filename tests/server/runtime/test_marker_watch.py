@@ -90,7 +90,7 @@ def test_a_config_map_is_read_on_another_thread() -> None:
     ("text", "why"),
     [
         (b"", "Expecting value"),
-        (b"\xff\xfe\x00", "character 1 is not UTF-16"),
+        (b"\xff\xfe\x00", "byte 0x00 is not UTF-16"),
         (b"[]", "it is not a JSON object"),
         (b"[" * 100_000, "it is no marker"),
         (b"{}", "'epoch' is missing"),

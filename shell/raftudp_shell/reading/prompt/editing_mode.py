@@ -9,6 +9,9 @@ from typing import Final
 
 from prompt_toolkit.enums import EditingMode
 
+from raftudp.common.user_text import decode
+from raftudp.errors import TextError
+
 _INCLUDE_DEPTH_MAXIMUM: Final = 5
 
 
@@ -61,6 +64,6 @@ def _with_included(lines: list[str], depth: int = 0) -> Iterator[str]:
 
 def _lines(name: str) -> list[str]:
     try:
-        return Path(name).expanduser().read_text("utf-8-sig", errors="replace").splitlines()
-    except (OSError, RuntimeError):  # RuntimeError: there is no home directory
+        return decode(Path(name).expanduser().read_bytes(), "replace").splitlines()
+    except (OSError, RuntimeError, TextError):  # RuntimeError: there is no home directory
         return []

@@ -31,6 +31,8 @@ _NAME_ALONE = re.compile(rf"{_EXPORT}([A-Za-z_][A-Za-z0-9_]*){_LINE_END}")
 _BEGINS_WITH_QUOTE = re.compile(r"""[ \t]*(['"])""")
 _REST_OF_LINE = re.compile(r"[^\n]*")
 _COMMENT = re.compile(r"[ \t]#.*")
+_WIDE_EQUALS_SIGN = re.compile(r"=\0|\0=")
+"""Matches `=` in UTF-16 that was read as UTF-8. A name in Cyrillic letters is valid in both."""
 
 
 def _whole_value(pattern: str) -> re.Pattern[str]:
@@ -60,6 +62,7 @@ _BACKSLASH_AND_NEXT = re.compile(r"\\(.)", re.DOTALL)
 _VARIABLE = re.compile(r"(?<!\\)\$[{(A-Za-z_]")
 
 _NO_ENTRY: Final = "NAME=VALUE is expected. A value with several lines needs quotes"
+_NUL: Final = "it has a NUL character. If the file is UTF-16, add --encoding utf-16-le or utf-16-be"
 _NO_VALUE: Final = "left out, because the line has no = and no value."
 _LAST_BACKSLASH: Final = (
     "the backslash at the end of the line is kept, and the next line is another key. To continue"
@@ -105,6 +108,9 @@ def read_env(
             # The error does not quote the line, which may be a part of a secret.
             reason = other_format(_rest_of_line(text, start)) or _NO_ENTRY
             raise ValueError(f"line {window.line()}: {reason}")
+
+        if _WIDE_EQUALS_SIGN.search(_rest_of_line(text, start)):
+            raise ValueError(f"line {window.line()}: {_NUL}")
 
         name = found[1]
         try:
