@@ -128,12 +128,3 @@ class AccessGateway(RestoreUser):
         write = self._random.choice(writes)
         if isinstance(await self._result_of(write), RestoreInProgress) and write is not new_token:
             raise Violation("restore refusal", f"{write} must work during a restore")
-
-
-class TokenRevoker(RestoreUser):
-    """A client that repeatedly deletes the access token `TOKEN_KEY`."""
-
-    _pause_us = 400_000
-
-    async def _act(self) -> None:
-        await self._result_of(Delete(TOKEN_KEY))

@@ -10,19 +10,29 @@ from functools import partial
 from random import Random
 
 from raftudp.core.consensus.vocabulary import Role
+from raftudp.core.store.commands import Delete
 from raftudp.core.store.restores.commands import LeaseRule, Source
 from raftudp.formats.wire.admin_messages import OpenForRestore
 from raftudp.server.replica.snapshots.compaction import Compaction
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.environment.simulated_clock import MILLION
 from raftudp.simulation.restores.commands import BackupCommand, CancelCommand, RestoreCommand
-from raftudp.simulation.restores.files import SimulatedBackup
-from raftudp.simulation.restores.users import AccessGateway, Reader, TokenRevoker
+from raftudp.simulation.restores.files import TOKEN_KEY, SimulatedBackup
+from raftudp.simulation.restores.users import AccessGateway, Reader, RestoreUser
 from raftudp.simulation.settings import DrawnFaults
 from raftudp.simulation.users.operators import Operator, creation, recovery
 from raftudp.simulation.world import Counts
 from raftudp.system.marker.content import MarkerState
 from tests.simulation.schedules.world_schedules import ScriptedWorld
+
+
+class TokenRevoker(RestoreUser):
+    """A client that repeatedly deletes the access token `TOKEN_KEY`."""
+
+    _pause_us = 400_000
+
+    async def _act(self) -> None:
+        await self._result_of(Delete(TOKEN_KEY))
 
 
 class Victim(Enum):
