@@ -5,7 +5,8 @@ from __future__ import annotations
 import click
 
 from raftudp.common.program import option, together
-from raftudp.common.user_text import is_encoding, split_list
+from raftudp.common.server_lists import addresses_in
+from raftudp.common.user_text import is_encoding
 from raftudp.errors import ConfigurationError
 from raftudp.system.network.addresses import parse_host_port, parse_named_servers
 from raftudp_shell.printing.command_results import ExitStatus
@@ -62,7 +63,7 @@ def client_addresses(text: str) -> dict[str, str | None]:
     """
     if "=" in text:
         return {address: name for name, address in parse_named_servers(text)}
-    parts = split_list(text)
+    parts = addresses_in(text)
     if not parts:
         raise ConfigurationError("no server is given; write --servers HOST:PORT,...")
     return {str(parse_host_port(part)): None for part in parts}
