@@ -69,10 +69,13 @@ def waiting_writes(evidence: Evidence, leader: str) -> Finding | None:
 
 
 def frequent_elections(evidence: Evidence, leader: str) -> Finding | None:
-    """Return a finding if there were many recent elections, with their likely reason."""
+    """Return a finding if there were many recent elections, with their likely reason. Those that
+    the user has caused on purpose are not enough.
+    """
     count = max(evidence.figure(recent_figures.ELECTIONS).values(), default=0)
     ago_us = min(evidence.figure(recent_figures.ELECTION_AGO).values(), default=0)
-    if count < MANY_ELECTIONS or ago_us > CALM_US:
+    intended = evidence.processes.recent_actions if evidence.processes else 0
+    if count - intended < MANY_ELECTIONS or ago_us > CALM_US:
         return None
 
     if throttled := _throttling(evidence):
@@ -130,8 +133,9 @@ def _too_many_requests(evidence: Evidence) -> Finding | None:
 
 
 def _long_pause(evidence: Evidence) -> Finding | None:
+    intended = evidence.processes.recently_paused if evidence.processes else ()
     for name, pause_us in evidence.figure("pause_us").items():
-        if pause_us > LONG_PAUSE_US:
+        if pause_us > LONG_PAUSE_US and name not in intended:
             used = evidence.figure("pause_cpu_us").get(name, 0) / 1e6
             return advice.OVERLOADED.found(servers=[name], seconds=pause_us / 1e6, used=used)
     return None

@@ -9,9 +9,10 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from raftudp.common.clock import monotonic_us
-from raftudp.diagnosis.evidence import Evidence
+from raftudp.diagnosis.evidence import Evidence, LocalProcesses
 from raftudp.diagnosis.places import Prompt
 from raftudp.errors import ConfigurationError, RaftudpError
+from raftudp.formats.wire.recent_figures import RECENT_US
 from raftudp.operations.administration.administrative_command import say_nothing
 from raftudp.operations.local.local_cluster import LocalCluster
 from raftudp.operations.local.process_evidence import process_evidence
@@ -26,6 +27,12 @@ class Faults(NamedTuple):
     cut_off: Sequence[str]
 
 
+class _PastAction(NamedTuple):
+    at_us: int
+    action: str
+    names: Sequence[str]
+
+
 class Controls:
     """Runs actions such as kill, pause and recover on a `LocalCluster`. Any thread may start an
     action, but only one action runs at a time.
@@ -36,6 +43,7 @@ class Controls:
         self._processes = cluster.processes
         self._lock = threading.Lock()
         self._isolated: list[str] = []
+        self._past: list[_PastAction] = []
         self.done: deque[tuple[str, str, int]] = deque()
         """The completed actions that the dashboard has not yet taken for its timeline. Each is a
         tuple of the replica's name, an event name such as "killed", and the monotonic time in
@@ -68,15 +76,31 @@ class Controls:
         """
         names = {address: name for name, address in self._cluster.addresses.items()}
         own = self._processes
-        faults = self.faults()
+        here = process_evidence(
+            self.faults().stopped, own.failure, own.set_aside(), has_disks=own.has_disks
+        )
         return replace(
             evidence,
             reports=[r._replace(name=r.name or names.get(r.server)) for r in evidence.reports],
             places=evidence.places._replace(prompt=Prompt.SHELL_OF_UP),
-            processes=process_evidence(
-                faults.stopped, own.failure, own.set_aside(), has_disks=own.has_disks
-            )._replace(paused=faults.paused, cut_off=faults.cut_off),
+            processes=self.with_faults(here),
         )
+
+    def with_faults(self, here: LocalProcesses) -> LocalProcesses:
+        """Return `here` with the current faults and the user's recent actions."""
+        faults = self.faults()
+        recent = self._recent_actions()
+        pauses = [past for past in recent if past.action in {"pause", "resume"}]
+        return here._replace(
+            paused=faults.paused,
+            cut_off=faults.cut_off,
+            recent_actions=len(recent),
+            recently_paused={name for past in pauses for name in past.names},
+        )
+
+    def _recent_actions(self) -> list[_PastAction]:
+        since_us = monotonic_us() - RECENT_US
+        return [past for past in self._past if past.at_us > since_us]
 
     def check(self, action: str, names: Sequence[str]) -> None:
         """Raise ConfigurationError if the action or a name is wrong."""
@@ -95,6 +119,7 @@ class Controls:
         if not self._lock.acquire(blocking=False):
             raise RaftudpError("another action is still running; try again when it has ended")
         try:
+            self._past = [*self._recent_actions(), _PastAction(monotonic_us(), action, names)]
             self._actions[action](names)
         finally:
             self._lock.release()

@@ -51,8 +51,7 @@ def _with_own_knowledge(context: CommandContext, reports: Sequence[ServerReport]
         stopped, processes.failure, processes.set_aside(), has_disks=processes.has_disks
     )
     if context.controls is not None:
-        faults = context.controls.faults()
-        here = here._replace(paused=faults.paused, cut_off=faults.cut_off)
+        here = context.controls.with_faults(here)
     places = context.places._replace(prompt=Prompt.SHELL_OF_UP)
     return Evidence(reports, places, processes=here)
 
