@@ -14,9 +14,11 @@ PRE_CANDIDATE: Final = "pre-candidate"
 """The role of a server that asks for pre-votes, and is still in its old term."""
 FOLLOWER: Final = "follower"
 JOINING: Final = "joining"
-"""The role that the chart shows for a server that has just started or lost its data, and is not yet
-known to be a voting member.
+"""The role that the chart shows for a server that is empty or catches up, and is not yet known to
+be a voting member.
 """
+STARTING: Final = "starting"
+"""The role of a server whose process has begun, and may still read its data directory."""
 DOWN: Final = "down"
 
 ROLES: Final[Mapping[str, str]] = {
@@ -26,7 +28,7 @@ ROLES: Final[Mapping[str, str]] = {
     "wiped": DOWN,
     "paused": DOWN,
     "unreachable": DOWN,
-    "started": JOINING,
+    "started": STARTING,
     "incarnation": JOINING,
     "over": JOINING,
     "bind": FOLLOWER,
@@ -101,9 +103,13 @@ def _after(event: Event, before: Span | None) -> tuple[str, int]:
 
     if event.name == OBSERVED:
         return event.state, event.term
+    if event.name == "started":
+        return STARTING, 0
+    if role == STARTING and event.name in {*ROLES, "state"}:
+        role = JOINING
     if event.name in _SAME_ROLE or (event.name == "state" and event.state != READY):
         return role, term
-    if event.name in {"started", "incarnation", "over"}:
+    if event.name in {"incarnation", "over"}:
         return JOINING, 0
 
     if role == DOWN and event.name not in ROLES:

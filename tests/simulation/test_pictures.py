@@ -18,7 +18,7 @@ from raftudp.simulation.schedules.scenes import BUG_SCENES, SCENES
 from raftudp.simulation.settings import Settings
 from raftudp.simulation.world import World
 from raftudp.timeline.details import LogEnd
-from raftudp.timeline.lanes import DOWN, FOLLOWER, JOINING, cuts, spans
+from raftudp.timeline.lanes import DOWN, FOLLOWER, JOINING, STARTING, cuts, spans
 from raftudp.timeline.page import Timeline
 from tests.simulation.planted_bugs.all_bugs import find_planted_bug
 
@@ -83,7 +83,8 @@ def test_a_replica_without_data_has_no_vote() -> None:
     scene = played("lost-data")
     lane = [s for s in spans(scene.events, scene.end_us) if s.server == "C"]
     roles = [span.role for span in lane if span.to_us > scene.notes[0].at_us]
-    assert roles[:2] == [FOLLOWER, DOWN] and set(roles[2:-1]) == {JOINING} and roles[-1] == FOLLOWER
+    assert roles[:3] == [FOLLOWER, DOWN, STARTING]
+    assert set(roles[3:-1]) == {JOINING} and roles[-1] == FOLLOWER
 
 
 @pytest.mark.parametrize("bug", BUG_SCENES)

@@ -10,6 +10,7 @@ from raftudp.timeline.lanes import (
     JOINING,
     LEADER,
     PRE_CANDIDATE,
+    STARTING,
     cuts,
     spans,
 )
@@ -34,13 +35,13 @@ def test_roles() -> None:
         event(70, "state")._replace(state="ready"),
     ]
     expected = [
-        (0, 10, JOINING, 0),
+        (0, 10, STARTING, 0),
         (10, 20, FOLLOWER, 1),
         (20, 30, CANDIDATE, 2),
         (30, 40, LEADER, 2),
         (40, 50, FOLLOWER, 3),
         (50, 60, DOWN, 3),
-        (60, 65, JOINING, 0),
+        (60, 65, STARTING, 0),
         (65, 70, JOINING, 3),
         (70, 99, FOLLOWER, 3),
     ]

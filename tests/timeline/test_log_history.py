@@ -117,7 +117,7 @@ def test_a_paused_leader_that_nobody_can_replace() -> None:
         "a resumed after 8 s",
     ]
     roles = [span.role for span in spans(history_of(logged), 60_000_000) if span.server == "a"]
-    assert roles == ["joining", "leader", "down", "leader"]
+    assert roles == ["starting", "leader", "down", "leader"]
 
 
 def test_a_paused_leader_has_one_outage() -> None:

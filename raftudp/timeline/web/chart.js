@@ -242,7 +242,7 @@ class Chart {
       return;
     }
     const name = ROLE_NAMES[role] ?? role, height = role === "leader" ? BAR : BAR - 8;
-    const labels = role === "joining" && term <= 0 ? ["empty"] : role === "pre-candidate"
+    const labels = role === "starting" ? [name] : role === "joining" && term <= 0 ? ["empty"] : role === "pre-candidate"
       ? [`${name}, term ${term}`, name, "pre-vote"] : [`${name}, term ${term}`, `term ${term}`, String(term)];
     const box = { ...extent, y: y - height / 2, height, rx: Math.min(5, extent.width / 3), style: termColour(term) };
     const length = this.clock.isSteps ? "" : `, ${this.clock.duration(to - from)}`;

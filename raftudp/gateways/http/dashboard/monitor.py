@@ -73,7 +73,7 @@ class Monitor:
         now_us = monotonic_us()
         chart = chart_data(self._recorder.events(), list(evidence.addresses), 0, now_us)
         chart["start"] = round(time.time_ns() // 1_000 - monotonic_us(), -4)
-        return {**cluster_view(evidence, faults), "chart": chart}
+        return {**cluster_view(evidence, faults, self._recorder.ended()), "chart": chart}
 
     async def _ask(self) -> Evidence:
         """Ask the servers for their status and history, record the new events, and return the
@@ -86,6 +86,7 @@ class Monitor:
         answering = {report.server for report in reports if report.answer is not None}
         history_us = monotonic_us()
         histories = await client.ask_history(list(answering), entries_maximum=LOG_ENTRIES)
+        end_us = monotonic_us()
 
         evidence = Evidence(reports, self._places, {}, histories, used_cluster=client.cluster_id)
         if controls is not None:
@@ -93,7 +94,7 @@ class Monitor:
             while controls.done:
                 self._recorder.note(*controls.done.popleft())
 
-        self._recorder.observe(evidence, status_us, history_us)
+        self._recorder.observe(evidence, status_us, history_us, end_us)
         if evidence.leader is not None or answering != self._answering:
             self._election_us = status_us
             self._answering = answering

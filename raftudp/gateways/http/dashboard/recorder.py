@@ -6,13 +6,14 @@ from bisect import insort
 from collections import deque
 from collections.abc import Mapping
 from operator import attrgetter
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.core.consensus.trace import Action, TraceEvent
 from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.formats.wire.admin_messages import HistoryAnswer, PastEvent
 from raftudp.formats.wire.client_messages import StatusAnswer
+from raftudp.formats.wire.replica_states import ReplicaState
 from raftudp.limits import PAGE_COMMITS_MAXIMUM, PAGE_EVENTS_MAXIMUM
 from raftudp.server.runtime.log.log_messages import message_of, state_message
 from raftudp.server.runtime.log.telemetry import snake_case
@@ -56,15 +57,20 @@ class Recorder:
         events = sorted((e for each in records for e in (*each.events, *each.commits)), key=_TIME)
         return in_causal_order(events, len(records), TOLERANCE_US)
 
+    def ended(self) -> list[str]:
+        """The servers whose process has ended, and that have not answered since."""
+        return [server for server, record in self._records.items() if record.has_ended()]
+
     def note(self, server: str, name: str, at_us: int) -> None:
         """Record the event `name`, which a button of the live page has caused on `server` at
         `at_us`.
         """
         self._record_of(server).note(name, at_us)
 
-    def observe(self, evidence: Evidence, status_us: int, history_us: int) -> None:
+    def observe(self, evidence: Evidence, status_us: int, history_us: int, end_us: int) -> None:
         """Record the events in one poll of the servers. `status_us` and `history_us` are the
-        monotonic times at which their status and their history were requested.
+        monotonic times at which their status and their history were requested. At `end_us`, all
+        answers had arrived.
         """
         # A leader that stops between two rounds ran until its handover. Its successor knows when.
         for past in (past for each in evidence.histories.values() for past in each.events):
@@ -76,8 +82,8 @@ class Recorder:
             answer = evidence.answers.get(server)
             if answer is not None:
                 history = evidence.histories.get(address)
-                told = record.new_events(history, history_us)
-                record.handle_answer(answer, role_of(answer, history), told, status_us)
+                news = record.news(history, history_us, end_us - history_us)
+                record.handle_answer(answer, role_of(answer, history), news, status_us)
             elif evidence.processes is not None and server in evidence.processes.stopped:
                 has_failed = server in evidence.processes.failures
                 record.note("crashed" if has_failed else "stopped", record.last_seen_us(status_us))
@@ -103,6 +109,16 @@ class Recorder:
                 record.discard_until(times_us[len(times_us) - PAGE_EVENTS_MAXIMUM * 3 // 4])
 
 
+class _News(NamedTuple):
+    """What one poll has added to the history of a server."""
+
+    events: list[Event]
+    until_us: int
+    """The latest time at which any of the new events may have happened, also one that was lost with
+    its answer. 0 if there is none.
+    """
+
+
 class _ServerRecord:
     """The events of one server."""
 
@@ -117,6 +133,8 @@ class _ServerRecord:
         self._answer: StatusAnswer | None = None
         self._role = ""
         """The result of `role_of` for `_answer`."""
+        self._state = ""
+        """The server's state in the latest event that records one."""
         self._answered_us = 0
         self._ran_us = 0
         self._is_silent = False
@@ -125,10 +143,14 @@ class _ServerRecord:
         unreachable. None while the server is taken to be running.
         """
         self._told_us: dict[PastEvent, int] = {}
-        """Maps each event in the server's latest history to its computed monotonic time, so that
+        """Maps each event in the server's latest history to its latest possible time, so that
         the next poll recognises events that are already recorded. The keys have `ago_us` set to 0,
         because that field changes with each poll.
         """
+        self._history_us: int | None = None
+        """When the latest history that arrived was requested. None if none has arrived."""
+        self._had_history = False
+        """Whether the server's latest status came with a history."""
 
     def ran_at(self, at_us: int) -> None:
         """Record that this server was still running at `at_us`, according to another server's
@@ -142,7 +164,7 @@ class _ServerRecord:
 
     def note(self, name: str, at_us: int) -> None:
         """Record an event that was observed from outside the server, such as a crash or a pause."""
-        if name in {"stopped", "crashed"} and self._has_ended():
+        if name in {"stopped", "crashed"} and self.has_ended():
             return
         event = self._event(name, at_us)
         self._add(event)
@@ -163,20 +185,23 @@ class _ServerRecord:
             self.note("unreachable", self.last_seen_us(asked_us))
         self._is_silent = True
 
-    def new_events(self, history: HistoryAnswer | None, asked_us: int) -> list[Event]:
+    def news(self, history: HistoryAnswer | None, asked_us: int, wait_us: int) -> _News:
         """Return the events in `history` that the server's previous history did not have. Actions
-        that this version does not know are left out.
+        that this version does not know are left out. The answer took at most `wait_us`.
         """
+        had_history = self._had_history
+        self._had_history = history is not None
         if history is None:
-            return []
+            return _News([], asked_us + wait_us if had_history else 0)
 
         before = self._told_us
         self._told_us = {}
         found = []
+        until_us = 0
         for past in history.events:
             key = past._replace(ago_us=0)
             at_us = asked_us - past.ago_us
-            self._told_us[key] = at_us
+            self._told_us[key] = at_us + wait_us
 
             action = _ACTIONS.get(past.action)
             is_known = key in before and (action in _REPEATED or at_us < before[key] + TOLERANCE_US)
@@ -186,26 +211,29 @@ class _ServerRecord:
                     TraceEvent(action, past.term, 0, other, past.detail), self._server
                 )
                 name = snake_case(action)
+                until_us = max(until_us, at_us + wait_us)
+                if self._history_us is not None:  # a late answer dates its events too early
+                    at_us = max(at_us, self._history_us)
                 found.append(Event(at_us, self._server, name, text, past.term, other=past.other))
-        return found
 
-    def handle_answer(
-        self, answer: StatusAnswer, role: str, told: list[Event], asked_us: int
-    ) -> None:
-        """Record `told`, the new events from the server's history, and the changes in its
-        status.
-        """
+        self._history_us = asked_us
+        return _News(found, until_us)
+
+    def handle_answer(self, answer: StatusAnswer, role: str, news: _News, asked_us: int) -> None:
+        """Record the new events from the server's history, and the changes in its status."""
         if self._absence is None or self._absence.at_us < asked_us:  # or the answer is outdated
-            self._handle_return(answer, role, min([asked_us, *map(_TIME, told)]), asked_us)
+            first_event_us = min([asked_us, *map(_TIME, news.events)])
+            self._handle_return(answer, role, first_event_us, asked_us)
 
-        for event in told:
+        for event in news.events:
             self._add(event)
 
+        # A status that may be older than an event would undo it. The next poll brings a newer one.
+        if news.until_us <= asked_us:
+            self._set_state(answer.state, asked_us)
+            self._set_role(role, answer.term, asked_us)
+
         before = self._answer
-        if before is None or answer.state != before.state:
-            text = state_message(answer.state, self._server)
-            self._add(Event(asked_us, self._server, "state", text, state=answer.state))
-        self._set_role(role, answer.term, asked_us)
         if before is not None and answer.commit_index > before.commit_index:
             text = f"All entries up to index {answer.commit_index} are committed."
             self.commits.append(Event(asked_us, self._server, "commit", text))
@@ -234,14 +262,21 @@ class _ServerRecord:
         if self._absence is None:
             return
 
-        if is_new or self._has_ended():
+        if is_new or self.has_ended():
             self.note("started", max(min(started_us, first_event_us), self._absence.at_us))
         else:
             self._set_role(self._role or role, (before or answer).term, first_event_us)
             self.note("resumed" if self._absence.name == "paused" else "reachable", asked_us)
 
-    def _has_ended(self) -> bool:
+    def has_ended(self) -> bool:
+        """Whether the server's process has ended, and no new one has answered."""
         return self._absence is not None and self._absence.name in ENDS_PROCESS
+
+    def _set_state(self, state: ReplicaState, at_us: int) -> None:
+        if state != self._state:
+            text = state_message(state, self._server)
+            self._add(Event(at_us, self._server, "state", text, state=state))
+        self._state = state
 
     def _set_role(self, role: str, term: int, at_us: int) -> None:
         """Record the role and term in the server's status, if its events imply different ones.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Final
 
 from raftudp.client.inspection.json_fields import JsonObject
@@ -14,6 +15,7 @@ from raftudp.diagnosis.finding import Finding
 from raftudp.formats.wire.replica_states import ReplicaRole
 from raftudp.gateways.http.dashboard.recorder import role_of
 from raftudp.operations.local.controls import Faults
+from raftudp.timeline.lanes import STARTING
 
 _ROLES: Final[dict[ReplicaRole, str]] = {"blank": "empty", "learner": "catching up"}
 _WITHOUT_MAJORITY: Final = {"members-down", "members-catching-up", "quorum-lost"}
@@ -23,8 +25,10 @@ leader, because a server that still claims to lead will step down.
 _PASSING: Final = {"election", "catching-up", "members-catching-up"}
 
 
-def cluster_view(evidence: Evidence, faults: Faults | None) -> JsonObject:
-    """The JSON of the page. `faults` is None if the page has no buttons."""
+def cluster_view(evidence: Evidence, faults: Faults | None, ended: Collection[str]) -> JsonObject:
+    """The JSON of the page. `faults` is None if the page has no buttons. `ended` has the servers
+    that have not answered since their process ended.
+    """
     finding = diagnose_cluster(evidence)
     leader = None if finding.cause in _WITHOUT_MAJORITY else evidence.leader
     cluster = evidence.newest[0].cluster if evidence.newest else None
@@ -39,7 +43,7 @@ def cluster_view(evidence: Evidence, faults: Faults | None) -> JsonObject:
         "leader": leader and {"name": leader.name, "term": leader.term},
         "severity": severity,
         "why": _why(finding) | ({} if faults is None else _button(finding, faults)),
-        "servers": [_server(evidence, name) for name in evidence.addresses],
+        "servers": [_server(evidence, name, ended) for name in evidence.addresses],
         "faults": faults and faults._asdict(),
     }
 
@@ -92,11 +96,13 @@ def _button(finding: Finding, faults: Faults) -> JsonObject:
     return {"step": finding.step.strip(), "command": None, "button": button}
 
 
-def _server(evidence: Evidence, name: str) -> JsonObject:
+def _server(evidence: Evidence, name: str, ended: Collection[str]) -> JsonObject:
     address = evidence.addresses[name]
     answer = evidence.answers.get(name)
     if answer is None:
         role = "not running" if evidence.runs(name) is False else "no answer"
+        if name in ended and evidence.runs(name):
+            role = STARTING
         if evidence.is_open and evidence.processes is None and name not in evidence.members:
             role = "not a member"  # for example after the cluster was scaled down
         return {"name": name, "address": address, "role": role, "term": None, "log": None}

@@ -26,13 +26,13 @@ def answer(recorder: Recorder, second: int, *past: tuple[float, str], **status: 
     report = ServerReport("a:1", "a", FOLLOWER._replace(**{"uptime_s": second, **status}), None)
     events = tuple(PastEvent(int((second - at) * SECOND), what, 2, "b", "") for at, what in past)
     histories = {"a:1": HistoryAnswer(0, 5, 6, (), events)} if past else {}
-    recorder.observe(Evidence([report], histories=histories), second * SECOND, second * SECOND)
+    recorder.observe(Evidence([report], histories=histories), *[second * SECOND] * 3)
 
 
 def silence(recorder: Recorder, *seconds: int) -> None:
     for second in seconds:
         evidence = Evidence([ServerReport("a:1", "a", None, "no answer")])
-        recorder.observe(evidence, second * SECOND, second * SECOND)
+        recorder.observe(evidence, *[second * SECOND] * 3)
 
 
 def sentences(recorder: Recorder) -> list[str]:
@@ -135,7 +135,7 @@ def test_a_handover_between_two_rounds_is_no_outage(then: str) -> None:
     """Only the successor can still tell of it."""
     recorder = Recorder()
     old = ServerReport("b:1", "b", FOLLOWER._replace(name="b", role="leader", uptime_s=10), None)
-    recorder.observe(Evidence([old]), 10 * SECOND, 10 * SECOND)
+    recorder.observe(Evidence([old]), *[10 * SECOND] * 3)
     new = ServerReport("a:1", "a", FOLLOWER._replace(role="leader", term=3), None)
     old = old._replace(answer=FOLLOWER._replace(name="b") if then == "restarted" else None)
     past = PastEvent(400_000, "Timeout", 3, "b", ""), PastEvent(360_000, "BecomeLeader", 3, "", "")
@@ -145,7 +145,45 @@ def test_a_handover_between_two_rounds_is_no_outage(then: str) -> None:
         processes=LocalProcesses(["b"], False) if then == "stopped" else None,
     )
     for _ in range(2):
-        recorder.observe(evidence, 12 * SECOND, 12 * SECOND)
+        recorder.observe(evidence, *[12 * SECOND] * 3)
     assert "b handed over to a, the leader of term 3" in sentences(recorder)
     outages = story(recorder.events(), 999 * SECOND).outages
     assert [(one.server, one.from_us) for one in outages] == [("b", 11_600_000)]
+
+
+def late_election(*, has_history: bool = True) -> Recorder:
+    """The server a is elected just after it has answered that it has no leader. Its history comes
+    0.4 s late, so its election seems to precede that answer.
+    """
+    recorder = Recorder()
+
+    def poll(at_ms: int, past: tuple[PastEvent, ...] | None, *answers: StatusAnswer) -> None:
+        reports = [ServerReport(f"{one.name}:1", one.name, one, None) for one in answers]
+        reports += [ServerReport("b:1", "b", None, "no answer")] * (len(answers) == 1)
+        histories = {} if past is None else {"a:1": HistoryAnswer(0, 5, 6, (), past)}
+        at_us = at_ms * 1_000
+        recorder.observe(Evidence(reports, histories=histories), at_us, at_us, at_us + 400_000)
+
+    def election(ago_us: int) -> tuple[PastEvent, ...]:
+        return (
+            PastEvent(ago_us + 20_000, "PreCampaign", 2, "", ""),
+            PastEvent(ago_us + 10_000, "Timeout", 3, "", ""),
+            PastEvent(ago_us, "BecomeLeader", 3, "", ""),
+        )
+
+    a = FOLLOWER._replace(uptime_s=10)
+    poll(10_000, (), a, a._replace(name="b", role="leader"))
+    recorder.note("b", "killed", 10_100_000)
+    asking = a._replace(role="candidate", state="no-quorum", uptime_s=11)
+    poll(11_000, election(300_000) if has_history else None, asking)
+    poll(12_000, election(1_300_000), a._replace(role="leader", term=3, uptime_s=12))
+    return recorder
+
+
+@pytest.mark.parametrize("has_history", [True, False])
+def test_a_status_does_not_undo_a_later_election(has_history: bool) -> None:
+    """The history with the election comes in the same poll, or in the next one."""
+    events = late_election(has_history=has_history).events()
+    lane = [span.role for span in spans(events, 20 * SECOND) if span.server == "a"]
+    assert lane == ["follower", "pre-candidate", "candidate", "leader"]
+    assert [one.server for one in story(events, 20 * SECOND).outages].count(None) == 1

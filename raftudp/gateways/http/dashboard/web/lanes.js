@@ -95,7 +95,7 @@ class Lanes {
     row.title.title = `${name} at ${address}`;
     setText(row.role, has("paused") ? "paused" : role === "pre-candidate" ? "pre-vote" : role);
     row.role.title = role === "pre-candidate" ? "It asks who would vote for it. It becomes a candidate in a new term only if a majority would." : "";
-    filled(row.role, { class: `role ${term === null && role !== "not a member" ? "absent" : role}`, style: termColour(term ?? 0) });
+    filled(row.role, { class: `role ${term === null && !["not a member", "starting"].includes(role) ? "absent" : role}`, style: termColour(term ?? 0) });
     setText(row.detail, has("cut_off") ? "cut off" : term ? `term ${term}` : "");
     row.detail.className = has("cut_off") ? "role absent" : "hint";
     row.buttons.hidden = !this.controls.hasButtons;
