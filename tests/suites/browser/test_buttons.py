@@ -7,6 +7,8 @@ from collections.abc import Iterator
 import pytest
 from playwright.sync_api import Page, Route, expect
 
+from raftudp.timeline.chart_data import chart_data
+from tests.gateways.http.dashboard.test_recorder import SECOND, late_election
 from tests.suites.browser.live_page import confirm, leader_of_all, press, running, server
 from tests.suites.browser.screens import check_screens
 from tests.suites.integration.up_process import free_base_port
@@ -191,4 +193,47 @@ def test_a_long_log_has_indexes(page: Page) -> None:
         ["3,501", "3,503", "3,505", "3,507", "3,509"]
     )
     check_screens(page, "long-log")
+    page.unroute_all(behavior="ignoreErrors")
+
+
+def test_space_presses_the_focused_button(page: Page) -> None:
+    """It is the lesson's key only while the keyboard has not moved to a button."""
+    projector = page.locator("#projector")
+    leader_of_all(page)
+    page.get_by_text("An election", exact=True).click()
+    expect(page.locator("#lesson-next")).to_be_enabled()
+    page.focus("#allow")
+    page.keyboard.press("Tab")
+    page.keyboard.press("Space")
+    assert page.locator("#question").is_hidden()
+    expect(projector).to_have_attribute("aria-pressed", "true")
+
+    projector.click()
+    next_step(page, "Its heartbeats")
+    expect(page.locator("#question-title")).to_have_text("Allow changes?")
+    expect(projector).to_have_attribute("aria-pressed", "false")
+
+
+def test_elections_by_buttons_cause_no_warning(page: Page) -> None:
+    leader_of_all(page)
+    press(page, "Allow changes")
+    for _ in range(3):
+        card = server(page, leader_of_all(page))
+        press(card, "Cut off")
+        expect(card.locator(".absent")).to_have_text("cut off")
+        expect(page.locator(".server:not(:has(.absent)) .leader")).to_have_count(1)
+        press(card, "Heal")
+
+    leader_of_all(page)
+    assert "changes often" not in page.inner_text("#problem")
+
+
+def test_a_late_answer_adds_no_time_without_a_leader(page: Page) -> None:
+    """The answers of the servers are made up, because real ones are rarely that late."""
+    chart = chart_data(late_election().events(), ["a", "b"], 0, 20 * SECOND) | {"start": 0}
+    page.route(
+        "**/page/cluster", lambda route: route.fulfill(json=route.fetch().json() | {"chart": chart})
+    )
+    expect(page.locator("#story")).to_contain_text("a was elected for term 3")
+    assert page.inner_text("#story").count("No leader") == 1
     page.unroute_all(behavior="ignoreErrors")

@@ -149,6 +149,106 @@ def test_a_time_to_live_is_kept(page: Page, gateway: LocalGateway, client: Clien
     assert client.lifetime("lease/a") == pytest.approx(before_s, rel=0.02)
 
 
+def press_and_hold_answer(page: Page, label: str) -> list[Route]:
+    """Press a button, and hold its request for a time to live. The list gets that request."""
+    held: list[Route] = []
+
+    def hold(route: Route) -> None:
+        held.append(route)
+
+    page.route("**/page/time-to-live*", hold, times=1)
+    with page.expect_request("**/page/time-to-live*"):
+        press(page, label)
+    return held
+
+
+def test_a_slow_save_keeps_to_its_editor(page: Page, gateway: LocalGateway, client: Client) -> None:
+    """It has the condition of its own editor, and its answer leaves the next editor open."""
+    value = page.locator("#editor-value")
+
+    def save_slowly_and_reopen(name: str) -> None:
+        held = press_and_hold_answer(page, "Save")
+        press(page, "Close")
+        confirm(page)
+        press(page, name)
+        value.fill("next")
+        held.pop().continue_()
+
+    client.transact(put={"slow/a": "old", "slow/b": "old"})
+    open_folder(page, gateway, "slow/")
+    press(page, "Allow changes")
+    press(page, "a")
+    value.fill("discarded")
+    client.put("slow/a", "theirs")
+    save_slowly_and_reopen("a")
+    expect(page.locator("#notice, #editor-error").filter(visible=True)).to_have_count(1)
+    assert client.get("slow/a").value == b"theirs"
+    expect(page.locator("#notice")).to_contain_text("slow/a: Someone else has changed")
+
+    save_slowly_and_reopen("b")
+    expect(page.locator("#notice")).to_contain_text("slow/a is saved")
+    expect(value).to_be_visible()
+    press(page, "Save")
+    expect(value).to_be_hidden()
+    assert [item.value for item in client.list("slow/")] == [b"next", b"next"]
+
+
+def test_a_slow_read_leaves_an_editor_alone(
+    page: Page, gateway: LocalGateway, client: Client
+) -> None:
+    client.put("late/a", "old")
+    open_folder(page, gateway, "late/")
+    press(page, "Allow changes")
+    held = press_and_hold_answer(page, "a")
+    press(page, "New key")
+    page.fill("#editor-key", "late/b")
+    page.fill("#editor-value", "new")
+    with page.expect_request_finished(lambda request: "time-to-live" in request.url):
+        held.pop().continue_()
+
+    expect(page.locator("#editor-value")).to_have_value("new")
+    press(page, "Save")
+    expect(page.locator("#keys button")).to_have_text(["a", "b"])
+
+
+def test_a_missing_right_is_named(
+    page: Page, cluster: LocalCluster, gateway: LocalGateway, client: Client
+) -> None:
+    client.put("theirs", "1")
+    token = access(cluster, "add", "partial", "--read", "theirs", "--write", "mine/")
+    sign_in(page, gateway.url, token)
+    press(page, "Allow changes")
+    press(page, "theirs")
+    expect(page.locator("#editor")).to_be_visible()
+    assert "the right 'write'" in page.inner_text("#editor-hint")
+    press(page, "Close")
+    for key, right in (("other", "write"), ("mine/a", "read")):
+        press(page, "New key")
+        page.fill("#editor-key", key)
+        press(page, "Save")
+        expect(page.locator("#editor-error")).to_contain_text(f"the right '{right}'")
+        press(page, "Close")
+        confirm(page)
+
+
+def test_the_text_outlives_the_session(page: Page, gateway: LocalGateway, client: Client) -> None:
+    """The editor and its question make room for the sign-in, and the text can be saved after it."""
+    client.put("session/a", "old")
+    open_folder(page, gateway, "session/")
+    press(page, "Allow changes")
+    press(page, "a")
+    page.fill("#editor-value", "new")
+    press(page, "Delete")
+    page.context.clear_cookies()
+    expect(page.locator("#sign-in-error")).to_contain_text("Your session has ended")
+    assert page.locator("dialog[open]").count() == 0
+
+    page.get_by_label("Token", exact=True).fill(gateway.token)
+    press(page, "Sign in")
+    press(page, "Save")
+    expect(page.locator("#keys td").nth(1)).to_have_text("new")
+
+
 def test_a_lease_is_shown_and_kept(page: Page, gateway: LocalGateway, client: Client) -> None:
     """The saved key ends with its lease. A new key, made next, does not inherit it."""
     lease = client.grant_lease(7_300)

@@ -155,3 +155,26 @@ def test_markup_stays_text(page: Page, tmp_path: Path) -> None:
         for part in (place, "h1", "#summary", "#chart .message", "#logs", "#rows", "#details"):
             expect(page.locator(part).first).to_contain_text(MARKUP)
         expect(page.locator("img")).to_have_count(0)
+
+
+def test_a_server_that_reads_its_data_is_not_empty(page: Page, tmp_path: Path) -> None:
+    """It is starting until it has resumed, or has found no data."""
+    happened = [
+        Event(0, "a", "started", ""),
+        Event(0, "b", "started", ""),
+        Event(4_000_000, "b", "incarnation", ""),
+        Event(5_000_000, "a", "recovered", ""),
+        Event(9_000_000, "a", "resume", "", 2),
+    ]
+    show(page, Timeline("a title", happened), tmp_path)
+    expect(page.locator("#chart .on").first).to_be_visible()
+    labels = page.locator("#chart .on").all_text_contents()
+    assert (labels.count("starting"), labels.count("empty")) == (2, 1)
+
+
+def test_space_presses_the_focused_button_of_a_scene(page: Page, tmp_path: Path) -> None:
+    simulate(page, tmp_path, "--scene", "election")
+    page.focus("#projector")
+    page.keyboard.press("Space")
+    assert page.get_attribute("#projector", "aria-pressed") == "true"
+    expect(page.locator("#step-number")).to_contain_text("Step 1 of")

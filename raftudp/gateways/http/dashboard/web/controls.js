@@ -22,6 +22,7 @@ class Controls {
   isAllowed = false;
   isBusy = false;
   isWriting = false;
+  committedWrites = 0;
   /** Whether this user has the buttons for servers. */
   hasButtons = false;
 
@@ -72,6 +73,7 @@ class Controls {
     this.onChange();
     try {
       const { revision } = await (await answer).json();
+      this.committedWrites += 1;
       notify(`The write is committed, and has the revision ${revision}.`);
     } catch (error) {
       notify(error.message, "error");

@@ -9,22 +9,46 @@ function timeLeft(seconds) {
 }
 
 class KeyEditor {
-  constructor(session, controls) {
-    this.writable = session.write.map(bytesOf);
+  /**
+   * The key in the editor, or null: {key, lease, condition, lineEnd, canSave, canDelete, original, isSending}.
+   * `key` is null for a new one. A request keeps its own object, because the user may open another key before the answer comes.
+   */
+  #edit = null;
+  /** Counts the requests to open a key. Only the latest one gets the editor. */
+  #openings = 0;
+
+  constructor(controls) {
     this.controls = controls;
     $("editor-close").addEventListener("click", () => this.#close());
     // A browser lets a page refuse only one `cancel` in a row, but each key.
     document.addEventListener("keydown", (event) => event.key === "Escape" && !$("question").open && this.#cancel(event));
     $("editor").addEventListener("cancel", (event) => this.#cancel(event));
+    $("editor").addEventListener("close", () => this.session && !$("editor").open && this.#end());
     window.addEventListener("beforeunload", (event) => this.#isChanged() && event.preventDefault());
-    $("editor-form").addEventListener("input", () => { $("editor-save").disabled = !this.#isChanged(); });
+    $("editor-form").addEventListener("input", () => this.#updateFields());
     $("editor-form").addEventListener("submit", (event) => {
       event.preventDefault();
-      if (!$("editor-save").hidden) this.#send("PUT", $("editor-value").value.replaceAll("\n", this.lineEnd), "The key is saved.");
+      if (this.#edit.canSave) this.#send(this.#edit, "PUT", $("editor-value").value.replaceAll("\n", this.#edit.lineEnd), "saved");
     });
     $("editor-delete").addEventListener("click", async () => {
-      if (await confirmed("Delete the key", `${readable(this.key)} can't be restored without a backup.`)) this.#send("DELETE", null, "The key is deleted.");
+      const edit = this.#edit;
+      if (await confirmed("Delete the key", `${readable(edit.key)} can't be restored without a backup.`)) this.#send(edit, "DELETE", null, "deleted");
     });
+  }
+
+  /** Makes room for the sign-in, and keeps what the user has typed. */
+  suspend() {
+    this.session = null;
+    this.#openings += 1;
+    if (!this.#isChanged()) this.#edit = null;
+    $("editor").close();
+  }
+
+  /** Continues with the rights of a new session. */
+  resume(session) {
+    this.session = session;
+    setText($("editor-error"), "");
+    if (this.#edit) $("editor").showModal();
   }
 
   #typed() {
@@ -32,7 +56,7 @@ class KeyEditor {
   }
 
   #isChanged() {
-    return $("editor").open && this.#typed() !== this.original;
+    return this.#edit !== null && this.#typed() !== this.#edit.original;
   }
 
   #cancel(event) {
@@ -42,13 +66,22 @@ class KeyEditor {
   }
 
   async #close() {
-    if (!this.#isChanged() || await confirmed("Discard the changes", "What you have typed is not saved.")) $("editor").close();
+    const question = this.#edit.isSending
+      ? ["Close the editor", "Your change is being sent, and may still be made. If it fails, what you have typed is lost."]
+      : ["Discard the changes", "What you have typed is not saved."];
+    if (!this.#isChanged() || await confirmed(...question)) this.#end();
+  }
+
+  #end() {
+    this.#edit = null;
+    $("editor").close();
   }
 
   async create(prefix) {
+    this.#openings += 1;
     if (!await this.controls.allow()) return;
-    Object.assign(this, { key: null, lease: null, condition: { "If-None-Match": "*" }, lineEnd: "\n" });
-    this.#show(textOf(prefix) ?? "", "", "", { canSave: true, canDelete: false });
+    const edit = { key: null, lease: null, condition: { "If-None-Match": "*" }, lineEnd: "\n", canSave: true, canDelete: false };
+    this.#show(edit, textOf(prefix) ?? "", "", "");
   }
 
   /** The seconds that are left of the key's time to live; null if it has none. */
@@ -57,14 +90,15 @@ class KeyEditor {
   }
 
   /** The parameter with which a write keeps the key's lease or time to live. */
-  async #lifetimeParameter() {
-    if (this.lease) return "&keep_lease";
+  static async #lifetimeParameter({ key, lease }) {
+    if (lease) return "&keep_lease";
     // Time has passed since the key was opened, and its owner may have renewed it.
-    const seconds = this.key === null ? null : await KeyEditor.#timeToLive(this.key);
+    const seconds = key === null ? null : await KeyEditor.#timeToLive(key);
     return seconds === null ? "" : `&ttl=${seconds}`;
   }
 
   async open(key) {
+    const opening = ++this.#openings;
     let response, bytes, lease, seconds;
     try {
       response = await request("GET", `v1/keys?key=${inAddress(key)}`);
@@ -75,47 +109,59 @@ class KeyEditor {
       notify(error.message, "error");
       return;
     }
+    if (opening !== this.#openings) return;
     // A text area turns every line end into \n, so only one kind can be restored.
     const text = textOf(bytes), [lineEnd = "\n", otherLineEnd] = new Set(bytes.match(/\r\n|\r|\n/g));
-    const isOfSystem = key.startsWith(SYSTEM_PREFIX), hasRight = !isOfSystem && this.writable.some((prefix) => key.startsWith(prefix));
+    const isOfSystem = key.startsWith(SYSTEM_PREFIX), hasRight = !isOfSystem && this.session.write.some((prefix) => key.startsWith(bytesOf(prefix)));
     const obstacle = (isOfSystem && "This key belongs to raftudp, and is read-only here.")
-      || (!hasRight && "Your token can't change this key.")
+      || (!hasRight && "To change it, you need the right 'write' for this key. Ask the administrator.")
       || (!this.controls.isAllowed && "To edit it, turn on “Allow changes”.")
       || (text === null && "It is not text, and can't be edited here.")
       || (otherLineEnd && "It has mixed line ends, and can't be edited here.");
-    Object.assign(this, { key, lease, condition: { "If-Match": response.headers.get("ETag") }, lineEnd });
+    const condition = { "If-Match": response.headers.get("ETag") };
+    const edit = { key, lease, condition, lineEnd, canSave: !obstacle, canDelete: hasRight && this.controls.isAllowed };
     const life = seconds === null ? "No time to live." : `${lease ? `Lease ${lease}` : "Time to live"}: ${timeLeft(seconds)} left.${obstacle ? "" : " Saving keeps it."}`;
-    this.#show(readable(key), text ?? readable(bytes), `${plural(bytes.length, "byte")}. ${life} ${obstacle || ""}`,
-      { canSave: !obstacle, canDelete: hasRight && this.controls.isAllowed });
+    this.#show(edit, readable(key), text ?? readable(bytes), `${plural(bytes.length, "byte")}. ${life} ${obstacle || ""}`);
   }
 
-  #show(key, value, hint, { canSave, canDelete }) {
-    Object.assign($("editor-key"), { value: key, readOnly: this.key !== null });
-    Object.assign($("editor-value"), { value, readOnly: !canSave });
+  #show(edit, key, value, hint) {
+    $("editor-key").value = key;
+    $("editor-value").value = value;
     setText($("editor-hint"), hint);
     setText($("editor-error"), "");
-    this.original = this.#typed();
-    Object.assign($("editor-save"), { hidden: !canSave, disabled: true });
-    $("editor-delete").hidden = !canDelete;
+    this.#edit = { ...edit, original: this.#typed(), isSending: false };
+    this.#updateFields();
     $("editor").showModal();
   }
 
-  async #send(method, body, success) {
-    const conflict = this.key === null
+  /** Nothing can be typed during a request, because its success closes the editor. */
+  #updateFields() {
+    const { key, canSave, canDelete, isSending } = this.#edit;
+    $("editor-key").readOnly = key !== null || isSending;
+    $("editor-value").readOnly = !canSave || isSending;
+    Object.assign($("editor-save"), { hidden: !canSave, disabled: isSending || !this.#isChanged() });
+    Object.assign($("editor-delete"), { hidden: !canDelete, disabled: isSending });
+  }
+
+  async #send(edit, method, body, outcome) {
+    const key = edit.key ?? bytesOf($("editor-key").value);
+    const conflict = edit.key === null
       ? "This key exists already. Choose another name."
       : "Someone else has changed this key, so your change was not made. Copy your text, and open the key again.";
-    $("editor-save").disabled = true;
+    edit.isSending = true;
+    this.#updateFields();
     try {
-      const key = this.key ?? bytesOf($("editor-key").value);
       if (key.startsWith(SYSTEM_PREFIX)) throw new Error(`Keys that begin with ${SYSTEM_PREFIX} belong to raftudp. Choose another name.`);
-      const lifetime = method === "PUT" ? await this.#lifetimeParameter() : "";
-      await request(method, `v1/keys?key=${inAddress(key)}${lifetime}`, { body, headers: this.condition });
-      $("editor").close();
-      notify(success);
+      const lifetime = method === "PUT" ? await KeyEditor.#lifetimeParameter(edit) : "";
+      await request(method, `v1/keys?key=${inAddress(key)}${lifetime}`, { body, headers: edit.condition });
+      if (edit === this.#edit) this.#end();
+      notify(`The key ${readable(key)} is ${outcome}.`);
     } catch (error) {
-      setText($("editor-error"), error.status === 412 ? conflict : error.message);
-      if (!$("editor").open) notify($("editor-error").textContent, "error");
+      const message = error.status === 412 ? conflict : error.message;
+      if (edit === this.#edit) setText($("editor-error"), message);
+      else notify(`${readable(key)}: ${message}`, "error");
     }
-    $("editor-save").disabled = !this.#isChanged();
+    edit.isSending = false;
+    if (edit === this.#edit) this.#updateFields();
   }
 }

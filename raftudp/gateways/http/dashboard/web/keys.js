@@ -122,6 +122,14 @@ class Keys {
     if (this.listing) this.listing.isClosed = true;
   }
 
+  /** Removes what was read, because the next token may have other rights. */
+  clear() {
+    this.stop();
+    this.#changes = [];
+    this.listing?.rows.clear();
+    for (const id of ["keys", "changes"]) $(id).replaceChildren();
+  }
+
   #restart(state, delayMs) {
     this.stop();
     this.#setState(state);
@@ -172,6 +180,8 @@ class Keys {
     if (this.#state) return;
     this.#elements = new Map([...this.listing.rows.keys()].sort().map((key) => [key, this.#rowElement(key)]));
     setChildren($("keys"), [...this.#elements.values()]);
+    const digits = [...this.listing.rows.values()].map(({ revision = "" }) => String(revision).length);
+    $("revision").style.setProperty("--digits", Math.max(0, ...digits));
   }
 
   #count() {

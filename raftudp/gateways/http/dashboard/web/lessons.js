@@ -8,9 +8,8 @@ const hasNewLeader = (view, { term }) => view.leader !== null && view.leader.ter
 const isUnchanged = (view, { term }) => isHealthy(view) && view.leader.term === term;
 /** The action that brings a server back; undefined if it has no fault. */
 const remedyFor = (view, name) => BUTTONS.find(([, fault]) => view.faults[fault]?.includes(name))?.[2];
-const isAway = (view, name) => Boolean(remedyFor(view, name)) || ["empty", "catching up"].includes(serverOf(view, name)?.role);
+const isAway = (view, name) => Boolean(remedyFor(view, name)) || ["starting", "empty", "catching up"].includes(serverOf(view, name)?.role);
 const termAt = ({ log }, index) => log?.entries[index - log.first]?.[0];
-const hasWriteAfter = ({ first, entries, commit }, index) => entries.some(([, kind], place) => kind === "command" && first + place > index && first + place <= commit);
 
 /** The index of the first entry that only `first` has, where the leader has another one. */
 function strandedIndex(view, { first, term }) {
@@ -81,7 +80,8 @@ const LESSONS = [
     steps: [
       {
         begins: true,
-        isDone: (view, { first, term, commit }) => view.leader?.term === term && hasWriteAfter(serverOf(view, first).log, commit),
+        // The log does not tell the user's write from others, such as the renewals of a lock.
+        isDone: (view, { ownWrites }) => view.ownWrites > ownWrites,
         show: (_, { first }) => ({ writes: true, text: `${first} leads. It commits a write when a majority has it in the log.` }),
       },
       {
@@ -192,7 +192,7 @@ class Lessons {
     const isPossible = this.controls.hasButtons && view.servers.length >= 3, isOpen = isPossible && this.#lesson !== null;
     $("lessons").hidden = !isPossible || isOpen;
     $("lesson").hidden = !isOpen;
-    if (isOpen) this.#follow(view);
+    if (isOpen) this.#follow({ ...view, ownWrites: this.controls.committedWrites });
     if (isOpen) this.#draw();
     this.lanes.fit(isOpen);
   }
@@ -217,7 +217,7 @@ class Lessons {
 
   #begin(view) {
     const { name, term } = view.leader;
-    this.#start = { first: name, term, commit: serverOf(view, name).log.commit, cluster: view.cluster, since: view.chart.duration };
+    this.#start = { first: name, term, ownWrites: view.ownWrites, cluster: view.cluster, since: view.chart.duration };
   }
 
   #draw() {
@@ -260,13 +260,13 @@ class Lessons {
 
   #handleKey(event) {
     const direction = stepDirection(event);
-    if (!direction || !$("lesson").checkVisibility() || ($("question").open && event.key === " ")) return;
+    if (!direction || !$("lesson").checkVisibility() || $("editor").open || ($("question").open && event.key === " ")) return;
     event.preventDefault();
     if (event.repeat) return; // a key that is held down must not wipe servers
     if ($("question").open) {
       answerByRemote(direction);
     } else {
-      document.activeElement.blur(); // or Space presses that button too
+      if (event.key === " ") document.activeElement.blur(); // or Space presses that button too
       $(direction > 0 ? "lesson-next" : "lesson-back").click();
     }
   }

@@ -4,45 +4,57 @@ const CLUSTER_INTERVAL_MS = 300, LOCKS_INTERVAL_MS = 1000, HIDDEN_INTERVAL_MS = 
 
 class LivePage {
   #view = null;
-  #hasEnded = false;
+  /** Null while nobody is signed in. */
+  session = null;
 
-  constructor(session) {
-    this.session = session;
-    this.seesCluster = session.rights.includes("status");
-    this.seesKeys = session.read.length + session.write.length > 0 || !this.seesCluster;
+  constructor() {
     this.controls = new Controls(() => this.#draw());
     this.summary = new Summary(this.controls);
     this.lanes = new Lanes(this.controls);
     this.lessons = new Lessons(this.controls, this.lanes);
-    this.keys = new Keys(new KeyEditor(session, this.controls));
-  }
-
-  start() {
-    $("signed-in").hidden = false;
-    $("summary").hidden = $("cluster-link").hidden = !this.seesCluster;
-    $("keys-link").hidden = !this.seesKeys;
-    $("allow").hidden = $("new-key").hidden = !this.session.write.length;
-    setText($("identity"), this.session.name);
+    this.editor = new KeyEditor(this.controls);
+    this.keys = new Keys(this.editor);
     projectorSwitch($("projector"));
     $("sign-out").addEventListener("click", () => request("DELETE", "v1/session").then(() => location.reload(), (error) => notify(error.message, "error")));
     window.addEventListener("resize", () => this.#draw());
     window.addEventListener("hashchange", () => this.#showTab());
-    window.addEventListener("unauthorized", () => this.#end(), { once: true });
+    window.addEventListener("unauthorized", () => this.#end());
     // Hidden pages leave their connections to the others.
     document.addEventListener("visibilitychange", () => this.#showTab());
+  }
+
+  start(session) {
+    this.session = session;
+    this.seesCluster = session.rights.includes("status");
+    this.seesKeys = session.read.length + session.write.length > 0 || !this.seesCluster;
+    this.#view = null;
+    this.keys.clear();
+    document.title = "raftudp";
+    $("sign-in").reset();
+    $("sign-in").hidden = true;
+    $("signed-in").hidden = false;
+    $("summary").hidden = $("cluster-link").hidden = !this.seesCluster;
+    $("keys-link").hidden = !this.seesKeys;
+    $("allow").hidden = $("new-key").hidden = !session.write.length;
+    setText($("identity"), session.name);
     this.#showTab();
+    this.editor.resume(session);
     if (this.seesCluster) this.#repeat(() => this.#updateCluster(), CLUSTER_INTERVAL_MS);
     this.#repeat(() => $("keys-tab").hidden || updateLocks(), LOCKS_INTERVAL_MS);
   }
 
   #end() {
-    this.#hasEnded = true;
+    if (this.session === null) return;
+    this.session = null;
     this.keys.stop();
+    $("question").close();
+    this.editor.suspend();
     showSignIn("Your session has ended. Sign in again.");
   }
 
   async #repeat(update, intervalMs) {
-    while (!this.#hasEnded) {
+    const { session } = this;
+    while (this.session === session) {
       await update();
       const wakeAt = performance.now() + HIDDEN_INTERVAL_MS;
       do await sleep(intervalMs); while (document.hidden && performance.now() < wakeAt);
@@ -50,14 +62,15 @@ class LivePage {
   }
 
   #showTab() {
+    if (this.session === null) return;
     const address = location.hash.match(/^#keys\/?(.*)/), showsKeys = this.seesKeys && (address !== null || !this.seesCluster);
     $("cluster-tab").hidden = showsKeys;
     $("keys-tab").hidden = !showsKeys;
     $("cluster-link").setAttribute("aria-current", !showsKeys);
     $("keys-link").setAttribute("aria-current", showsKeys);
     this.keys.stop();
-    if (!this.session.read.length) setText($("keys-state"), "Your token has no right to read keys.");
-    else if (showsKeys && !document.hidden && !this.#hasEnded) this.keys.start(fromAddress(address?.[1] ?? ""));
+    if (!this.session.read.length) setText($("keys-state"), "To see keys, you need the right 'read'. Ask the administrator.");
+    else if (showsKeys && !document.hidden) this.keys.start(fromAddress(address?.[1] ?? ""));
     this.#draw();
   }
 
@@ -66,7 +79,7 @@ class LivePage {
       this.#view = await getJson("page/cluster", { timeoutMs: 15_000 });
     } catch (error) {
       this.#view = null;
-      if (!this.#hasEnded) this.summary.showFailure(error);
+      if (this.session !== null) this.summary.showFailure(error);
     }
     $("cluster-tab").classList.toggle("outdated", this.#view === null);
     this.#draw();
@@ -74,7 +87,7 @@ class LivePage {
 
   #draw() {
     const view = this.#view;
-    if (view === null) return;
+    if (view === null || this.session === null) return;
     const { cluster } = view;
     const facts = [cluster && `cluster ${cluster.id.slice(0, 8)}`, cluster?.epoch > 1 && `recovery epoch ${cluster.epoch}`, this.session.name];
     setText($("identity"), facts.filter(Boolean).join(" · "));
@@ -93,7 +106,10 @@ function showSignIn(message) {
 
 const codeInAddress = () => location.hash.match(/^#code=(.*)/)?.[1];
 
-async function main() {
+let livePage;
+
+/** Shows the page, or else the sign-in. */
+async function enter() {
   const code = codeInAddress();
   let refusal = "";
   if (code) {
@@ -102,7 +118,7 @@ async function main() {
     await postJson("v1/session", { code }).catch((error) => { refusal = error.message; });
   }
   await getJson("v1/session").then(
-    (session) => new LivePage(session).start(),
+    (session) => (livePage ??= new LivePage()).start(session),
     (error) => showSignIn(refusal || (error.status === 401 ? "" : error.message)));
 }
 
@@ -116,7 +132,7 @@ $("by-password").addEventListener("toggle", () => { $("token").disabled = $("by-
 $("sign-in").addEventListener("submit", (event) => {
   event.preventDefault();
   postJson("v1/session", {}, { Authorization: authorization() })
-    .then(() => location.reload(), (error) => showSignIn(error.message));
+    .then(enter, (error) => showSignIn(error.message));
 });
-window.addEventListener("hashchange", () => codeInAddress() && location.reload());
-main();
+window.addEventListener("hashchange", () => codeInAddress() && enter());
+enter();
