@@ -82,6 +82,7 @@ def test_a_command_after_the_options() -> None:
     assert "command 2: --live shows all servers: leave out the name" in result.stderr
     result = CommandRunner().invoke(main, [*options, "help", "two words"])
     assert "'two words' is unknown" in result.stderr
+    assert result.stdout.startswith("exit  leave the shell")
 
 
 def test_the_error_of_a_single_command_has_no_number() -> None:
