@@ -3,20 +3,21 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import zip_longest
 from typing import Final, Literal, NamedTuple, TypeAlias
 
 from raftudp.common.sentences import listed
 from raftudp.formats.wire.replica_states import QUORUM_LOST, TOTAL_LOSS
-from raftudp.timeline.crashes import STARTING
-from raftudp.timeline.events import OBSERVED, Event, finds_leader, misses_leader
-from raftudp.timeline.lanes import LEADER
+from raftudp.timeline.events import Event
+from raftudp.timeline.records import ENDS_PROCESS as ENDS_PROCESS  # noqa: PLC0414 (the live page)
+from raftudp.timeline.records import SILENT, Leadership, Record, records_of
 from raftudp.timeline.timing import SILENT_US
 
 Severity: TypeAlias = Literal["good", "warning", "error"]
 
-FAILURES: Final[Mapping[str, str]] = {
+_FAILURES: Final[Mapping[str, str]] = {
     "stopped": "{was} stopped",
     "crashed": "failed",
     "killed": "{was} killed",
@@ -24,25 +25,22 @@ FAILURES: Final[Mapping[str, str]] = {
     "paused": "{was} paused",
     "unreachable": "stopped answering",
     "cut_off": "{was} cut off",
-    "member_silent": "stopped answering the leader",
+    SILENT: "stopped answering the leader",
 }
 """Maps the name of each event that begins a server's outage to its phrase in the summary. `{was}`
 becomes "was" or "were".
 """
-ENDS_PROCESS: Final = ("stopped", "crashed", "killed", "wiped")
-_UNHEARD: Final = ("paused", "unreachable", "cut_off")
-"""The failures in which a process keeps its role, although the others may not hear it."""
-_RETURNS: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {
-    "started": ("started again", (*ENDS_PROCESS, "paused", "unreachable", "member_silent")),
-    "resumed": ("resumed", ("paused", "unreachable")),
-    "reachable": ("answers again", ("unreachable",)),
-    "healed": ("is connected again", ("cut_off",)),
-    "member_answers": ("answers the leader again", ("member_silent",)),
-    "follow": ("hears a leader again", ("member_silent",)),
+_RETURNS: Final[Mapping[str, str]] = {
+    "started": "started again",
+    "resumed": "resumed",
+    "reachable": "answers again",
+    "healed": "is connected again",
+    "follow": "hears a leader again",
+    **dict.fromkeys(("member_answers", "cluster_whole"), "answers the leader again"),
+    **dict.fromkeys(("timeout", "become_leader"), "reaches the others again"),
 }
-"""The events that end an outage, by name. Each has its phrase in the summary, and the names of the
-failure events that it ends.
-"""
+_UNHEARD: Final = ("paused", "unreachable", "cut_off")
+"""The absences in which a process keeps its role, although the others may not hear it."""
 _FACTS: Final[Mapping[str, tuple[Severity, str]]] = {
     "vacate": ("warning", "{other} lost its data, and can't vote until it has caught up"),
     "fill": ("good", "{other} has the data again, and can vote"),
@@ -101,25 +99,40 @@ class Story(NamedTuple):
     outages: list[Outage]
 
 
+@dataclass(slots=True)
+class _Gap:
+    """A time without a leader."""
+
+    from_us: int
+    to_us: int
+    is_upper_bound: bool
+    ending: str = ""
+    """The name of the event that ended the gap, if one has."""
+    needs_election: bool = False
+    """Whether the leader has ended or stepped down, or the data is lost."""
+
+
 def story(events: Sequence[Event], end_us: int) -> Story:
     """Summarise the events, which are in order. Outages that continue end at `end_us`."""
+    records, leaderships = records_of(events)
     found = Story([], [])
-    servers = _Servers(found)
-    leadership = _Leadership(found, servers, events)
+    for server, record in records.items():
+        _tell_absences(found, server, record, end_us)
 
-    for event in events:
-        if event.name == "member_silent" and leadership.has_other_leader(event.server):
-            continue  # a leader that was cut off and replaced hears nobody
+    for leadership, following in zip_longest(leaderships, leaderships[1:]):
+        found.sentences.extend(_facts(leadership))
 
-        servers.handle(event)
-        leadership.handle(event)
-        if event.name in _FACTS:
-            severity, text = _FACTS[event.name]
-            text = text.format(server=event.server, other=event.other)
-            found.sentences.append(Sentence(event.at_us, event.at_us, severity, text))
+        gaps = _gaps(records, leadership, following, end_us)
+        is_handover = following is not None and following.leader == _successor(leadership)
+        if following and is_handover and gaps and gaps[-1].to_us == following.from_us:
+            is_handover = gaps[-1].to_us - gaps[-1].from_us < FIRST_ELECTION_US
+            gaps = gaps[:-1] if is_handover else gaps
+        for gap in gaps:
+            _tell_gap(found, gap, records, leadership.leader)
 
-    leadership.finish(end_us)
-    servers.finish(end_us)
+        if following is not None:
+            text = _election_text(leadership, following, is_handover=is_handover)
+            found.sentences.append(Sentence(following.from_us, following.from_us, "good", text))
 
     found.sentences.sort(key=lambda sentence: sentence.from_us)
     found.outages.sort(key=lambda outage: outage.from_us)
@@ -136,302 +149,172 @@ def duration_text(duration_us: int) -> str:
     return f"{seconds / 60:.0f} min" if seconds < 7200 else f"{round(seconds / 3600, 1):g} h"
 
 
-def _failures_text(failures: Iterable[tuple[str, str]]) -> str:
-    """Describe failures as in `ss-0 and ss-1 were stopped, ss-2 failed`. Each failure is a pair of
-    a server's name and an event's name.
-    """
-    servers: dict[str, list[str]] = defaultdict(list)
-    for server, failure in sorted(failures):
-        servers[failure].append(server)
-    return ", ".join(
-        f"{listed(names)} {FAILURES[failure].format(was='was' if len(names) == 1 else 'were')}"
-        for failure, names in servers.items()
-    )
+def _failure_text(servers: Sequence[str], name: str) -> str:
+    return f"{listed(servers)} {_FAILURES[name].format(was='were' if servers[1:] else 'was')}"
 
 
-class _Servers:
-    """Tracks which servers have failed."""
+def _tell_absences(found: Story, server: str, record: Record, end_us: int) -> None:
+    """Absences that end together, such as a pause and a kill during it, are one outage."""
+    told = set()
+    for absence in record.absences:
+        from_us = absence.from_us
+        is_earliest = absence.evidence.is_earliest
+        text = _failure_text([server], absence.evidence.name)
+        when = " at this time or later" if is_earliest else ""
+        found.sentences.append(Sentence(from_us, from_us, "warning", text + when))
 
-    def __init__(self, found: Story) -> None:
-        self._found = found
-        self.failed: dict[tuple[str, str], Event] = {}
-        """Maps (server name, name of the failure event) to the event with which that outage began.
-        Only outages that have not ended are included.
-        """
-        self._returned_us: dict[str, int] = {}
+        if (absence.to_us, absence.ending) in told:
+            continue
+        told.add((absence.to_us, absence.ending))
 
-    def handle(self, event: Event) -> None:
-        server = event.other if event.name.startswith("member_") else event.server
-        if event.name in FAILURES:
-            if event.name == "member_silent" and self._is_explained(server, event.at_us):
-                return
-            self.failed.setdefault((server, event.name), event)
-            when = " at this time or later" if event.is_earliest else ""
-            self._add(event, "warning", _failures_text([(server, event.name)]) + when)
-        elif event.name in _RETURNS:
-            text, ended = _RETURNS[event.name]
-            began = [
-                self.failed.pop((server, one)) for one in ended if (server, one) in self.failed
-            ]
-            if began:
-                self._returned_us[server] = event.at_us
-                outage = self._end(server, min(began), event.at_us)
-                self._add(event, "good", f"{server} {text} after {outage.duration}")
-        elif event.name == "remove":
-            for key in [key for key in self.failed if key[0] == event.other]:
-                self._end(event.other, self.failed.pop(key), event.at_us)
-
-    def has_failed(self, server: str, failures: Iterable[str]) -> bool:
-        return any((server, failure) in self.failed for failure in failures)
-
-    def _end(self, server: str, failure: Event, to_us: int) -> Outage:
-        outage = Outage(server, failure.at_us, to_us, failure.is_earliest)
-        self._found.outages.append(outage)
-        return outage
-
-    def _is_explained(self, server: str, at_us: int) -> bool:
-        """Whether a leader's report that `server` is silent needs no sentence, because the server
-        is known to have failed or has only just returned.
-        """
-        has_just_returned = at_us - self._returned_us.get(server, -SILENT_US) < SILENT_US
-        return has_just_returned or any(server == name for name, _ in self.failed)
-
-    def _add(self, event: Event, severity: Severity, text: str) -> None:
-        self._found.sentences.append(Sentence(event.at_us, event.at_us, severity, text))
-
-    def finish(self, end_us: int) -> None:
-        """Add the outages that have not ended to the summary, with `end_us` as their end."""
-        for (server, _), failure in self.failed.items():
-            self._end(server, failure, end_us)
+        outage = Outage(server, from_us, absence.to_us if absence.ending else end_us, is_earliest)
+        found.outages.append(outage)
+        if absence.ending in _RETURNS:
+            text = f"{server} {_RETURNS[absence.ending]} after {outage.duration}"
+            found.sentences.append(Sentence(outage.to_us, outage.to_us, "good", text))
 
 
-class _Contacts:
-    """Tracks which servers lead or follow, and which hear no leader."""
-
-    def __init__(self, servers: _Servers, events: Sequence[Event]) -> None:
-        self._servers = servers
-        first_events = {event.server: event.name for event in reversed(events)}
-        self._with_leader = {
-            server for server, name in first_events.items() if name not in {"started", *STARTING}
-        }
-        """The servers that lead or follow. One that started before its log began is assumed to."""
-        self.missing_us: dict[str, int] = {}
-        """Maps each server that hears no leader to the time at which it first said so."""
-
-    def handle(self, event: Event) -> None:
-        if finds_leader(event):
-            self._with_leader.add(event.server)
-            self.missing_us.pop(event.server, None)
-        elif misses_leader(event):
-            self._with_leader.discard(event.server)
-            self.missing_us.setdefault(event.server, event.at_us)
-        elif event.name == "step_down":
-            self._with_leader.discard(event.server)
-        elif event.name in {"over", "started", *ENDS_PROCESS}:
-            self._with_leader.discard(event.server)
-            self.missing_us.pop(event.server, None)
-
-    def is_missed_since(self, at_us: int) -> bool:
-        """Whether a server has lost its leader since that time, and still has none."""
-        return any(missing_us >= at_us for missing_us in self.missing_us.values())
-
-    def has_leader(self) -> bool:
-        """Whether a running server leads or follows."""
-        return not all(self._servers.has_failed(server, _UNHEARD) for server in self._with_leader)
+def _loss(event: Event) -> str:
+    """The sentence for an event that reports the loss of the cluster's data; empty for others."""
+    return _LOSSES.get(QUORUM_LOST if event.name == "quorum_lost" else event.state, "")
 
 
-@dataclass(slots=True)
-class _Gap:
-    """A time without a leader."""
-
-    from_us: int
-    is_upper_bound: bool = False
-    is_certain: bool = False
-    """Whether the cluster is known to have no leader. False if the leader is only paused,
-    unreachable or cut off, so that other servers may still follow it.
-    """
-    needs_election: bool = False
-    """Whether the leader has ended or stepped down. Otherwise it may return."""
-    failures: dict[str, str] = field(default_factory=dict)
-    """The name of each server's first failure event during this time without a leader, by
-    server.
-    """
+def _facts(leadership: Leadership) -> Iterator[Sentence]:
+    told = ""
+    for event in leadership.events:
+        if event.name in _FACTS:
+            severity, text = _FACTS[event.name]
+            text = text.format(server=event.server, other=event.other)
+            yield Sentence(event.at_us, event.at_us, severity, text)
+        elif _loss(event) not in {"", told}:
+            told = _loss(event)
+            yield Sentence(event.at_us, event.at_us, "error", told)
 
 
-class _Leadership:
-    """Tracks the leader, and adds elections and periods without a leader to the summary."""
+def _successor(leadership: Leadership) -> str:
+    """The server to which the leader was handing over in the end; empty if there is none."""
+    for event in reversed(leadership.events):
+        if event.name == "timeout" and event.other and event.other == leadership.leader:
+            return event.server  # a leader that has stopped may not have told it
+        if event.name in {"transfer", "transfer_ended"} and event.server == leadership.leader:
+            return event.other if event.name == "transfer" else ""
+    return ""
 
-    def __init__(self, found: Story, servers: _Servers, events: Sequence[Event]) -> None:
-        self._found = found
-        self._servers = servers
-        self._contacts = _Contacts(servers, events)
-        self._names = {event.server for event in events}
-        self._elected = {(e.server, e.term) for e in events if e.name == "become_leader"}
 
-        self._votes: dict[tuple[str, int], list[Event]] = defaultdict(list)
-        """The `grant_vote` events of other servers, by (candidate, term). They are collected in
-        advance, because with differing clocks a vote may be dated after the election's end.
-        """
-        for event in events:
-            if event.name == "grant_vote" and event.other != event.server:
-                self._votes[event.other, event.term].append(event)
+def _election_text(old: Leadership, new: Leadership, *, is_handover: bool) -> str:
+    if is_handover:
+        return f"{old.leader} handed over to {new.leader}, the leader of term {new.term}"
+    if new.events[0].name != "become_leader":
+        return f"{new.leader} leads term {new.term}"
 
-        self._leader = ""
-        self._term = 0
-        self._is_paused = False
-        """Whether the leader was paused at the latest event."""
-        self._gap: _Gap | None = None
-        self._successor = ""
-        """The name of the server to which the current leader is transferring leadership; empty if
-        there is no transfer.
-        """
-        self._reason = ""
-        """The cause that the summary gives for a period without a leader in which no server failed,
-        such as "NAME did not hear a majority". Empty if none is known.
-        """
-        self._loss = ""
+    # With differing clocks, a vote may be dated after the election.
+    near = [one for one in old.events + new.events if abs(one.at_us - new.from_us) < SILENT_US]
+    vote = ("grant_vote", new.leader, new.term)
+    voters = {one.server for one in near if (one.name, one.other, one.term) == vote} - {new.leader}
+    by = f" by {listed([*sorted(voters), 'itself'])}" if voters else ""
+    return f"{new.leader} was elected for term {new.term}{by}"
 
-    def handle(self, event: Event) -> None:
-        self._judge_pause(event.at_us)
-        if event.name == "become_leader":
-            self._new_leader(event.server, event)
-        elif event.name == "follow" or (event.name == OBSERVED and event.state == LEADER):
-            leader = event.other or event.server
-            if event.term > self._term and (leader, event.term) not in self._elected:
-                self._new_leader(leader, event)
-        elif event.name == "quorum_lost" or event.state in _LOSSES:
-            self._data_lost(event)
-        elif event.name == "timeout" and event.other and event.other == self._leader:
-            self._successor = event.server  # a leader that has stopped may not have told it
-        elif event.server == self._leader:
-            self._handle_leader(event)
 
-        self._is_paused = self._servers.has_failed(self._leader, ["paused"])
-        self._contacts.handle(event)
-        self._judge_contacts(event)
-        if self._gap is not None:
-            for server, failure in self._servers.failed:
-                self._gap.failures.setdefault(server, failure)
+def _gaps(
+    records: Mapping[str, Record], leadership: Leadership, following: Leadership | None, end_us: int
+) -> list[_Gap]:
+    """Find the times without a leader during a leadership. README.md has the rules."""
+    until_us = following.from_us if following else end_us
+    leader = records.get(leadership.leader, Record(is_running=False))
+    gaps: list[_Gap] = []
 
-    def has_other_leader(self, server: str) -> bool:
-        return self._leader not in {"", server}
+    def begin(noticed: Event, heard_us: int) -> _Gap:
+        at_us = noticed.at_us
+        absence = leader.at(at_us).absence(*_UNHEARD)
+        from_us = absence.from_us if absence else min(heard_us, at_us)
 
-    def _handle_leader(self, event: Event) -> None:
-        if event.name in {"transfer", "transfer_ended"}:
-            self._successor = event.other if event.name == "transfer" else ""
-        elif event.name == "quorum_unheard":
-            self._reason = f"{event.server} did not hear a majority"
-            self._gap = self._gap or _Gap(event.at_us - event.timing.quorum_us)
-            self._begin_gap(event).needs_election = True
-        elif event.name in {"step_down", "over", "started", *ENDS_PROCESS}:
-            self._begin_gap(event).needs_election = True
-        elif event.name in _UNHEARD:
-            self._gap = self._gap or _Gap(event.at_us)
+        # Until shortly before, the other servers must still have heard the leader.
+        earliest_us = max(at_us - noticed.timing.silent_us, leadership.from_us)
+        from_us = max(from_us, earliest_us) if leadership.leader else at_us
+        if not gaps or gaps[-1].to_us < from_us:
+            gaps.append(_Gap(from_us, until_us, noticed.is_earliest))
+        gaps[-1].to_us = until_us
+        gaps[-1].ending = following.events[0].name if following else ""
+        return gaps[-1]
 
-    def _judge_contacts(self, event: Event) -> None:
-        """There is no leader while a server hears none, and no running server leads or follows."""
-        gap = self._gap
-        if not self._contacts.has_leader():
-            if gap is None and self._leader and event.name == "pre_campaign":
-                self._gap = _Gap(event.at_us - event.timing.election_us)
-            if self._contacts.missing_us:
-                self._begin_gap(event)
-            return
+    gap = None
+    for event in leadership.events:
+        statuses = [record.at(event.at_us) for record in records.values()]
+        own = leader.at(event.at_us)
+        pause = own.absence("paused")
+        is_paused = pause is not None and min(pause.to_us, end_us) - pause.from_us >= SILENT_US
+        is_led = any(s.role in {"leads", "follows"} and not s.absence(*_UNHEARD) for s in statuses)
+        is_missed = any(status.role in {"misses", "campaigns"} for status in statuses)
 
-        if gap is None or gap.needs_election or self._is_paused:
-            return
-        if gap.is_certain:
-            self._end_gap(event.at_us, "", has_election=False)
-        elif not self._servers.has_failed(self._leader, _UNHEARD):
-            # The leader is back. A campaign that its absence has caused may still replace it.
-            if not self._contacts.is_missed_since(gap.from_us):
-                self._gap = None
+        if _loss(event) or (own.lost and own.lost.at_us >= leadership.from_us):
+            gap = gap or begin(event, own.heard_us)
+            gap.is_upper_bound |= own.lost is not None and own.lost.is_earliest
+            gap.needs_election = True
+            break
+        if is_paused or (is_missed and not is_led):
+            gap = gap or begin(event, records[event.server].at(event.at_us).heard_us)
+        elif gap and is_led and (following is None or event.at_us < until_us):
+            gap.to_us = event.at_us
+            gap.ending = event.name
+            gap = None
 
-    def _judge_pause(self, at_us: int) -> None:
-        """A leader that stays paused leads nobody, even if no server is left to say so."""
-        if self._is_paused and self._gap is not None and at_us - self._gap.from_us >= SILENT_US:
-            self._gap.is_certain = True
+    # An election shows that a majority had not heard the leader.
+    if gap is None and following and leadership.leader:
+        winner = records.get(following.leader, Record(is_running=False)).at(until_us - 1)
+        if winner.campaign or leader.at(until_us).absence(*_UNHEARD):
+            begin(following.events[0], winner.heard_us)
+    return gaps
 
-    def _data_lost(self, event: Event) -> None:
-        self._begin_gap(event).needs_election = True
-        loss = _LOSSES[event.state or QUORUM_LOST]
-        if loss != self._loss:
-            self._loss = loss
-            self._found.sentences.append(Sentence(event.at_us, event.at_us, "error", loss))
 
-    def _begin_gap(self, event: Event) -> _Gap:
-        """Record that there is no leader at this event, and return that period."""
-        gap = self._gap = self._gap or _Gap(event.at_us)
-        if not gap.is_certain:
-            # Until shortly before this event, the other servers must still have heard the leader.
-            gap.from_us = max(gap.from_us, event.at_us - event.timing.silent_us)
-            gap.is_upper_bound = event.is_earliest
-            gap.is_certain = True
-        return gap
+def _tell_gap(found: Story, gap: _Gap, records: Mapping[str, Record], leader: str) -> None:
+    logged = {server: record.at(gap.to_us) for server, record in records.items() if record.events}
+    is_shut_down = not gap.ending and all(status.absence("stopped") for status in logged.values())
+    if (is_shut_down or not leader) and gap.to_us - gap.from_us < FIRST_ELECTION_US:
+        return
 
-    def _new_leader(self, leader: str, event: Event) -> None:
-        if self._gap is None and self._leader and leader in self._contacts.missing_us:
-            # A majority had stopped hearing a leader whose failure no event shows.
-            self._gap = _Gap(self._contacts.missing_us[leader] - event.timing.election_us)
-            self._reason = f"the others did not hear {self._leader}"
-        if self._gap is not None:
-            self._begin_gap(event)
+    outage = Outage(None, gap.from_us, gap.to_us, gap.is_upper_bound)
+    duration = outage.duration + ("" if gap.ending or is_shut_down else " so far")
+    is_proven = gap.needs_election or gap.ending == "become_leader"
+    if leader and leader not in logged and not is_proven:
+        # The servers whose logs we have may only have been cut off.
+        text = f"{leader} was not heard for {duration}. Its log is missing"
+        found.sentences.append(Sentence(gap.from_us, gap.to_us, "warning", text))
+        return
 
-        gap_us = 0 if self._gap is None else event.at_us - self._gap.from_us
-        is_handover = leader == self._successor and gap_us < FIRST_ELECTION_US
-        if is_handover:
-            text = f"{self._leader} handed over to {leader}, the leader of term {event.term}"
-        elif event.name == "become_leader":
-            text = f"{leader} was elected for term {event.term}"
-            votes = self._votes[leader, event.term]  # a later cluster has the same terms again
-            if voters := {v.server for v in votes if abs(v.at_us - event.at_us) < SILENT_US}:
-                text += f" by {listed([*sorted(voters), 'itself'])}"
-        else:
-            text = f"{leader} leads term {event.term}"
+    reasons = ", ".join(_reasons(gap, records, leader))
+    text = f"No leader for {duration}" + (f": {reasons}" if reasons else "")
+    found.sentences.append(Sentence(gap.from_us, gap.to_us, "error", text))
+    found.outages.append(outage)
 
-        if not is_handover:
-            self._end_gap(event.at_us, "", has_election=event.name == "become_leader")
-        self._found.sentences.append(Sentence(event.at_us, event.at_us, "good", text))
 
-        self._leader = leader
-        self._term = event.term
-        self._gap = None
-        self._successor = self._reason = self._loss = ""
+def _reasons(gap: _Gap, records: Mapping[str, Record], leader: str) -> list[str]:
+    """Name each server that was absent during the gap, and those that the network kept apart."""
+    absent = defaultdict(list)
+    for server, record in sorted(records.items()):
+        statuses = record.during(gap.from_us, gap.to_us)
+        if absences := [one for status in statuses for one in status.absences]:
+            absent[absences[0].evidence.name].append(server)
+    reasons = [_failure_text(servers, name) for name, servers in absent.items()]
 
-    def _end_gap(self, to_us: int, suffix: str, *, has_election: bool) -> None:
-        gap = self._gap
-        self._gap = None
-        if gap is None or (not self._leader and to_us - gap.from_us < FIRST_ELECTION_US):
-            return
+    # A majority that runs and is connected does not campaign for so long.
+    members = [one for one in records.values() if not one.at(gap.from_us).is_removed]
+    apart = []
+    for server, record in sorted(records.items()):
+        campaign = record.at(gap.to_us - 1).campaign
+        if campaign is None:
+            continue
+        since_us = gap.to_us - campaign.timing.silent_us
+        is_present = not any(one.absences for one in record.during(since_us, gap.to_us - 1))
+        if is_present and max(campaign.at_us, gap.from_us) < since_us:
+            apart.append(server)
+    if len(apart) > max(1, len(members) // 2):
+        reasons.append(f"{listed(apart)} did not {'all ' if apart[2:] else ''}reach each other")
 
-        outage = Outage(None, gap.from_us, to_us, gap.is_upper_bound)
-        lacks_log = self._leader and self._leader not in self._names
-        if lacks_log and not (has_election or gap.needs_election):
-            # The servers whose logs we have may only have been cut off.
-            text = f"{self._leader} was not heard for {outage.duration}{suffix}. Its log is missing"
-            self._found.sentences.append(Sentence(gap.from_us, to_us, "warning", text))
-            return
-
-        text = f"No leader for {outage.duration}{suffix}"
-        if reason := _failures_text(gap.failures.items()) or self._reason:
-            text += f": {reason}"
-        self._found.sentences.append(Sentence(gap.from_us, to_us, "error", text))
-        self._found.outages.append(outage)
-
-    def finish(self, end_us: int) -> None:
-        """Add the period without a leader that lasts until `end_us`, if any, to the summary. It is
-        omitted if the others may still follow the leader, or if it is short and all servers were
-        stopped.
-        """
-        self._judge_pause(end_us)
-        gap = self._gap
-        if gap is None:
-            return
-
-        is_isolated = self._servers.has_failed(self._leader, ["paused", "cut_off"])
-        if not (gap.is_certain or (is_isolated and self._contacts.is_missed_since(gap.from_us))):
-            return
-
-        is_shut_down = all((name, "stopped") in self._servers.failed for name in self._names)
-        if not is_shut_down or end_us - gap.from_us >= FIRST_ELECTION_US:
-            self._end_gap(end_us, "" if is_shut_down else " so far", has_election=False)
+    if reasons or leader not in records:
+        return reasons
+    own = records[leader].at(gap.to_us)
+    if own.lost and own.lost.name == "quorum_unheard":
+        return [f"{leader} did not hear a majority"]
+    if own.role == "leads" and not gap.needs_election:
+        return [f"the others did not hear {leader}"]
+    return []

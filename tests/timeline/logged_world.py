@@ -39,6 +39,8 @@ class Sample(NamedTuple):
     """The servers whose process had neither ended nor was paused."""
     has_leader: bool
     """Whether a running server led. Without a majority, it does so until it steps down."""
+    cut_off: frozenset[str]
+    """The servers whose network links were all cut."""
 
 
 class LoggingProcess(Process):
@@ -101,6 +103,7 @@ class LoggedWorld(world.World):
         """A random moment during each fault."""
         self._chance = Random(f"faults {seed}")
         self._lost: set[str] = set()
+        self._isolated: set[str] = set()
 
     def _draw_faults(self, random: Random) -> DrawnFaults:
         disks = 1.0 if self.seed % 3 else 0.0
@@ -151,6 +154,7 @@ class LoggedWorld(world.World):
 
         self._lose_or_remove()
         self.network.mend()
+        self._isolated.clear()
         self.pods.pending = set(self._lost)
         for name in self.pods.wanted:
             self.pods.latest[name].resume()
@@ -169,6 +173,7 @@ class LoggedWorld(world.World):
         process.pause()
 
     def _cut_off(self, process: Process) -> None:
+        self._isolated.add(process.name)
         for other in self.pods.latest:
             self.network.cut(process.name, other)
             self.network.cut(other, process.name)
@@ -190,7 +195,13 @@ class LoggedWorld(world.World):
 
         leaders = [one for one in running.values() if one.state.role is Role.LEADER]
         can_commit = any(self._reaches_majority(leader, running) for leader in leaders)
-        sample = Sample(self.schedule.now_us, can_commit, frozenset(running), bool(leaders))
+        sample = Sample(
+            at_us=self.schedule.now_us,
+            can_commit=can_commit,
+            running=frozenset(running),
+            has_leader=bool(leaders),
+            cut_off=frozenset(self._isolated),
+        )
         self.samples.append(sample)
         self.schedule.after(PUBLISH_INTERVAL_US, self._observe)
 

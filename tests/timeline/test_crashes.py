@@ -95,3 +95,7 @@ def reads(starts: int) -> int:
 def test_many_restarts_take_linear_work() -> None:
     """A replica that restarts every minute does so 10,000 times in a week."""
     assert reads(800) < 3 * reads(400)
+
+
+def test_the_removal_of_a_dead_member_is_no_sign_of_life() -> None:
+    assert crashes(ELECTION, "12 a member_silent -1 c; 30 a remove 2 c") == [("c", 10)]

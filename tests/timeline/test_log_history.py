@@ -220,3 +220,55 @@ def test_a_crash_that_nobody_saw() -> None:
 
 def test_logs_that_overlap() -> None:
     assert problems(*ELECTION, *ELECTION, *events("9 a commit 2")) == []
+
+
+def bars(*logged: Event) -> list[tuple[str, float, float]]:
+    """Each server's outages in seconds, in a story that ends at second 99."""
+    outages = story(history_of(logged), 99_000_000).outages
+    return [(one.server, one.from_us / 1e6, one.to_us / 1e6) for one in outages if one.server]
+
+
+def test_a_silence_begins_before_the_leader_reports_it() -> None:
+    logged = [*ELECTION, *C_IS_CUT_OFF, *events("17.7 c follow 2 a")]
+    assert problems(*logged)[-1] == "c hears a leader again after 8 s"
+    assert bars(*logged) == [("c", 9.7, 17.7)]
+
+
+def test_a_silence_ends_when_the_server_wins_an_election() -> None:
+    won = events("16.3 b pre_campaign 2; 20 c become_leader 3; 20 b follow 3 c")
+    assert bars(*ELECTION, *C_IS_CUT_OFF, *won) == [("c", 9.7, 20), ("a", 16, 99)]
+
+
+def test_a_silence_ends_under_a_new_leader_without_the_servers_log() -> None:
+    logged = events(
+        "1 a become_leader 2; 1 b follow 2 a; 12 a member_silent -1 c;"
+        "20 b become_leader 3; 20 a follow 3 b; 21 b cluster_whole 3"
+    )
+    assert bars(*logged) == [("c", 10, 21)]
+
+
+@pytest.mark.parametrize(
+    ("script", "expected"),
+    [
+        (
+            (
+                "5 b stopped; 10.3 c pre_campaign 2; 11.2 a quorum_unheard 2; 11.2 a step_down 2;"
+                "11.6 a pre_campaign 2; 18 a become_leader 3; 18 c follow 3 a"
+            ),
+            "b was stopped, a and c did not reach each other",
+        ),
+        (
+            "10.3 b pre_campaign 2; 10.4 c pre_campaign 2; 18 b become_leader 3; 18 c follow 3 b",
+            "a failed, b and c did not reach each other",
+        ),
+    ],
+)
+def test_both_faults_that_cost_the_quorum_are_named(script: str, expected: str) -> None:
+    """One server has ended, and c is cut off before a leader can report it."""
+    assert f"No leader for 8 s: {expected}" in problems(*ELECTION, *events(script))
+
+
+def test_a_paused_leader_hides_no_crash() -> None:
+    """b would have campaigned as c did."""
+    logged = events("10.3 c pre_campaign 2; 18 b started; 18.1 b follow 2 a; 18.1 c follow 2 a")
+    assert bars(*ELECTION, *logged, stood_still("a", 18, 8_000)) == [("a", 10, 18), ("b", 10, 18)]

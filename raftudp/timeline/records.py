@@ -1,0 +1,193 @@
+"""Keeps one record for each server: its role over time, and when it was absent, by what evidence.
+
+Only this module follows the events one by one. `crashes.py` and `story.py` read its records.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from operator import attrgetter
+from typing import Final, Literal, NamedTuple
+
+from raftudp.timeline.events import OBSERVED, Event, finds_leader, misses_leader
+from raftudp.timeline.lanes import LEADER
+
+NEVER: Final = 1 << 62
+SILENT: Final = "member_silent"
+ENDS_PROCESS: Final = ("stopped", "crashed", "killed", "wiped")
+STARTING: Final = {"incarnation", "recovered", "resume", "data_damaged", "data_mended"}
+"""The names of the log events that come before `started` in the stored logs of early releases.
+They belong to the new process, not to the one that ended before it.
+"""
+_IS_HEARD: Final = ("member_answers", "cluster_whole", "timeout", "become_leader", "follow")
+_ENDINGS: Final[Mapping[str, tuple[str, ...]]] = {
+    **dict.fromkeys(ENDS_PROCESS, ("started", "remove")),
+    "paused": ("started", "remove", "resumed"),
+    "unreachable": ("started", "remove", "resumed", "reachable"),
+    "cut_off": ("remove", "healed"),
+    SILENT: ("started", "remove", *_IS_HEARD),
+}
+"""Maps each event that begins an absence to the events that end it, by name."""
+_SINCE: Final = attrgetter("since_us")
+
+
+@dataclass(slots=True)
+class Absence:
+    """A time in which a server did not take part."""
+
+    evidence: Event
+    from_us: int
+    to_us: int = NEVER
+    ending: str = ""
+    """The name of the event that ended the absence, if one has."""
+
+
+class Status(NamedTuple):
+    """What is known about a server from `since_us` until its next status."""
+
+    since_us: int
+    role: Literal["leads", "follows", "waits", "misses", "campaigns"]
+    """A server waits after it has started, ended or stepped down, until it finds or misses a
+    leader. One that campaigns misses a leader too.
+    """
+    lost: Event | None = None
+    """The event that made the server wait, if it has found no leader since."""
+    campaign: Event | None = None
+    """The server's first `pre_campaign` since it last waited or had a leader."""
+    is_written_off: bool = False
+    """Whether a leader knows that the server has stopped or is silent, and expects no answer."""
+    is_removed: bool = False
+    absences: tuple[Absence, ...] = ()
+
+    @property
+    def heard_us(self) -> int:
+        """When the server last heard its leader, or its majority. `NEVER` if it misses neither."""
+        if self.lost and self.lost.name == "quorum_unheard":
+            return self.lost.at_us - self.lost.timing.quorum_us
+        return self.campaign.at_us - self.campaign.timing.election_us if self.campaign else NEVER
+
+    def absence(self, *names: str) -> Absence | None:
+        """The earliest of the absences whose evidence has one of these names."""
+        return next((one for one in self.absences if one.evidence.name in names), None)
+
+
+class Record:
+    """One server's events, statuses and absences, each in order of time."""
+
+    def __init__(self, *, is_running: bool) -> None:
+        """A server that already runs when its log begins is assumed to follow a leader."""
+        self.events: list[Event] = []
+        self.statuses = [Status(-NEVER, "follows" if is_running else "waits")]
+        self.absences: list[Absence] = []
+
+    def at(self, at_us: int) -> Status:
+        """The status after all events up to and including that time."""
+        return self.during(at_us, at_us)[0]
+
+    def during(self, from_us: int, to_us: int) -> list[Status]:
+        """The status at `from_us`, and the later ones up to and including `to_us`."""
+        first = bisect_right(self.statuses, from_us, key=_SINCE) - 1
+        return self.statuses[first : bisect_right(self.statuses, to_us, key=_SINCE)]
+
+    def add(self, event: Event) -> None:
+        """Record an event of this server, or what another server's event says about it."""
+        before = self.statuses[-1]
+        status = _role_after(event, before)._replace(absences=self._absences_after(event))
+        if event.name in {"stopped", SILENT, *_IS_HEARD}:
+            status = status._replace(is_written_off=event.name not in _IS_HEARD)
+        if event.name in {"remove", "follow", "become_leader"}:
+            status = status._replace(is_removed=event.name == "remove")
+
+        if status != before:
+            self.statuses.append(status._replace(since_us=event.at_us))
+
+    def _absences_after(self, event: Event) -> tuple[Absence, ...]:
+        status = self.statuses[-1]
+        for absence in status.absences:
+            if event.name in _ENDINGS[absence.evidence.name]:
+                absence.to_us = event.at_us
+                absence.ending = event.name
+        lasting = tuple(one for one in status.absences if not one.ending)
+        if event.name not in _ENDINGS or status.absence(event.name):
+            return lasting
+
+        from_us = event.at_us
+        if event.name == SILENT:
+            from_us -= event.timing.silent_us
+            if any(one.absences for one in self.during(from_us, event.at_us)):
+                return lasting  # an absence that is already known explains the silence
+            if status.role == "follows":
+                from_us = max(from_us, status.since_us)
+
+        self.absences.append(Absence(event, from_us))
+        return (*lasting, self.absences[-1])
+
+
+def _role_after(event: Event, status: Status) -> Status:
+    if event.name == "become_leader" or event.state == LEADER:
+        return status._replace(role="leads", lost=None, campaign=None)
+    if finds_leader(event) and (event.name == "follow" or status.role != "leads"):
+        return status._replace(role="follows", lost=None, campaign=None)
+    if event.name == "pre_campaign":
+        return status._replace(role="campaigns", campaign=status.campaign or event)
+    if misses_leader(event) and status.role != "campaigns":
+        return status._replace(role="misses")
+
+    if event.name == "step_down" and status.lost is not None:
+        return status  # the earlier event has the reason
+    if event.name in {"quorum_unheard", "step_down", "over", "started", *ENDS_PROCESS}:
+        return status._replace(role="waits", lost=event, campaign=None)
+    return status
+
+
+class Leadership(NamedTuple):
+    """The time from one leader's election to the next one's."""
+
+    leader: str
+    """Empty for the time before the first election that the events show."""
+    term: int
+    from_us: int
+    events: list[Event]
+    """The events of all servers in this time. If there is a leader, the first one shows that."""
+
+
+def records_of(events: Sequence[Event]) -> tuple[dict[str, Record], list[Leadership]]:
+    """Return each server's record by name, and the leaderships. `events` are in order of time."""
+    first_names = {event.server: event.name for event in reversed(events)}
+    records = {
+        server: Record(is_running=name not in {"started", *STARTING})
+        for server, name in sorted(first_names.items())
+    }
+
+    leaderships = _leaderships(events)
+    for leader, _, _, happened in leaderships:
+        for event in happened:
+            records[event.server].events.append(event)
+
+            is_report = event.name in {SILENT, "member_answers", "cluster_whole"}
+            if is_report and leader not in {"", event.server}:
+                continue  # a leader that was cut off and replaced hears nobody
+
+            if event.name == "cluster_whole":
+                concerned = list(records)
+            else:
+                concerned = [event.other if is_report or event.name == "remove" else event.server]
+            for server in concerned:
+                records.setdefault(server, Record(is_running=False)).add(event)
+    return records, leaderships
+
+
+def _leaderships(events: Sequence[Event]) -> list[Leadership]:
+    """A leadership begins with its election or, if no event shows that, with its first sign."""
+    elected = {(event.server, event.term) for event in events if event.name == "become_leader"}
+    found = [Leadership("", 0, -NEVER, [])]
+    for event in events:
+        leader = event.other if event.name == "follow" else event.server
+        is_sign = event.name == "follow" or (event.name == OBSERVED and event.state == LEADER)
+        is_new = is_sign and event.term > found[-1].term and (leader, event.term) not in elected
+        if is_new or event.name == "become_leader":
+            found.append(Leadership(leader, event.term, event.at_us, []))
+        found[-1].events.append(event)
+    return found
