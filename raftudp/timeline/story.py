@@ -11,7 +11,6 @@ from typing import Final, Literal, NamedTuple, TypeAlias
 from raftudp.common.sentences import listed
 from raftudp.formats.wire.replica_states import QUORUM_LOST, TOTAL_LOSS
 from raftudp.timeline.events import Event
-from raftudp.timeline.records import ENDS_PROCESS as ENDS_PROCESS  # noqa: PLC0414 (the live page)
 from raftudp.timeline.records import SILENT, Leadership, Record, records_of
 from raftudp.timeline.timing import SILENT_US
 

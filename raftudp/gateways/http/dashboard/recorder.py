@@ -20,7 +20,7 @@ from raftudp.server.runtime.log.telemetry import snake_case
 from raftudp.timeline.causal_order import in_causal_order
 from raftudp.timeline.events import OBSERVED, Event
 from raftudp.timeline.lanes import CANDIDATE, FOLLOWER, JOINING, LEADER, PRE_CANDIDATE, spans
-from raftudp.timeline.story import ENDS_PROCESS
+from raftudp.timeline.records import ENDS_PROCESS
 
 TOLERANCE_US: Final = 2_000_000
 """Maximum difference between two computed times that still count as the same event. Servers report
