@@ -40,18 +40,22 @@ const termColour = (term) => `--hue:${TERM_HUES[term % TERM_HUES.length]}`;
 
 const logEntry = (term) => html("span", { class: "entry", style: termColour(term) }, String(term));
 
-/** Whether the focus is only where the mouse has left it. */
-let isFocusByMouse = false;
-document.addEventListener("pointerdown", () => { isFocusByMouse = true; });
-document.addEventListener("keydown", ({ key }) => { isFocusByMouse &&= key !== "Tab"; });
+/** What has last moved the focus: "mouse", "tab", or null if neither has. */
+let focusMover = null;
+document.addEventListener("pointerdown", () => { focusMover = "mouse"; });
+document.addEventListener("keydown", ({ key, ctrlKey, metaKey }) => {
+  if (key === "Tab" && !ctrlKey && !metaKey) focusMover = "tab";
+});
 
 /**
  * 1 for a key that shows the next step, -1 for the step before, else 0. Remote controls send PageDown and PageUp.
- * Space belongs to a control that the user has reached with the keyboard.
+ * Space belongs to a control that the user has reached with the keyboard. After Tab it shows no step even if
+ * no control has the focus, because a button loses the focus when it is disabled or removed.
  */
 function stepDirection({ key, target, shiftKey, ctrlKey, metaKey, altKey }) {
   if (ctrlKey || metaKey || altKey) return 0;
-  if (key === " " && !isFocusByMouse && target.closest("a, button, input, summary")) return 0;
+  if (key === " " && focusMover === "tab") return 0;
+  if (key === " " && focusMover === null && target.closest("a, button, input, summary")) return 0;
   return { " ": shiftKey ? -1 : 1, ArrowRight: 1, PageDown: 1, ArrowLeft: -1, PageUp: -1 }[key] ?? 0;
 }
 

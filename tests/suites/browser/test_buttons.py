@@ -237,3 +237,27 @@ def test_a_late_answer_adds_no_time_without_a_leader(page: Page) -> None:
     expect(page.locator("#story")).to_contain_text("a was elected for term 3")
     assert page.inner_text("#story").count("No leader") == 1
     page.unroute_all(behavior="ignoreErrors")
+
+
+def test_space_does_nothing_after_a_button_has_lost_the_focus(page: Page) -> None:
+    """A button is disabled while its request runs, and the focus then leaves it."""
+    leader_of_all(page)
+    press(page, "Allow changes")
+    page.get_by_text("An election", exact=True).click()
+    expect(page.locator("#lesson-next")).to_be_enabled()
+    page.keyboard.press("Tab")
+    write = page.get_by_role("button", name="Write").first
+    write.focus()
+    with page.expect_request_finished(lambda request: request.method != "GET"):
+        page.keyboard.press("Space")
+
+    # Whether the browser has moved the focus by now depends on how long the request took.
+    write.blur()
+    expect(page.locator("#lesson-next")).to_be_enabled()
+    page.evaluate("$('lesson-next').addEventListener('click', () => { window.stepped = true; })")
+    page.keyboard.press("Space")
+    assert not page.evaluate("window.stepped")
+
+    page.click("#lesson-text")
+    page.keyboard.press("Space")
+    assert page.evaluate("window.stepped")
