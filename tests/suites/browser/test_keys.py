@@ -249,6 +249,29 @@ def test_the_text_outlives_the_session(page: Page, gateway: LocalGateway, client
     expect(page.locator("#keys td").nth(1)).to_have_text("new")
 
 
+@pytest.mark.parametrize(("name", "prefix"), [("stranger", "other/"), ("colleague", "secret/")])
+def test_the_text_is_kept_only_for_a_reader(
+    page: Page, cluster: LocalCluster, gateway: LocalGateway, client: Client, name: str, prefix: str
+) -> None:
+    """Another person signs in after the session has ended."""
+    client.put("secret/a", "old")
+    token = access(cluster, "add", name, "--read", prefix)
+    open_folder(page, gateway, "secret/")
+    press(page, "Allow changes")
+    press(page, "a")
+    page.fill("#editor-value", "new")
+    page.context.clear_cookies()
+    expect(page.locator("#sign-in-error")).to_contain_text("Your session has ended")
+
+    page.get_by_label("Token", exact=True).fill(token)
+    press(page, "Sign in")
+    expect(page.locator("#identity")).to_have_text(name)
+    may_read = prefix == "secret/"
+    fields = [page.input_value("#editor-key"), page.input_value("#editor-value")]
+    assert fields == (["secret/a", "new"] if may_read else ["", ""])
+    assert page.locator("#editor").is_visible() == may_read
+
+
 def test_a_lease_is_shown_and_kept(page: Page, gateway: LocalGateway, client: Client) -> None:
     """The saved key ends with its lease. A new key, made next, does not inherit it."""
     lease = client.grant_lease(7_300)

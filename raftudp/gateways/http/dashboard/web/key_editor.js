@@ -16,6 +16,8 @@ class KeyEditor {
   #edit = null;
   /** Counts the requests to open a key. Only the latest one gets the editor. */
   #openings = 0;
+  /** The name of the latest session, also after its end. */
+  #userName = null;
 
   constructor(controls) {
     this.controls = controls;
@@ -44,8 +46,17 @@ class KeyEditor {
     $("editor").close();
   }
 
-  /** Continues with the rights of a new session. */
+  /** Continues with the rights of a new session. Another user gets the editor's text only with the right to read its key. */
   resume(session) {
+    const key = this.#edit?.key ?? bytesOf($("editor-key").value);
+    const mayRead = session.read.some((prefix) => key.startsWith(bytesOf(prefix)));
+    if (session.name !== this.#userName && !mayRead) {
+      this.#edit = null;
+      $("editor-key").value = $("editor-value").value = "";
+      setText($("editor-hint"), "");
+    }
+
+    this.#userName = session.name;
     this.session = session;
     setText($("editor-error"), "");
     if (this.#edit) $("editor").showModal();
