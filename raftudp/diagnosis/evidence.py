@@ -62,9 +62,9 @@ class LocalProcesses(NamedTuple):
     """The paths of the folders into which replicas moved data that they no longer use."""
     paused: Sequence[str] = ()
     cut_off: Sequence[str] = ()
-    recent_actions: int = 0
-    """How many actions, such as a kill or a heal, the user has run within `RECENT_US`. Each may
-    have caused an election.
+    intended_elections: int = 0
+    """How many of the user's actions within `RECENT_US` cause an election, such as a kill of the
+    leader.
     """
     recently_paused: Collection[str] = ()
     """The names of the servers that the user has paused or resumed within `RECENT_US`."""

@@ -74,7 +74,7 @@ def frequent_elections(evidence: Evidence, leader: str) -> Finding | None:
     """
     count = max(evidence.figure(recent_figures.ELECTIONS).values(), default=0)
     ago_us = min(evidence.figure(recent_figures.ELECTION_AGO).values(), default=0)
-    intended = evidence.processes.recent_actions if evidence.processes else 0
+    intended = evidence.processes.intended_elections if evidence.processes else 0
     if count - intended < MANY_ELECTIONS or ago_us > CALM_US:
         return None
 

@@ -6,7 +6,7 @@ import threading
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import replace
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from raftudp.common.clock import monotonic_us
 from raftudp.diagnosis.evidence import Evidence, LocalProcesses
@@ -17,6 +17,9 @@ from raftudp.operations.administration.administrative_command import say_nothing
 from raftudp.operations.local.local_cluster import LocalCluster
 from raftudp.operations.local.process_evidence import process_evidence
 from raftudp.operations.local.process_manager import ProcessManager
+
+_FAILURES: Final = {"kill", "pause", "wipe", "cut_off"}
+_FOUNDINGS: Final = {"recover", "init"}
 
 
 class Faults(NamedTuple):
@@ -31,6 +34,7 @@ class _PastAction(NamedTuple):
     at_us: int
     action: str
     names: Sequence[str]
+    causes_election: bool
 
 
 class Controls:
@@ -94,7 +98,7 @@ class Controls:
         return here._replace(
             paused=faults.paused,
             cut_off=faults.cut_off,
-            recent_actions=len(recent),
+            intended_elections=sum(past.causes_election for past in recent),
             recently_paused={name for past in pauses for name in past.names},
         )
 
@@ -119,10 +123,24 @@ class Controls:
         if not self._lock.acquire(blocking=False):
             raise RaftudpError("another action is still running; try again when it has ended")
         try:
-            self._past = [*self._recent_actions(), _PastAction(monotonic_us(), action, names)]
+            leader = self._leader() if action in _FAILURES else None
             self._actions[action](names)
+
+            ends_term = leader is not None and (leader in names or not self._has_majority())
+            past = _PastAction(monotonic_us(), action, names, ends_term or action in _FOUNDINGS)
+            self._past = [*self._recent_actions(), past]
         finally:
             self._lock.release()
+
+    def _leader(self) -> str | None:
+        try:
+            return self._cluster.leader(timeout=0)
+        except RaftudpError:
+            return None
+
+    def _has_majority(self) -> bool:
+        working = set(self._processes.running()) - set(self._isolated)
+        return 2 * len(working) > len(self._cluster.names)
 
     def _note(self, event: str, names: Sequence[str]) -> None:
         now_us = monotonic_us()
