@@ -28,9 +28,9 @@ from raftudp.common.program import (
     some_servers_option,
     together,
 )
-from raftudp.common.stored_tokens import TokenHash
 from raftudp.common.user_text import decode
 from raftudp.errors import ClientError, ConfigurationError, NotDone, OutcomeUnknown, TextError
+from raftudp.formats.encoding.stored_tokens import TokenHash
 from raftudp.gateways.http.gateway_settings import PORT
 from raftudp.gateways.http.sign_in_link import request_link
 from raftudp.gateways.shared.access import management

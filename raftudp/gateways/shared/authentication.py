@@ -12,8 +12,8 @@ from typing import Final, NamedTuple
 
 from raftudp.client.async_client import AsyncClient
 from raftudp.common.clock import boot_us
-from raftudp.common.stored_tokens import TokenHash
 from raftudp.errors import ClientError, RestoreInProgress
+from raftudp.formats.encoding.stored_tokens import TokenHash
 from raftudp.gateways.shared.access.rights import ALL_RIGHTS, Rights
 from raftudp.gateways.shared.access.token_file import read_token_file
 from raftudp.gateways.shared.access.tokens import (

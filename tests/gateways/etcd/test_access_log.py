@@ -9,8 +9,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from raftudp.common.stored_tokens import TokenHash
 from raftudp.core.store.commands import Delete, Put
+from raftudp.formats.encoding.stored_tokens import TokenHash
 from raftudp.gateways.etcd.protocol.messages import pb
 from raftudp.gateways.shared.access.management import rights_from
 from raftudp.gateways.shared.access.tokens import (

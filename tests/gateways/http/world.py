@@ -13,8 +13,8 @@ from typing import Any
 
 import httptools
 
-from raftudp.common.stored_tokens import TokenHash
 from raftudp.core.store.commands import Put
+from raftudp.formats.encoding.stored_tokens import TokenHash
 from raftudp.gateways.http.loading import gateway_api
 from raftudp.gateways.http.shared_state import HttpState
 from raftudp.gateways.shared.access.management import rights_from

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from raftudp.common.stored_tokens import TokenHash
 from raftudp.errors import ConfigurationError, NotDone
+from raftudp.formats.encoding.stored_tokens import TokenHash
 from raftudp.gateways.shared.access.management import (
     add_token,
     list_tokens,

@@ -6,13 +6,13 @@ import pytest
 from structlog.testing import capture_logs
 
 from raftudp.common.old_data.levels import KEYSPACE
-from raftudp.common.stored_tokens import StoredTokens, TokenHash
 from raftudp.core.store.commands import CompareAndSet, Delete, Put, Transaction
 from raftudp.core.store.keys.commands import DeleteRange, PutKey, Txn
 from raftudp.core.store.keys.records import KeyValue, record_of
 from raftudp.core.store.keys.slices import RecordsSlice
 from raftudp.core.store.restores.commands import BeginRestore, RestoreBlock, Source, SwitchRestore
 from raftudp.feature_level import RESTORES
+from raftudp.formats.encoding.stored_tokens import StoredTokens, TokenHash
 from raftudp.formats.wire.admin_messages import RaiseLevel
 from raftudp.gateways.shared.access.tokens import record_key
 from raftudp.server.runtime.log.telemetry import LINES_PER_SECOND, Telemetry

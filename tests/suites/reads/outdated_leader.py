@@ -14,12 +14,12 @@ from typing import Any
 from raftudp.client.connection.link import Link
 from raftudp.client.locks.lock_progress import LOCK_PREFIX
 from raftudp.client.session.client_session import Completion
-from raftudp.common.stored_tokens import TokenHash
 from raftudp.core.consensus.messages import AddressedMessage
 from raftudp.core.consensus.state import NEVER
 from raftudp.core.consensus.vocabulary import Cluster, Role
 from raftudp.core.store.commands import Call, Put
 from raftudp.core.store.keys.commands import DeleteRange, GrantLease, PutKey, Txn
+from raftudp.formats.encoding.stored_tokens import TokenHash
 from raftudp.formats.wire.admin_messages import StartMachine
 from raftudp.formats.wire.client_messages import Backup, MemberBackup, Request
 from raftudp.gateways.shared.access.management import rights_from

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from raftudp import AsyncClient
-from raftudp.common.stored_tokens import TokenHash
+from raftudp.formats.encoding.stored_tokens import TokenHash
 from raftudp.gateways.etcd.calls.methods import METHODS
 from raftudp.gateways.etcd.protocol.messages import pb
 from raftudp.gateways.shared.access.management import rights_from

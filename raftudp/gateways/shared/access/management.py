@@ -10,9 +10,9 @@ from dataclasses import replace
 from typing import Final, Literal
 
 from raftudp.client.blocking_client import Client
-from raftudp.common.stored_tokens import TokenHash
 from raftudp.core.store.keys.visibility import USER_KEYS
 from raftudp.errors import ClientError, ConfigurationError, NotDone, StoreFull
+from raftudp.formats.encoding.stored_tokens import TokenHash
 from raftudp.gateways.shared.access.rights import KeySet, Right, Rights
 from raftudp.gateways.shared.access.tokens import (
     ADMINISTRATOR,

@@ -10,7 +10,7 @@ import secrets
 from dataclasses import dataclass
 from typing import Final
 
-from raftudp.common.stored_tokens import StoredTokens, TokenHash, decode_tokens
+from raftudp.formats.encoding.stored_tokens import StoredTokens, TokenHash, decode_tokens
 from raftudp.gateways.shared.access.rights import GRANTABLE, KeySet, Rights
 from raftudp.limits import NAME_BYTES_MAXIMUM, TOKEN_RECORD_PREFIX
 

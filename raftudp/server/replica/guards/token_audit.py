@@ -4,7 +4,6 @@ writes, because they go directly to a replica.
 
 from __future__ import annotations
 
-from raftudp.common.stored_tokens import decode_tokens
 from raftudp.core.store.commands import CommandKey, Operation, Transaction, changed_keys
 from raftudp.core.store.keys.commands import DeletePrefix
 from raftudp.core.store.keys.intervals import prefix_end
@@ -12,6 +11,7 @@ from raftudp.core.store.keys.records import key_value_of
 from raftudp.core.store.keys.visibility import deletable_intervals
 from raftudp.core.store.restores.commands import SwitchRestore
 from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.formats.encoding.stored_tokens import decode_tokens
 from raftudp.limits import TOKEN_RECORD_PREFIX
 from raftudp.server.replica.received import Origin, RequestReport
 
