@@ -19,7 +19,6 @@ from raftudp.operations.local.process_evidence import process_evidence
 from raftudp.operations.local.process_manager import ProcessManager
 
 _FAILURES: Final = {"kill", "pause", "wipe", "cut_off"}
-_FOUNDINGS: Final = {"recover", "init"}
 
 
 class Faults(NamedTuple):
@@ -127,7 +126,7 @@ class Controls:
             self._actions[action](names)
 
             ends_term = leader is not None and (leader in names or not self._has_majority())
-            past = _PastAction(monotonic_us(), action, names, ends_term or action in _FOUNDINGS)
+            past = _PastAction(monotonic_us(), action, names, ends_term or action == "recover")
             self._past = [*self._recent_actions(), past]
         finally:
             self._lock.release()
