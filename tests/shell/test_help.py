@@ -126,7 +126,8 @@ def test_help_shows_store_dump(capsys: Captured, line: str) -> None:
 
 @pytest.mark.parametrize("code", [errno.EROFS, errno.EACCES])
 def test_an_export_to_a_read_only_folder_names_another_one(capsys: Captured, code: int) -> None:
-    with mock.patch.object(tempfile, "mkstemp", side_effect=OSError(code, "refused")):
+    refusal = OSError(code, "refused")
+    with mock.patch("raftudp_shell.running.commands.export.whole_file", side_effect=refusal):
         assert run(FakeCluster(), "export app/ --file keys.jsonl") == 1
         assert f"such as {tempfile.gettempdir()}" in capsys.readouterr().err
 

@@ -8,7 +8,7 @@ import pytest
 from playwright.sync_api import Page, Route, expect
 
 from raftudp.timeline.chart_data import chart_data
-from tests.gateways.http.dashboard.test_recorder import SECOND, late_election
+from tests.gateways.http.dashboard.recorded_answers import SECOND, late_election
 from tests.suites.browser.live_page import confirm, leader_of_all, press, running, server
 from tests.suites.browser.screens import check_screens
 from tests.suites.integration.up_process import free_base_port
