@@ -333,3 +333,4 @@ class Service:
                 addition.result = int(item.value)
         except ClientError as error:
             addition.is_refused = isinstance(error, NotDone)
+            addition.epoch = client.epoch or 0
