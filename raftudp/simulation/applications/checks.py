@@ -91,8 +91,7 @@ def _check_counter(records: Records, models: Mapping[Cluster, Model]) -> None:
         seen: set[int] = set()
         for index, amount, number in _additions(model):
             call = records.additions.get(amount)
-            # A recovery can keep an uncommitted copy of a write whose repetition met a conflict.
-            if call is None or (call.is_refused and not 0 < call.epoch < cluster.epoch):
+            if call is None or call.is_refused:
                 raise Violation("counter", f"it changes by {amount} at {index}; the call is {call}")
             first_id = cluster_ids.setdefault(amount, cluster.cluster_id)
             if amount in seen or first_id != cluster.cluster_id:

@@ -38,8 +38,6 @@ class Addition:
     result: int | None = None
     is_refused: bool = False
     """Whether the call has raised `NotDone`."""
-    epoch: int = 0
-    """The recovery epoch in which the call failed; 0 if that is not known."""
 
 
 @dataclass

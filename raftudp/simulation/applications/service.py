@@ -333,4 +333,3 @@ class Service:
                 addition.result = int(item.value)
         except ClientError as error:
             addition.is_refused = isinstance(error, NotDone)
-            addition.epoch = client.epoch or 0
