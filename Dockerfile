@@ -13,22 +13,16 @@ RUN python3 -c 'import tomllib; told = tomllib.load(open("pyproject.toml", "rb")
         print(*(name for name in names if not name.startswith("raftudp")), \
             sep="\n", file=open("/run.txt", "w"))'
 
-# These packages. This layer is built again only if their names or versions change.
-# The package ziglang is a C compiler for the native module, if the base image has none.
-FROM ${BASE} AS wheels
+# An environment without pip. These packages are installed again only if their names or versions
+# change. Images of Python have no compiled files of the standard library, and containers can't
+# write any. With them, a start takes less than half the time.
+FROM ${BASE} AS installed
 WORKDIR /source
 COPY --from=requirements /build.txt /run.txt /
-RUN pip install --no-cache-dir --quiet --root-user-action ignore -r /build.txt \
-        $(command -v cc >/dev/null || echo ziglang) \
-    && pip wheel --no-cache-dir --quiet --wheel-dir /wheels -r /run.txt
-
-# An environment without pip. Images of Python have no compiled files of the standard library, and
-# containers can't write any. With them, a start takes less than half the time.
-FROM wheels AS installed
+RUN pip install --no-cache-dir --quiet --root-user-action ignore -r /build.txt
 ENV PYTHONPYCACHEPREFIX=/opt/raftudp/compiled
 RUN python3 -m venv --without-pip /opt/raftudp \
-    && pip --python /opt/raftudp/bin/python install --no-cache-dir --no-compile --no-index \
-        --find-links /wheels -r /run.txt \
+    && pip --python /opt/raftudp/bin/python install --no-cache-dir --no-compile --quiet -r /run.txt \
     && library=$(python3 -c 'import sysconfig; print(sysconfig.get_path("stdlib"))') \
     && python3 -m compileall -q -x '/(test|idlelib|lib2to3|ensurepip|tkinter|turtledemo|site-packages)/' \
         "$library" \

@@ -18,7 +18,7 @@ import pytest
 REMOVED = re.compile(
     r"""
     # raftudp's settings, and those of other systems that it reads.
-    RAFTUDP_(?!TEST_|NATIVE$).* | ETCD_(?!SEEDS$).* | ETCDCTL_.* | KUBERNETES_.* | RESTIC_.*
+    RAFTUDP_(?!TEST_).* | ETCD_(?!SEEDS$).* | ETCDCTL_.* | KUBERNETES_.* | RESTIC_.*
     | HOSTNAME | INVOCATION_ID | JOURNAL_STREAM
     # The terminal.
     | (FORCE|NO)_COLOR | CLICOLOR.* | COLORTERM | TERM | TTY_.* | COLUMNS | LINES | UNICODE_VERSION

@@ -1,4 +1,4 @@
-"""A replica reports its version, and whether the native module is active, in one text."""
+"""The version that a replica reports, and the systems on which the package can be imported."""
 
 from __future__ import annotations
 
@@ -8,24 +8,12 @@ import sys
 import pytest
 
 import raftudp
-from raftudp import native, version
+from raftudp.version import plain_version
 
 
-@pytest.mark.parametrize(
-    ("plain", "reported"),
-    [("0.1.0", "0.1.0+native"), ("0+unknown", "0+unknown.native"), ("1+g12.d3", "1+g12.d3.native")],
-)
-def test_the_reported_version_can_be_parsed(
-    plain: str, reported: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """With and without the module, and of a replica that is older than the module."""
-    monkeypatch.setattr(version, "__version__", plain)
-    monkeypatch.setattr(native, "IS_ACTIVE", True)
-    assert version.reported_version() == reported
-    assert version.parse_reported_version(reported) == (plain, True)
-    monkeypatch.setattr(native, "IS_ACTIVE", False)
-    assert version.reported_version() == plain
-    assert version.parse_reported_version(plain) == (plain, False)
+@pytest.mark.parametrize("reported", ["0.11.13", "0.11.13+native"])
+def test_a_release_is_one_version_with_and_without_its_c_module(reported: str) -> None:
+    assert plain_version(reported) == "0.11.13"
 
 
 def test_the_import_on_windows_names_wsl(monkeypatch: pytest.MonkeyPatch) -> None:

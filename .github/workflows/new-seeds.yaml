@@ -12,16 +12,13 @@ defaults:
 
 jobs:
   simulate:
-    name: ${{ matrix.servers }} servers, RAFTUDP_NATIVE=${{ matrix.native }}
+    name: ${{ matrix.servers }} servers
     runs-on: ubuntu-latest
     timeout-minutes: 45
     strategy:
       fail-fast: false
       matrix:
-        include:
-          - { servers: 3, native: 1 }
-          - { servers: 5, native: 1 }
-          - { servers: 3, native: 0 }
+        servers: [3, 5]
     steps:
       - uses: actions/checkout@v7
       - uses: actions/setup-python@v7
@@ -38,7 +35,6 @@ jobs:
         env:
           JOB: ${{ strategy.job-index }}
           SERVERS: ${{ matrix.servers }}
-          RAFTUDP_NATIVE: ${{ matrix.native }}
       - name: Show how to replay the failures
         if: failure()
         run: |

@@ -1,4 +1,4 @@
-# Publishes images, wheels, the Helm chart and the single manifest for a tag such as v0.4.0.
+# Publishes images, the wheel, the Helm chart and the single manifest for a tag such as v0.4.0.
 # It does nothing until the variable IMAGE_REGISTRY is set: see deploy/DESIGN.md#publish-a-release.
 name: release
 on:
@@ -24,11 +24,10 @@ jobs:
       - uses: azure/setup-helm@v5
       - name: Check that the tag is the version of the package
         run: grep --line-regexp --fixed-strings "__version__ = \"${GITHUB_REF_NAME#v}\"" raftudp/version.py
-      - name: Build the wheels
+      - name: Build the wheel and the source archive
         run: |
-          pip install tox hatchling
-          tox run -e wheels
-          python -m hatchling build -t sdist
+          pip install hatchling
+          python -m hatchling build
       - name: Package the chart and the manifest with the published images
         id: package
         run: |

@@ -14,7 +14,7 @@ from raftudp.cli.misspelt_settings import misspelt_settings
 from raftudp.common.program import SETTINGS, run
 from raftudp.common.start import loading, start_collecting
 from raftudp.common.working_directory import is_due_to_deleted_directory
-from raftudp.version import VERSION_MESSAGE, __version__
+from raftudp.version import __version__
 from raftudp_shell.parsing.command_table import command_tree
 from raftudp_shell.parsing.other_tools import about_other_tool
 
@@ -178,7 +178,7 @@ class Commands(click.Group):
 
 
 @click.group(cls=Commands, context_settings=SETTINGS)
-@click.version_option(__version__, prog_name="raftudp", message=VERSION_MESSAGE)
+@click.version_option(__version__, prog_name="raftudp")
 @click.pass_context
 def main(context: click.Context) -> None:
     """A replicated key/value store: Raft over UDP.

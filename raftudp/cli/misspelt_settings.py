@@ -34,7 +34,6 @@ the other commands.
 """
 _NO_OPTIONS: Final = frozenset(
     {
-        "NATIVE",
         "PARENT_PROCESS",
         "LEASE",
         "LOCK_TOKEN",

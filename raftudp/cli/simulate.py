@@ -17,7 +17,6 @@ import click
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
 
-from raftudp import native
 from raftudp.cli.hash_order import hash_order_problem
 from raftudp.cli.timeline import write_page
 from raftudp.common.program import Duration, Option, examples, json_option, option
@@ -431,8 +430,6 @@ def _print_failure(failed: Failed, settings: Settings) -> None:
 def replay_command(settings: Settings, seed: int) -> str:
     """The shortest command that runs this seed again."""
     options = [f"raftudp simulate --replay {seed}"]
-    if not native.IS_ACTIVE:  # with the module, the same seed gives another run
-        options.insert(0, "RAFTUDP_NATIVE=0")
     for name in ("servers", "seconds", "rate", "faults", "machine"):
         value = getattr(settings, name)
         if value != getattr(Settings(), name):

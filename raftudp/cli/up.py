@@ -11,7 +11,6 @@ from pathlib import Path
 
 import click
 
-from raftudp import native
 from raftudp.client.blocking_client import Client
 from raftudp.client.steps import AdminSteps
 from raftudp.common.connection import find_connection, recorded
@@ -351,8 +350,6 @@ def _create(cluster: LocalCluster, client: Client, output: Output) -> None:
         output.note(f"key, marker file, logs and data: {cluster.directory}")
     else:
         output.note(f"key, marker file and logs, until this ends: {cluster.directory}")
-    if native.is_missing():
-        output.note(f"The native module, which makes raftudp faster, is {native.describe()}.")
 
 
 def _bring_back(

@@ -50,7 +50,6 @@ def test_the_settings_are_those_of_all_commands() -> None:
         ("NAMESPACE", None),
         ("VERSION", None),
         ("TIMEOUT", None),
-        ("NATIVE", None),
     ],
 )
 def test_a_name_that_resembles_a_setting(name: str, meant: str | None) -> None:
@@ -88,6 +87,15 @@ def test_a_replica_logs_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> N
     started, warning = map(json.loads, lines)
     assert started["data_directory"] == str(tmp_path)
     assert warning["event"] == "doubtful_setting" and "RAFTUDP_KEY_FILE" in warning["message"]
+
+
+def test_a_variable_of_an_earlier_release_is_ignored(monkeypatch: pytest.MonkeyPatch) -> None:
+    """`RAFTUDP_NATIVE` resembles no setting, so there is no warning either."""
+    monkeypatch.setenv("RAFTUDP_NATIVE", "0")
+    command = [sys.executable, "-m", "raftudp", "keygen"]
+
+    done = subprocess.run(command, capture_output=True, text=True, check=True)
+    assert done.stdout and "NATIVE" not in done.stderr
 
 
 def test_commands_of_the_shell_warn_too(monkeypatch: pytest.MonkeyPatch) -> None:

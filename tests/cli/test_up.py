@@ -9,31 +9,9 @@ from typing import Any
 
 import pytest
 
-from raftudp import native
 from raftudp.cli import up
 from raftudp.common.connection import ConnectionSettings
-from raftudp_shell.printing.output import Output
 from tests.command_runner import CommandRunner
-
-
-@pytest.mark.parametrize(
-    ("why_not", "is_told"),
-    [("", False), ("not built (cc is missing)", True), (f"disabled by {native.VARIABLE}", False)],
-)
-def test_a_native_module_that_was_not_built_is_reported(
-    why_not: str, is_told: bool, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    """pip hides it, and the user has just installed raftudp. Who disabled the module knows it."""
-    monkeypatch.setattr(native, "IS_ACTIVE", not why_not)
-    monkeypatch.setattr(native, "_why_not", why_not)
-    cluster: Any = SimpleNamespace(
-        create=lambda *_: SimpleNamespace(notices=[], text="created"),
-        addresses={"ss-0": "127.0.0.1:6000"},
-        processes=SimpleNamespace(has_disks=False),
-        directory=Path("directory"),
-    )
-    up._create(cluster, client=None, output=Output())
-    assert ("not built (cc is missing)" in capsys.readouterr().err) == is_told
 
 
 def test_the_command_for_a_second_terminal(monkeypatch: pytest.MonkeyPatch) -> None:

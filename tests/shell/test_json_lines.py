@@ -12,7 +12,7 @@ from tests.shell.fakes import Captured, FakeCluster, printed_json
 STATUS_FIELDS = [
     *("name", "role", "term", "leader", "commit_index", "last_applied", "last_log_index"),
     *("incarnation", "cluster_id", "epoch", "durability", "state", "uptime_s", "membership"),
-    *("version", "native_module"),
+    "version",
 ]
 DATA_FIELDS = ["keys", "data_bytes", "data_memory_bytes", "data_bytes_maximum"]
 SUBMIT_FIELDS = ["operation", "key", "value", "revision", "outcome"]

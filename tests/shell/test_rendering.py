@@ -76,7 +76,6 @@ def test_status_of_one_server(capsys: Captured) -> None:
         recovery epoch  1
         up              1m15s
         version         0.11.13
-        native module   not active
 
         MEMBER  ADDRESS         INSTANCE
         ss-0    127.0.0.1:6000  00000000000000000000000000000000

@@ -85,12 +85,8 @@ def test_a_violation_is_reported_with_its_events_and_a_replay_command() -> None:
     assert "raftudp simulate --replay 0 --servers 5 --seconds 2 --trace run.txt" in result.stderr
 
 
-@pytest.mark.parametrize(("is_active", "prefix"), [(True, ""), (False, "RAFTUDP_NATIVE=0 ")])
-def test_a_replay_uses_the_native_module_only_if_the_run_did(
-    monkeypatch: pytest.MonkeyPatch, is_active: bool, prefix: str
-) -> None:
-    monkeypatch.setattr("raftudp.native.IS_ACTIVE", is_active)
-    assert command.replay_command(Settings(), 7) == f"{prefix}raftudp simulate --replay 7"
+def test_the_command_for_a_replay_omits_default_settings() -> None:
+    assert command.replay_command(Settings(), 7) == "raftudp simulate --replay 7"
 
 
 def test_exit_statuses_tell_a_stuck_run_from_a_crash_of_the_program(

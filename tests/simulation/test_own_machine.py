@@ -221,7 +221,6 @@ def test_a_mistake_is_told_shortly() -> None:
     assert ended.exit_code == 1
     reason, _, command = ended.stderr.splitlines()[-3:]
     assert reason.startswith("seed 0: violation: deterministic: the state machine differs")
-    command = command.removeprefix("RAFTUDP_NATIVE=0 ")
     assert command.startswith("raftudp simulate --replay 0 --seconds 3 --machine ")
 
 

@@ -25,7 +25,6 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import IO, Any, TypeAlias
 
-from raftudp import native
 from raftudp.server.runtime.stopping.parent_death_signal import PARENT_VARIABLE, kill_after
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -35,7 +34,7 @@ _PRELOADED = {
     "etcd": ["cli.etcd", "gateways.shared.running", "gateways.etcd.etcd_connection"],
     "command": ["client.blocking_client", "client.connection.link", "cli.administration"],
 }
-_READ_AT_START = ("PYTHON", "LD_", "MALLOC_", "LANG", "LC_", "TZ", "PROMETHEUS_", native.VARIABLE)
+_READ_AT_START = ("PYTHON", "LD_", "MALLOC_", "LANG", "LC_", "TZ", "PROMETHEUS_")
 """Prefixes of the environment variables that come too late for a fork."""
 _REQUEST_BYTES_MAXIMUM = 2**20
 _POLL_INTERVAL_S = 0.01

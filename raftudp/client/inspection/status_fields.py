@@ -9,7 +9,7 @@ from raftudp.diagnosis.path_figures import datagram_bytes, follower_losses
 from raftudp.diagnosis.restore_report import restore_report
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer
 from raftudp.formats.wire.client_messages import Follower, StatusAnswer
-from raftudp.version import parse_reported_version
+from raftudp.version import plain_version
 
 
 def status_fields(report: ServerReport, diagnosis: DiagnosisAnswer | None) -> JsonObject:
@@ -23,7 +23,6 @@ def status_fields(report: ServerReport, diagnosis: DiagnosisAnswer | None) -> Js
 
 def _status(answer: StatusAnswer, diagnosis: DiagnosisAnswer | None) -> JsonObject:
     cluster = answer.cluster
-    version, is_native = parse_reported_version(answer.version)
     fields: JsonObject = {
         "name": answer.name,
         "role": answer.role,
@@ -47,8 +46,7 @@ def _status(answer: StatusAnswer, diagnosis: DiagnosisAnswer | None) -> JsonObje
             }
             for member in answer.membership.members
         ],
-        "version": version,
-        "native_module": is_native,
+        "version": plain_version(answer.version),
     }
 
     if answer.is_dismissed:

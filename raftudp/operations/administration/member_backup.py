@@ -38,6 +38,7 @@ from raftudp.system.disk.disk_log import SET_ASIDE
 from raftudp.system.disk.files import ReadOnlyFiles
 from raftudp.system.disk.inspection import inspect, replay_directory
 from raftudp.system.disk.replay import Replay
+from raftudp.version import plain_version
 
 READ_ATTEMPTS: Final = 3
 """The maximum number of attempts to read a data directory. A running replica may write or delete a
@@ -100,8 +101,10 @@ def back_up_member(
         except BackupError as error:
             if TEXTS[RefusalReason.UNKNOWN_REQUEST] not in str(error):
                 raise
+
+            version = plain_version(status.version)
             raise _not_made(
-                f"{status.name} runs raftudp {status.version}, which does not support --from."
+                f"{status.name} runs raftudp {version}, which does not support --from."
                 f" {_FROM_DIRECTORY} Otherwise do not restart it, and make a backup as soon as the"
                 " cluster has a quorum."
             ) from None

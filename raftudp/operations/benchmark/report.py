@@ -9,7 +9,6 @@ from typing import Final, TypeAlias
 from rich.console import Console
 from rich.table import Table
 
-from raftudp import native
 from raftudp.operations.benchmark.latencies import Bar
 from raftudp.operations.benchmark.load import Level, Tally
 
@@ -33,7 +32,7 @@ def as_json(levels: Sequence[Level]) -> str:
     milliseconds, or null if no operation succeeded.
     """
     results = [_fields(*row) for row in rows(levels)]
-    return json.dumps({"results": results, "native_module": native.IS_ACTIVE})
+    return json.dumps({"results": results})
 
 
 def _fields(level: Level, kind: str, tally: Tally) -> dict[str, object]:
@@ -75,7 +74,6 @@ def print_table(levels: Sequence[Level], console: Console) -> None:
         )
 
     console.print(table)
-    console.print(f"native module of the load generator: {native.describe()}", markup=False)
 
 
 def print_level(level: Level, console: Console) -> None:

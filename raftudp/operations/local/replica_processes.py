@@ -12,7 +12,6 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import IO, NamedTuple
 
-from raftudp import native
 from raftudp.common.clock import monotonic_s
 from raftudp.common.machine_memory import default_data_bytes_maximum, memory_maximum
 from raftudp.common.working_directory import working_directory
@@ -357,13 +356,9 @@ def import_path_options() -> tuple[str, ...]:
 
 def _environment() -> dict[str, str]:
     """Return the environment for a replica: this process's variables without raftudp's settings,
-    because each replica gets its own. The setting for the native module is kept.
+    because each replica gets its own.
     """
-    kept = {
-        name: value
-        for name, value in os.environ.items()
-        if not name.startswith("RAFTUDP_") or name == native.VARIABLE
-    }
+    kept = {name: value for name, value in os.environ.items() if not name.startswith("RAFTUDP_")}
     return {**kept, PARENT_VARIABLE: str(os.getpid())}
 
 

@@ -19,7 +19,6 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from raftudp import native
 from raftudp.common.allocator import reuse_large_blocks
 from raftudp.common.clock import monotonic_us, time_of_day_us
 from raftudp.common.program import FAILED
@@ -72,7 +71,7 @@ from raftudp.system.marker.locations import marker_at
 from raftudp.system.marker.search import unused_marker
 from raftudp.system.network.addresses import AddressBook, HostPort, look_up_for
 from raftudp.system.network.udp import UdpSocket
-from raftudp.version import __version__, reported_version
+from raftudp.version import __version__
 
 LAST_LINES_WAIT_S: Final = 2.0
 """The longest time that an ending process waits until its remaining log lines are written."""
@@ -125,7 +124,7 @@ def _serve(configuration: Configuration, log_worker: FileWorker, *, has_parent: 
         snapshot_files=data.disk,
         transport=transport,
         observer=telemetry,
-        identity=Identity(process, reported_version(), now_us),
+        identity=Identity(process, __version__, now_us),
         random_bytes=os.urandom,
         time_of_day_us=time_of_day_us,
         body_bytes=BODY_BYTES_MINIMUM,
@@ -567,7 +566,6 @@ def _log_started(
         message=f"{telemetry.subject} has started: version {__version__},"
         f" with its data in {place}. It listens at {address}.",
         version=__version__,
-        native_module=native.describe(),
         python=platform.python_version(),
         listen=str(configuration.listen),
         listen_address=address,

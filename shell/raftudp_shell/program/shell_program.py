@@ -22,7 +22,7 @@ from raftudp.common.program import (
 )
 from raftudp.errors import ClientError, ConfigurationError
 from raftudp.system.kubernetes.config_map_names import METAVAR
-from raftudp.version import VERSION_MESSAGE, __version__
+from raftudp.version import __version__
 from raftudp_shell.parsing.words import Words, words_of
 from raftudp_shell.program.options import (
     EXIT_STATUS_HELP,
@@ -46,7 +46,7 @@ _EXAMPLES = examples(
     epilog=f"{_EXAMPLES}\n\n{EXIT_STATUS_HELP}",
     context_settings={**SETTINGS, "allow_interspersed_args": False},
 )
-@click.version_option(__version__, prog_name="raftudp-shell", message=VERSION_MESSAGE)
+@click.version_option(__version__, prog_name="raftudp-shell")
 @optional_servers_option
 @key_file_option
 @option(

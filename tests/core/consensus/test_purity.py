@@ -54,7 +54,6 @@ has a checksum. `struct` packs the records of keys. `traceback` frees what a fai
 allocated. Only type checkers import `typing_extensions`.
 """
 ALLOWED_PARTS = (
-    "raftudp.native.",  # it does the same as the Python code
     "raftudp.formats.encoding.",
     "raftudp.formats.wire.",
     "raftudp.system.network.udp.SocketAddress.",  # only a type

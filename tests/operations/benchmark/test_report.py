@@ -5,10 +5,8 @@ from __future__ import annotations
 import io
 import json
 
-import pytest
 from rich.console import Console
 
-from raftudp import native
 from raftudp.errors import NotDone
 from raftudp.operations.benchmark import report
 from raftudp.operations.benchmark.latencies import Latencies
@@ -45,7 +43,7 @@ def shown(*levels: Level) -> list[str]:
 def test_json_has_the_fields_that_others_rely_on() -> None:
     """A list of a kind at a level each; a kind that was not asked for is not in it."""
     told = json.loads(report.as_json([level(writes=100), level(writes=10, reads=10, failed=3)]))
-    assert list(told) == ["results", "native_module"]
+    assert list(told) == ["results"]
     assert [list(result) for result in told["results"]] == [FIELDS] * 3
     assert [result["kind"] for result in told["results"]] == ["write", "write", "read"]
     assert list(told["results"][0].values()) == [
@@ -74,13 +72,6 @@ def test_a_report_fits_eighty_columns_and_says_all() -> None:
     assert "CLIENTS OUTSTANDING KIND" in text
     row = next(line for line in lines if line.split()[:3] == ["64", "1000", "write"])
     assert " ".join(row.split()) == "64 1000 write 10,000 11 ms 20.8 ms 21 ms 21 ms 7"
-
-
-def test_the_advice_on_a_missing_native_module_is_wrapped(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(native, "describe", lambda: f"not active: not built; {native.REBUILD}")
-    lines = shown(level(reads=2))
-    assert max(map(len, lines)) <= 80
-    assert native.REBUILD in " ".join(map(str.strip, lines))
 
 
 def test_the_longest_bar_is_as_long_as_may_be_and_the_shortest_is_seen() -> None:

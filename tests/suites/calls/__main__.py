@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 
-from raftudp import native
 from tests.suites.calls.table import PROGRAMS, ROWS, counted_lines, measure, rewrite
 
 
@@ -15,20 +14,13 @@ def main() -> None:
     parser.add_argument("--memory", action="store_true", help="use replicas without disks")
     parser.add_argument("--libraries", action="store_true", help="for a row: count other code too")
     options = parser.parse_args()
-    is_native = native.DatagramSocket is not None
     has_disks = not options.memory
     if options.rewrite:
-        if not is_native:
-            parser.error(
-                "--rewrite needs the native module: run `pip install -e .` with a compiler"
-            )
         rewrite()
     elif not options.row:
-        print(*counted_lines(is_native=is_native, has_disks=has_disks), sep="\n")
+        print(*counted_lines(has_disks=has_disks), sep="\n")
     elif rows := [row for row in ROWS if list(map(str, row)) == options.row]:
-        (calls,) = measure(
-            rows, is_native=is_native, has_disks=has_disks, libraries=options.libraries
-        )
+        (calls,) = measure(rows, has_disks=has_disks, libraries=options.libraries)
         for program, title in PROGRAMS.items():
             counts = calls.get(program, {})
             print(f"## {title}: {sum(counts.values()):.1f}")

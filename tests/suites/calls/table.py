@@ -18,7 +18,7 @@ PROGRAMS = {
     "follower-1": "follower 1",
     "follower-2": "follower 2",
 }
-HEADINGS = {True: "## With the native module", False: "## Without the native module"}
+HEADING = "## Counts"
 Calls = dict[str, dict[str, float]]
 """For one operation, by program and function."""
 
@@ -40,15 +40,11 @@ ROWS = [
 """The hot paths: the latency of one caller, the rate of many, and the update of Kubernetes."""
 
 
-def measure(
-    rows: Sequence[Row], *, is_native: bool, has_disks: bool = True, libraries: bool = False
-) -> list[Calls]:
+def measure(rows: Sequence[Row], *, has_disks: bool = True, libraries: bool = False) -> list[Calls]:
     """Count in a new process, which inherits no settings."""
     task = json.dumps({"rows": rows, "has_disks": has_disks, "libraries": libraries})
     environment = {name: os.environ[name] for name in ("LD_LIBRARY_PATH",) if name in os.environ}
     environment |= {"PYTHONPATH": str(PAGE.parents[3]), "PYTHONHASHSEED": "0"}
-    if not is_native:
-        environment["RAFTUDP_NATIVE"] = "0"
     command = [sys.executable, "-m", "tests.suites.calls.measurement", task]
     with TemporaryDirectory() as directory, Path(directory, "log").open("w") as log:
         ended = subprocess.run(
@@ -64,28 +60,25 @@ def _line(cells: Sequence[object]) -> str:
     return f"| {' | '.join([*padded, *(f'{cell:>10}' for cell in replicas)])} |"
 
 
-def counted_lines(*, is_native: bool, has_disks: bool = True) -> list[str]:
+def counted_lines(*, has_disks: bool = True) -> list[str]:
     """The table for the present code."""
     lines = [
         _line(["through", "operation", "callers", *PROGRAMS.values()]),
         _line(["---"] * 2 + ["--:"] * 5),
     ]
-    counted = measure(ROWS, is_native=is_native, has_disks=has_disks)
+    counted = measure(ROWS, has_disks=has_disks)
     for row, calls in zip(ROWS, counted, strict=True):
         totals = [sum(calls.get(program, {}).values()) for program in PROGRAMS]
         lines.append(_line([*row, *(f"{total:.1f}" for total in totals)]))
     return lines
 
 
-def recorded_lines(*, is_native: bool) -> list[str]:
+def recorded_lines() -> list[str]:
     """The table on the page."""
-    return PAGE.read_text().split(HEADINGS[is_native])[1].split("##")[0].strip().splitlines()
+    return PAGE.read_text().split(HEADING)[1].strip().splitlines()
 
 
 def rewrite() -> None:
-    """Replace both tables, and keep the text above them."""
-    tables = [
-        "\n".join([heading, "", *counted_lines(is_native=is_native), ""])
-        for is_native, heading in HEADINGS.items()
-    ]
-    PAGE.write_text(PAGE.read_text().split(HEADINGS[True])[0] + "\n".join(tables))
+    """Replace the table, and keep the text above it."""
+    introduction = PAGE.read_text().split(HEADING)[0]
+    PAGE.write_text(introduction + "\n".join([HEADING, "", *counted_lines(), ""]))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp import native
 from raftudp.common.system import IS_LINUX
 from tests.suites.calls.table import counted_lines, recorded_lines
 
@@ -40,9 +39,8 @@ def test_each_count_may_differ_by_the_tolerance(counts: str, passes: bool) -> No
 @pytest.mark.skipif(not IS_LINUX, reason="other systems send and receive with other calls")
 def test_the_counts_are_close_to_the_table() -> None:
     """A count that falls must be recorded too. Otherwise it could rise again unnoticed."""
-    is_native = native.DatagramSocket is not None
-    recorded = recorded_lines(is_native=is_native)
-    counted = counted_lines(is_native=is_native)
+    recorded = recorded_lines()
+    counted = counted_lines()
     rows = zip(recorded[2:], counted[2:], strict=True)
     if lines := [f"-{before}\n+{now}" for before, now in rows if not is_close(before, now)]:
         advice = [

@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 
-from raftudp import Client, ClientError, NoAnswer, native
+from raftudp import Client, ClientError, NoAnswer
 from raftudp.client.connection import server_addresses
 from raftudp.client.connection.listening import listening, listening_at
 from raftudp_shell.running.servers import Servers
@@ -166,7 +166,6 @@ def test_an_error_of_the_kernel_is_shown_while_it_lasts(monkeypatch: pytest.Monk
 
     address = f"127.0.0.1:{free_ports(1)[0]}"
     told = f"machine can't send to {address} (Network is unreachable)"
-    monkeypatch.setattr(native, "DatagramSocket", None)
     with Client(address) as client:
         with monkeypatch.context() as patch:
             patch.setattr(socket.socket, "sendto", refuse)

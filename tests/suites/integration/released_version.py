@@ -20,7 +20,7 @@ from typing import Any
 
 import pytest
 
-from raftudp import Client, native
+from raftudp import Client
 from raftudp.feature_level import COUNTERS, LASTING_TIMES
 from tests.suites.integration.cluster_status import wait_for_voters
 from tests.suites.integration.http_gateway.callers import Http
@@ -37,6 +37,7 @@ from tests.suites.released.sources import (
     COMPATIBLE,
     TOO_OLD,
     build_native_module,
+    can_build_native_module,
     unpack_package,
 )
 
@@ -63,7 +64,7 @@ def released_source(release: str) -> Path:
     """
     if release == NEW:
         return ROOT
-    has_native_module = release in COMPATIBLE and native.IS_ACTIVE and shutil.which("cc")
+    has_native_module = release in COMPATIBLE and can_build_native_module()
     source = SOURCES / f"{COMMITS[release]}{'-native' if has_native_module else ''}"
     SOURCES.mkdir(parents=True, exist_ok=True)
     with source.with_suffix(".lock").open("w") as lock:

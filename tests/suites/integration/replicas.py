@@ -25,7 +25,7 @@ from itertools import cycle, islice
 from pathlib import Path
 from typing import Any
 
-from raftudp import Client, native
+from raftudp import Client
 from raftudp.client.requests import ClientOperation
 from raftudp.client.steps import AdminSteps
 from raftudp.operations.administration.administrative_command import CommandSettings
@@ -416,11 +416,7 @@ def _port(address: str) -> int:
 
 def clean_environment() -> dict[str, str]:
     """The environment of this process without settings of replicas."""
-    return {
-        name: value
-        for name, value in os.environ.items()
-        if not name.startswith("RAFTUDP_") or name == native.VARIABLE
-    }
+    return {name: value for name, value in os.environ.items() if not name.startswith("RAFTUDP_")}
 
 
 def replica_environment() -> dict[str, str]:

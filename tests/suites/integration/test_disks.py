@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from raftudp import Client, ClientError, native
+from raftudp import Client, ClientError, __version__
 from raftudp.core.store.commands import Put
 from raftudp.core.store.keys.commands import Compare, PutKey, Relation, Target, Txn
 from raftudp.limits import SECTOR_BYTES, SNAPSHOT_LOG_WORK
@@ -120,7 +120,7 @@ def refusal(done: subprocess.CompletedProcess[str], status: int) -> str:
 
 
 def test_the_first_log_line_has_the_version_and_the_settings(tmp_path: Path) -> None:
-    """It says whether the native module is active. Reading the disk comes after it."""
+    """Reading the disk comes after it."""
     with RealCluster(tmp_path, 1, disks=disks(tmp_path, ["ss-0"])) as run:
         run.kill("ss-0")
         before = run.log("ss-0").count("\n")
@@ -131,7 +131,7 @@ def test_the_first_log_line_has_the_version_and_the_settings(tmp_path: Path) -> 
         lines = [json.loads(line) for line in run.log("ss-0").splitlines()]
     for first in (lines[0], lines[before]):
         assert (first["event"], first["durability"]) == ("started", "disk")
-        assert first["native_module"] == native.describe()
+        assert first["version"] == __version__
 
 
 def test_a_whole_cluster_comes_back_by_itself_as_it_was(tmp_path: Path) -> None:

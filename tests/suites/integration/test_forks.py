@@ -11,11 +11,7 @@ import pytest
 
 from tests.suites.integration.replicas import RealCluster, clean_environment
 
-FORKS = {
-    "os.fork": ("os.fork", "1"),
-    "in C": ("ctypes.PyDLL(None).fork", "1"),
-    "in C, no native module": ("ctypes.PyDLL(None).fork", "0"),
-}
+FORKS = {"os.fork": "os.fork", "in C": "ctypes.PyDLL(None).fork"}
 HEAD = """
 import asyncio, ctypes, os, signal, sys, threading, time, traceback
 from raftudp import *
@@ -236,18 +232,16 @@ with Client(servers, key_file=os.environ["RAFTUDP_KEY_FILE"], timeout=30) as cli
         "os.fork",
         # Only before 3.13 do the child's threads get the stacks, and so the IDs, of the parent's.
         pytest.param("in C", marks=pytest.mark.every_python),
-        pytest.param("in C, no native module", marks=pytest.mark.release),
     ],
 )
 @pytest.mark.parametrize("name", PROGRAMS)
 def test_a_program_that_forks(cluster: RealCluster, name: str, fork: str, tmp_path: Path) -> None:
     with cluster.client() as client:
         client.delete_prefix("")
-    function, native = FORKS[fork]
+    function = FORKS[fork]
     environment = clean_environment() | {
         "RAFTUDP_SERVERS": cluster.servers,
         "RAFTUDP_KEY_FILE": shutil.copy(cluster.key_file, str(tmp_path)),
-        "RAFTUDP_NATIVE": native,
     }
     command = [sys.executable, "-Wignore", "-c", HEAD.replace("FORK", function) + PROGRAMS[name]]
     ended = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)

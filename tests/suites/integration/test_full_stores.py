@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 
 from raftudp import Client, StoreFull
-from raftudp.native import VARIABLE
 from tests.suites.integration.replicas import (
     STABLE_LEADER,
     TIMEOUT_S,
@@ -48,13 +47,9 @@ def wait_for_event(cluster: RealCluster, server: str, event: str, times: int = 1
     raise AssertionError(f"{server} did not log {event}")
 
 
-@pytest.mark.parametrize(
-    "native", ["1", pytest.param("0", marks=pytest.mark.release)], ids=["native module", "Python"]
-)
-def test_a_full_store_works_again_after_a_delete(tmp_path: Path, native: str) -> None:
+def test_a_full_store_works_again_after_a_delete(tmp_path: Path) -> None:
     """The metrics and the log tell about it. A replica that restarts empty gets all the data."""
     cluster = RealCluster(tmp_path, 3, options=["--data-bytes-maximum", "100kB", *STABLE_LEADER])
-    cluster.environment = {VARIABLE: native}
     with cluster, cluster.client() as client:
         leader = cluster.leader(client)
         keys = fill(client, "k")

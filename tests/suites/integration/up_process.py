@@ -14,7 +14,6 @@ from pathlib import Path
 
 import pytest
 
-from raftudp import native
 from tests.suites.integration.replicas import free_ports
 
 DEADLINE_S = 50.0
@@ -31,11 +30,7 @@ def free_base_port(count: int = 3) -> int:
 
 def environment(directory: Path) -> dict[str, str]:
     """This environment without settings of raftudp, and with files under `directory`."""
-    kept = {
-        name: value
-        for name, value in os.environ.items()
-        if not name.startswith("RAFTUDP_") or name == native.VARIABLE
-    }
+    kept = {name: value for name, value in os.environ.items() if not name.startswith("RAFTUDP_")}
     kept.pop("COLUMNS", None)
     ours = {"TMPDIR": str(directory), "XDG_STATE_HOME": str(directory), "TERM": "xterm"}
     return {**kept, **ours, "PYTHONFAULTHANDLER": "1"}

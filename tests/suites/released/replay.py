@@ -11,7 +11,7 @@ from raftudp.errors import DecodeError
 from raftudp.formats.encoding.records import decode_command
 
 
-def apply(machine: ReplicatedState, entry: int | str, *, is_native: bool = False) -> list[Any]:
+def apply(machine: ReplicatedState, entry: int | str, *, as_batch: bool = False) -> list[Any]:
     """Apply a level, or a command in hex. Returns all that could differ between two versions: the
     growth that a leader expects, the result, the receipt, and the start of the digest.
     """
@@ -28,7 +28,7 @@ def apply(machine: ReplicatedState, entry: int | str, *, is_native: bool = False
         if not {"compares", "renewed_at"} & set(operation._fields):
             growth = machine.growth_of(operation)
     kind = EntryKind.COMMAND
-    if not (is_native and machine.apply_small_writes([(1, kind, data)], 0, kind)[0]):
+    if not (as_batch and machine.apply_small_writes([(1, kind, data)], 0, kind)[0]):
         result = list(map(int, machine.apply_command(index, 1, data)[1]))
     while machine.store.needs_clean_up:
         machine.store.clean_up()

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import shutil
 import subprocess
+import sys
 import sysconfig
 from pathlib import Path
 
@@ -61,8 +63,15 @@ def unpack_package(release: str, directory: Path) -> None:
     metadata.write_text(f"Metadata-Version: 2.1\nName: raftudp\nVersion: {release}\n")
 
 
+def can_build_native_module() -> bool:
+    """Whether this machine can compile and load the C module that releases up to 0.11.13 have."""
+    has_headers = Path(sysconfig.get_path("include"), "Python.h").exists()
+    is_supported = sys.platform == "linux" and "t" not in sys.abiflags
+    return is_supported and has_headers and shutil.which(COMPILER[0]) is not None
+
+
 def build_native_module(directory: Path, optimization: str) -> None:
-    """Compile it for a package that was unpacked."""
+    """Compile the C module of a release that was unpacked."""
     folder = directory / "raftudp" / "native"
     headers = f"-I{sysconfig.get_path('include')}"
     files = [*folder.glob("*.c"), "-o", folder / "_native.abi3.so"]

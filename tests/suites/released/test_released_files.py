@@ -138,13 +138,13 @@ def test_data_directory(tmp_path: Path) -> None:
     assert list(store.store.items()) == list(ITEMS)
 
 
-@pytest.mark.parametrize("is_native", [False, True])
-def test_logs(is_native: bool) -> None:
+@pytest.mark.parametrize("as_batch", [False, True])
+def test_logs(as_batch: bool) -> None:
     """Commands of all kinds at the levels 0 to 5 have the results and digests of version 0.5.0."""
     for log in json.loads(lzma.decompress((FILES / "logs.json.xz").read_bytes())):
         machine = ReplicatedState(decode_command)
         for entry, expected in log:
-            assert apply(machine, entry, is_native=is_native) == expected, entry
+            assert apply(machine, entry, as_batch=as_batch) == expected, entry
 
 
 @pytest.mark.parametrize("number", [1, 2, 3])

@@ -23,7 +23,6 @@ LOADED_BY_NAME = {
     "raftudp.common.sqlite": "sqlite3",
     "raftudp.common.start": "the program that its caller names",
     "raftudp.core.state_machines.loading": "a user's state machine",
-    "raftudp.native": "the module in C",
 }
 """The modules that use `import_module`, and what they load with it."""
 

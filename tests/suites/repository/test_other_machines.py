@@ -18,7 +18,7 @@ GIB = 2**30
 
 def test_the_user_s_variables_are_gone_before_the_first_import(tmp_path: Path) -> None:
     removed = ["FORCE_COLOR", "COLUMNS", "RAFTUDP_TIMEOUT", "KUBERNETES_SERVICE_HOST", "http_proxy"]
-    kept = ["RAFTUDP_NATIVE", "RAFTUDP_TEST_SEED", "ETCD_SEEDS"]
+    kept = ["RAFTUDP_TEST_SEED", "ETCD_SEEDS"]
     (tmp_path / "a b").mkdir()
     (tmp_path / "conftest.py").write_text(
         "import os, sys; print(*os.environ, *sys.modules); print(os.environ['TMPDIR'])"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 import subprocess
 import sys
@@ -29,8 +28,7 @@ def user_python(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The interpreter of a new environment that has the built wheel, and not this checkout."""
     directory = tmp_path_factory.mktemp("user")
     build = [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", str(directory)]
-    without_compiler = {**os.environ, "CC": "false"}  # faster, and the types are the same
-    subprocess.run(build, cwd=ROOT, env=without_compiler, check=True, capture_output=True)
+    subprocess.run(build, cwd=ROOT, check=True, capture_output=True)
     environment = directory / "environment"
     venv.create(environment, symlinks=True)
     places = {"base": str(environment), "platbase": str(environment)}

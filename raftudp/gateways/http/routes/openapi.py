@@ -178,7 +178,7 @@ _SCHEMAS: Final = {
             **dict.fromkeys(("leader", "cluster_id"), _either(_TEXT, _NULL)),
             **dict.fromkeys(("epoch", *DataUse._fields), _either(_INTEGER, _NULL)),
             **dict.fromkeys(("uptime_s", "datagram_bytes"), _INTEGER),
-            **dict.fromkeys(("native_module", "removed"), _FLAG),
+            "removed": _FLAG,
             "incarnation": _TEXT,
             "membership": _array(_named("Member")),
             "followers": _array(_named("Follower")),

@@ -29,7 +29,7 @@ from raftudp.errors import NotDone
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer
 from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.formats.wire.replica_states import OUTDATED, QUORUM_LOST, TOTAL_LOSS, ReplicaRole
-from raftudp.version import parse_reported_version
+from raftudp.version import plain_version
 from raftudp_shell.parsing.arguments import WrongUsage
 from raftudp_shell.parsing.texts import visible
 from raftudp_shell.printing.command_results import (
@@ -327,7 +327,6 @@ def _facts(address: str, answer: StatusAnswer) -> list[tuple[str, str]]:
         cluster_id = answer.cluster.cluster_id.hex()
         epoch = str(answer.cluster.epoch)
 
-    version, is_native = parse_reported_version(answer.version)
     commit_index, last_applied = _commit_and_applied(answer)
     return [
         ("name", answer.name),
@@ -344,8 +343,7 @@ def _facts(address: str, answer: StatusAnswer) -> list[tuple[str, str]]:
         ("cluster", cluster_id),
         ("recovery epoch", epoch),
         ("up", duration_text(answer.uptime_s)),
-        ("version", version),
-        ("native module", "active" if is_native else "not active"),
+        ("version", plain_version(answer.version)),
     ]
 
 

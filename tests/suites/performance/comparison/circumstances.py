@@ -9,10 +9,10 @@ import sysconfig
 from contextlib import suppress
 from pathlib import Path
 
-from raftudp import native
 from tests.suites.performance.etcd_members import etcd_program
 from tests.suites.performance.measuring import AbsentError
 from tests.suites.performance.sides import output_of
+from tests.suites.released.sources import PREVIOUS, can_build_native_module
 
 
 def commit() -> str:
@@ -37,11 +37,12 @@ def python() -> str:
     name = f"CPython {platform.python_version()}"
     if "--enable-optimizations" not in str(sysconfig.get_config_var("CONFIG_ARGS")):
         name += " (built without optimisations)"
-    return f"{name} {'with' if native.IS_ACTIVE else 'without'} the native module"
+    return name
 
 
 def versions() -> list[str]:
-    found = [python()]
+    module = "with" if can_build_native_module() else "without"
+    found = [python(), f"raftudp {PREVIOUS} {module} its C module"]
     with suppress(AbsentError):
         found.append(f"etcd {output_of([etcd_program(), '--version']).split()[2]}")
     return found
