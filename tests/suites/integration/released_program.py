@@ -350,6 +350,17 @@ def fill_the_store(client: Client) -> None:
     assert client.delete("large").found and client.put(key, "again")
 
 
+def reverse_large_values(client: Client) -> int:
+    """Reverses each value under `large/`, several at a time. Returns how many there are."""
+
+    def reverse(key: bytes) -> None:
+        client.put(key, client.get(key).value[::-1])
+
+    keys = [one.key for one in client.list("large/")]
+    with ThreadPoolExecutor(4) as pool:
+        return len(list(pool.map(reverse, keys)))
+
+
 def use_all(client: Client) -> str:
     """Needs the state machine `Sum`, and a low data limit. Returns the client's version."""
     for use in (

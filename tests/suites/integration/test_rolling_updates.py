@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
@@ -12,6 +13,7 @@ import pytest
 
 from raftudp import Client, NotDone, OutcomeUnknown, Watch
 from raftudp.feature_level import COUNTERS, FLOOR, LEVEL_SUPPORTED
+from raftudp.limits import DATAGRAM_BYTES_MINIMUM
 from raftudp.server.replica.expiry.ticks import TICK_INTERVAL_US
 from tests.suites.integration.cluster_status import log_end, wait_for_tick, wait_for_voters
 from tests.suites.integration.relay import DrawnFaults
@@ -37,7 +39,7 @@ from tests.suites.integration.replicas import (
     wait_until,
 )
 from tests.suites.integration.writers import Writers, check_nothing_lost
-from tests.suites.released.sources import COMPATIBLE, PREVIOUS, TOO_OLD
+from tests.suites.released.sources import COMPATIBLE, PREVIOUS, TOO_OLD, can_build_native_module
 
 pytestmark = pytest.mark.timeout(600)
 LONG_TIMEOUT_S = 2 * TIMEOUT_S
@@ -123,6 +125,54 @@ def test_update_and_back(old: str, level: int, durability: str, tmp_path: Path) 
         assert level_of(client) == FLOOR
         check_all_done(client, writers)
         check_all_done(client, released.writers)
+
+
+def write_large_values(client: Client) -> dict[bytes, bytes]:
+    """Write random values of 20 kB and 1 MB, several at a time, and return them."""
+    sizes = [20_000] * 8 + [1_000_000] * 2
+    values = {b"large/%d" % number: os.urandom(size) for number, size in enumerate(sizes)}
+
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(client.put, values, values.values()))
+    return values
+
+
+def exchange_large_values(cluster: RealCluster, client: Client) -> None:
+    """The clients of both versions read what the other one has written."""
+    values = write_large_values(client)
+    assert run_program(PREVIOUS, cluster, "reverse_large_values") == len(values)
+
+    assert {one.key: one.value[::-1] for one in client.list("large/")} == values
+    assert client.compare().equal
+    check_all_understood(cluster)
+
+
+@pytest.mark.parametrize("durability", ["disk", "memory"])
+def test_update_with_large_values(durability: str, tmp_path: Path) -> None:
+    """Datagrams are small, as between machines, so the values travel in runs of pieces. The release
+    cuts and joins them in its C module, if this machine can build that. Each version leads each
+    mix, and each upgraded replica must catch up.
+    """
+    options = ("--datagram-bytes", str(DATAGRAM_BYTES_MINIMUM))
+    reported = f"{PREVIOUS}+native" if can_build_native_module() else PREVIOUS
+
+    with (
+        running_at(LEVELS[-1], PREVIOUS, durability, tmp_path, options=options) as cluster,
+        cluster.client(timeout=LONG_TIMEOUT_S) as client,
+    ):
+        assert {one.answer.version for one in client.status()} == {reported}
+        exchange_large_values(cluster, client)
+
+        for number, name in enumerate(cluster.names):
+            stop(cluster, name)
+            write_large_values(client)
+            start(cluster, NEW, name)
+            wait_for_voters(client, *cluster.names)
+
+            # This replica is new, and the next one, if there is one, is old.
+            for leader in cluster.names[number : number + 2]:
+                make_leader(cluster, client, leader)
+                exchange_large_values(cluster, client)
 
 
 def test_only_a_new_leader_raises_the_level_to_the_floor(tmp_path: Path) -> None:
