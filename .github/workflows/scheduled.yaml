@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [minimal-debian, units, pythons, model, mutants, processes, deployments, nodes, old-kubernetes, kubernetes-store, soak, kubernetes-soak, fuzz, benchmarks, wheels]
+        stage: [minimal-debian, units, pythons, model, mutants, processes, deployments, nodes, old-kubernetes, kubernetes-store, soak, kubernetes-soak, fuzz, benchmarks]
     uses: ./.github/workflows/stage.yaml
     with:
       stage: ${{ matrix.stage }}

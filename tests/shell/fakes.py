@@ -262,7 +262,7 @@ class FakeCluster:
             last_log_term=2,
             cluster=self.cluster,
             uptime_s=75,
-            version="0.11.13",
+            version="0.11.13+native",
             membership=self.membership,
             is_dismissed=name in self.dismissed,
             is_open=self.is_open,

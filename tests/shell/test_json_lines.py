@@ -30,6 +30,7 @@ def test_status_has_one_object_for_each_server(capsys: Captured) -> None:
     assert silent["name"] == "ss-2"
     assert leader["cluster_id"] == bytes(range(16)).hex()
     assert leader["epoch"] == 1
+    assert leader["version"] == "0.11.13"  # the replica reports 0.11.13+native
     assert follower["incarnation"] == "01" * 16
     assert leader["membership"][1] == {
         "name": "ss-1",
