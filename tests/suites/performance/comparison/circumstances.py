@@ -12,7 +12,6 @@ from pathlib import Path
 from tests.suites.performance.etcd_members import etcd_program
 from tests.suites.performance.measuring import AbsentError
 from tests.suites.performance.sides import output_of
-from tests.suites.released.sources import PREVIOUS, can_build_native_module
 
 
 def commit() -> str:
@@ -41,8 +40,7 @@ def python() -> str:
 
 
 def versions() -> list[str]:
-    module = "with" if can_build_native_module() else "without"
-    found = [python(), f"raftudp {PREVIOUS} {module} its C module"]
+    found = [python()]
     with suppress(AbsentError):
         found.append(f"etcd {output_of([etcd_program(), '--version']).split()[2]}")
     return found
