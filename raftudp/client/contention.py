@@ -17,7 +17,8 @@ from collections.abc import Awaitable, Callable
 from enum import Enum
 from typing import Any, Final, Literal, Protocol, TypeAlias, TypeVar
 
-from raftudp.errors import NotDone
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.errors import NotDone, OutcomeUnknown
 from raftudp.formats.wire.forks import fork_count
 
 T = TypeVar("T")
@@ -58,6 +59,8 @@ class WaitingClient(Protocol):
 
     @property
     def _raftudp_lines(self) -> CallLines: ...
+
+    def _cluster(self) -> Cluster | None: ...
 
     def _raftudp_now_s(self) -> float: ...
 
@@ -174,14 +177,37 @@ class ContendedCall:
         self._patience_s = min(PATIENCE_S, timeout_s / 4)
         self._has_competed = False
 
+        self._asked_in: Cluster | None = None
+        """The recovery epoch that the client knew before the latest request."""
+        self._conflict_in: Cluster | None = None
+        """The recovery epoch in which a write of this call had a conflict. None if none had."""
+
     def seconds(self) -> float:
-        """The timeout for the next request. Raises NotDone if too little time is left."""
+        """The timeout for the next request. Raises NotDone if too little time is left, and
+        OutcomeUnknown if the cluster was recovered after a conflict.
+        """
+        self._asked_in = self._waiter._cluster()
+        self._check_conflict_holds()
+
         left_s = self._end_s - self._waiter._raftudp_now_s()
         if self._has_competed and left_s < self._reserve_s / 2:
             raise self._contention()
         if left_s <= 0:
             raise NotDone(f"not done: the timeout ended before {self.key!r} could be written")
         return left_s
+
+    def _check_conflict_holds(self) -> None:
+        """Raise OutcomeUnknown if the recovery epoch has changed since a conflict.
+
+        A write that was sent to two leaders can be in two logs. A recovery may lose the log in
+        which it had the conflict, and execute the other copy.
+        """
+        if self._conflict_in is not None and self._conflict_in != self._waiter._cluster():
+            raise OutcomeUnknown(
+                f"result unknown: the cluster was recovered or replaced while {self.key!r} was"
+                " being changed, so an earlier attempt may have been done. Read the key to check",
+                "",
+            )
 
     def changes_nothing(self) -> None:
         """Report that this attempt does not write, so that the calls queued for the same key may
@@ -218,12 +244,19 @@ class ContendedCall:
                     waiter._raftudp_lines.pass_first(line, self)
                 line.moved_s = ended_s
 
+                self._check_conflict_holds()
                 if result is not CONFLICT:
                     return result
 
+                self._conflict_in = self._asked_in
                 conflicts += 1
                 waiter._raftudp_lines.wait_again(line, self)
                 await self._pause(conflicts, ended_s - began_s)
+        except OutcomeUnknown:
+            raise
+        except Exception:
+            self._check_conflict_holds()  # any other error says that the key was not changed
+            raise
         finally:
             waiter._raftudp_lines.leave(self)
 

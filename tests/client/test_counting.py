@@ -115,6 +115,29 @@ def test_contention_ends_with_advice(client: Any, run: Any) -> None:
         run(client.increment("n"))
 
 
+@pytest.mark.parametrize("error", [None, NotDone("not done")])
+def test_a_recovery_after_a_conflict_makes_any_result_unknown(
+    client: Any, run: Any, error: NotDone | None
+) -> None:
+    """The client learns of the recovery during its second write."""
+
+    async def compete(operation: object) -> None:
+        if is_write(operation):
+            client.replicas.write(Put(b"n", b"10"))
+            client.before = recover
+
+    async def recover(operation: object) -> None:
+        if is_write(operation):
+            recovered = client.cluster._replace(epoch=client.epoch + 1)
+            client._cluster = lambda: recovered
+            if error:
+                raise error
+
+    client.before = compete
+    with pytest.raises(OutcomeUnknown, match="recovered"):
+        run(client.increment("n"))
+
+
 def test_a_reset_to_the_same_value_keeps_its_own_expiry(client: Any, run: Any) -> None:
     async def reset(operation: object) -> None:
         if is_write(operation):
