@@ -8,10 +8,12 @@ from typing import Any
 import pytest
 
 from raftudp.client.results import Change, Written
-from raftudp.core.consensus.vocabulary import Entry, EntryKind
-from raftudp.core.store.commands import Command, OpenSession, Put
+from raftudp.core.consensus.vocabulary import Cluster, Entry, EntryKind
+from raftudp.core.store.commands import Command, CompareAndSet, OpenSession, Operation, Put
 from raftudp.formats.encoding.records import encode_command
 from raftudp.limits import CLIENT_ID_BYTES_SHOWN
+from raftudp.simulation.applications.checks import check_service
+from raftudp.simulation.applications.records import COUNTER, Addition, Records
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients.clients import Done
 from raftudp.simulation.clients.watchers import Watched
@@ -48,6 +50,60 @@ def test_a_write_of_another_session_is_not_done() -> None:
     """It is in the log, but the store must not execute it."""
     with pytest.raises(Violation, match="lost write"):
         check_history({CLUSTER: model(opened_at=7)}, [written("one")])
+
+
+RECOVERED = CLUSTER._replace(epoch=CLUSTER.epoch + 1)
+ADD = CompareAndSet(COUNTER, None, b"5")
+RIVAL = Put(COUNTER, b"0")
+
+
+def log_of(*steps: Cluster | Operation) -> Model:
+    """A log that opens `CLUSTER` and a session. Each step opens an epoch, or is a write."""
+    entries = []
+    for step in (CLUSTER, OpenSession(), *steps):
+        if isinstance(step, Cluster):
+            entries.append(Entry(1, EntryKind.OPEN, step))
+        else:
+            numbers = (2, 1 if step == ADD else 2, 1) if step != OpenSession() else (0, 0, 0)
+            command = Command(CLIENT_ID, *numbers, step)
+            entries.append(Entry(1, EntryKind.COMMAND, encode_command(command)))
+    return Model(entries)
+
+
+def refused_addition() -> Records:
+    return Records(additions={5: Addition("update", is_refused=True, refused_in=CLUSTER)})
+
+
+def test_a_refused_call_may_count_if_a_recovery_lost_its_conflict() -> None:
+    models = {CLUSTER: log_of(RIVAL, ADD), RECOVERED: log_of(ADD, RECOVERED)}
+    check_service(refused_addition(), models, RECOVERED)
+
+
+@pytest.mark.parametrize(
+    "logs",
+    [
+        pytest.param([(ADD,)], id="no recovery"),
+        pytest.param([(ADD,), (ADD, RECOVERED)], id="committed before the recovery"),
+        pytest.param([(RIVAL,), (ADD, RECOVERED)], id="no conflict was lost"),
+        pytest.param([(RIVAL, ADD), (RECOVERED, ADD)], id="sent again after the recovery"),
+    ],
+)
+def test_a_refused_call_counts_in_no_other_case(logs: list[tuple[Any, ...]]) -> None:
+    models = {
+        cluster: log_of(*steps) for cluster, steps in zip((CLUSTER, RECOVERED), logs, strict=False)
+    }
+    with pytest.raises(Violation, match="changes by 5"):
+        check_service(refused_addition(), models, CLUSTER)
+
+
+def test_a_write_that_was_not_done_runs_only_if_its_refusal_was_lost() -> None:
+    not_done = [written("one")._replace(operation=ADD, outcome="not done", cluster=None)]
+    models = {CLUSTER: log_of(), RECOVERED: log_of(ADD, RECOVERED)}
+    with pytest.raises(Violation, match="reported as not done"):
+        check_history(models, not_done)
+
+    models[CLUSTER].refused.add(REQUEST_ID)  # as during a restore
+    check_history(models, not_done)
 
 
 @pytest.mark.parametrize("contents", [(), (Change(b"k", b"old", 2, False),)])

@@ -17,7 +17,7 @@ from raftudp.simulation.applications.records import (
 )
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.models.keyspace_model import ModelKeys
-from raftudp.simulation.models.witness import Model
+from raftudp.simulation.models.witness import Model, epoch_of_lost_refusal
 
 
 def check_service(records: Records, models: Mapping[Cluster, Model], newest: Cluster) -> None:
@@ -80,7 +80,8 @@ def _check_no_job_vanishes(records: Records, model: Model) -> None:
 
 def _check_counter(records: Records, models: Mapping[Cluster, Model]) -> None:
     """Check that each change of the counter belongs to one call, and that each call returned the
-    result of its own change.
+    result of its own change. A call that raised `NotDone` changes nothing, unless a later recovery
+    has lost the entry that refused its write.
 
     So between two restores of one log, the counter rises by at least the acknowledged amounts and
     at most the attempted ones, and no two calls return the same number.
@@ -91,7 +92,8 @@ def _check_counter(records: Records, models: Mapping[Cluster, Model]) -> None:
         seen: set[int] = set()
         for index, amount, number in _additions(model):
             call = records.additions.get(amount)
-            if call is None or call.is_refused:
+            lost = epoch_of_lost_refusal(models, model, index)
+            if call is None or (call.is_refused and (lost is None or lost != call.refused_in)):
                 raise Violation("counter", f"it changes by {amount} at {index}; the call is {call}")
             first_id = cluster_ids.setdefault(amount, cluster.cluster_id)
             if amount in seen or first_id != cluster.cluster_id:

@@ -8,6 +8,8 @@ from dataclasses import dataclass, field
 from enum import StrEnum, auto
 from typing import Final
 
+from raftudp.core.consensus.vocabulary import Cluster
+
 QUEUE: Final = b"app/jobs/"
 WAITING: Final = QUEUE + b"waiting/"
 RUNNING: Final = QUEUE + b"running/"
@@ -38,6 +40,8 @@ class Addition:
     result: int | None = None
     is_refused: bool = False
     """Whether the call has raised `NotDone`."""
+    refused_in: Cluster | None = None
+    """The recovery epoch that the client knew when the call raised `NotDone`."""
 
 
 @dataclass

@@ -331,5 +331,8 @@ class Service:
                 item = await client.update(COUNTER, lambda old: b"%d" % (int(old or 0) + amount))
                 assert item is not None, "the function has returned a value"
                 addition.result = int(item.value)
-        except ClientError as error:
-            addition.is_refused = isinstance(error, NotDone)
+        except NotDone:
+            addition.is_refused = True
+            addition.refused_in = client.cluster
+        except ClientError:
+            pass  # the outcome is unknown

@@ -9,7 +9,7 @@ It replays the log on a simple model of its own, and looks up each operation:
   was committed at its return.
 - Answers have the revisions of the model of etcd's API. A write that changes nothing names the
   revision of the latest change.
-- A write that was not done is not in the log.
+- A write that was not done is not in the log, unless a recovery has lost the entry that refused it.
 - A watch begins with the contents at one revision, and has each change after it once and in order.
   It ends at a restore.
 - No read or watch is answered while a restore has closed the store.
@@ -86,6 +86,14 @@ class Model:
         """
         self.indexes: dict[str, int] = {}
         """The log index of each operation in `applied`, by the ID of its request."""
+        self.requests: dict[int, tuple[Cluster | None, str]] = {}
+        """The recovery epoch in which a leader appended a client's write, and the ID of its
+        request, by log index. Repetitions are not included.
+        """
+        self.refused: set[str] = set()
+        """The IDs of the requests that a restore refused, and of those in `applied` whose condition
+        was not met.
+        """
         self.unified_at = len(log) + 1
         """The index of the entry that raised the feature level to `LEVEL_OF_REVISIONS`, from which
         all answers have revisions and not log indexes. Without such an entry, it is the last index
@@ -97,6 +105,7 @@ class Model:
         self._sessions: dict[bytes, int] = {}
         self._seen: set[tuple[bytes, int]] = set()
         self._first_incomplete: dict[bytes, int] = {}
+        self._opened: Cluster | None = None
         self._level = 0
         """The log's feature level. Commands that need a higher level have no effect."""
         self._renewals: dict[bytes, int] = {}
@@ -146,6 +155,9 @@ class Model:
             if kind is EntryKind.COMMAND:
                 assert isinstance(data, bytes)
                 self._apply(index, decode_command(b"".join([*parts, data])))
+            elif kind is EntryKind.OPEN:
+                assert isinstance(data, Cluster)
+                self._opened = data
             elif kind is EntryKind.LEVEL:
                 assert isinstance(data, int)
                 if data >= LEVEL_OF_VERSIONS:
@@ -205,6 +217,7 @@ class Model:
             return
         self._seen.add(request)
         request_id = f"{client[:CLIENT_ID_BYTES_SHOWN].hex()}-{command.sequence}"
+        self.requests[index] = (self._opened, request_id)
         self._execute(index, operation, request_id)
 
     def _execute(
@@ -216,7 +229,7 @@ class Model:
         if isinstance(operation, RESTORE_OPERATIONS):
             self.restores.execute(index, operation)
         elif self.restores.refuses(operation):
-            pass
+            self.refused.add(request_id)
         elif is_keyspace_operation(operation):
             self.keyspace.indexes[request_id] = index
             if isinstance(operation, Increment):
@@ -224,8 +237,11 @@ class Model:
             else:
                 self.keyspace.execute(index, operation)
         else:
-            self.applied[index] = (operation, self._run(index, operation))
+            outcome = self._run(index, operation)
+            self.applied[index] = (operation, outcome)
             self.indexes[request_id] = index
+            if outcome is Outcome.DIFFERENT:
+                self.refused.add(request_id)
 
     def _increment(self, index: int, operation: Increment) -> None:
         key = operation.key
@@ -398,6 +414,20 @@ class Model:
         }
 
 
+def epoch_of_lost_refusal(
+    models: Mapping[Cluster, Model], model: Model, index: int
+) -> Cluster | None:
+    """Return the recovery epoch that refused the write which `model` executes at `index`, or None.
+
+    A write that was sent to two leaders can be in two logs. A recovery from the log with the
+    uncommitted copy executes it, and loses the committed entry in which it was refused.
+    """
+    appended_in, request_id = model.requests.get(index, (None, ""))
+    if appended_in is None or models[appended_in] is model:
+        return None
+    return appended_in if request_id in models[appended_in].refused else None
+
+
 def check_history(models: Mapping[Cluster, Model], done: Sequence[Done]) -> None:
     """Raise Violation unless the committed logs explain the outcome of every operation.
 
@@ -425,7 +455,9 @@ def check_history(models: Mapping[Cluster, Model], done: Sequence[Done]) -> None
 
     for model in models.values():
         for index, (command, _) in model.applied.items():
-            if not not_done.isdisjoint(_values_written(command)):
+            if not_done.isdisjoint(_values_written(command)):
+                continue
+            if epoch_of_lost_refusal(models, model, index) is None:
                 raise Violation(
                     "outcome", f"{command} was reported as not done, but was executed at {index}"
                 )
