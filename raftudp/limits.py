@@ -235,7 +235,7 @@ DISK_ENTRY_COST_BYTES = 100
 time to apply.
 """
 SNAPSHOT_LOG_WORK = 300_000
-"""The units of work (`core.store.work`) spent on commands applied in Python, after which a snapshot
+"""The units of work (`core.store.work`) spent on commands other than puts, after which a snapshot
 is due. A restart needs about a second to apply these commands again, however small they are.
 """
 SNAPSHOT_BYTES_PER_LOG_WORK = 16
@@ -369,10 +369,6 @@ COMMITTED_PER_STEP_MAXIMUM = 4_608
 
 The limit is needed because a whole log may be committed at once after a restart. It is higher than
 the number of entries that the largest command spans.
-"""
-SMALL_WRITE_PARTS_MAXIMUM = 16
-"""The maximum number of comparisons and operations in a transaction that the native module admits
-and applies in a batch with other small writes.
 """
 PENDING_WRITES_MAXIMUM = 65_536
 """The maximum number of writes that were proposed and not applied yet. More are refused as

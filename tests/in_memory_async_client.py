@@ -19,7 +19,7 @@ from raftudp.core.congestion.runs import Run
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError, OutcomeUnknown
 from raftudp.formats.wire.client_messages import Answer, Request
-from raftudp.formats.wire.codec import decode_request, encode_answer, encode_request
+from raftudp.formats.wire.codec import decode_request, encode_message
 from raftudp.server.replica.received import Origin, ReceivedRequest
 from tests.in_memory_cluster import InMemoryCluster, Node
 
@@ -48,7 +48,7 @@ class InMemoryLink(Link):
 
     def _deliver_answer(self, node: Node, answer: Answer | bytes) -> None:
         source = AnswerSource(node.address, node.identity, node.process, self._replicas.identity)
-        self._arrived.append((source, answer if type(answer) is bytes else encode_answer(answer)))
+        self._arrived.append((source, answer if type(answer) is bytes else encode_message(answer)))
         self._wake()
 
     def _deliver_request(self, server: str, cluster: Cluster | None, request: Request) -> None:
@@ -66,7 +66,7 @@ class InMemoryLink(Link):
         return time_us
 
     def _send_request(self, server: str, cluster: Cluster | None, request: Request, _: int) -> None:
-        self._deliver_request(server, cluster, decode_request(encode_request(request)))
+        self._deliver_request(server, cluster, decode_request(encode_message(request)))
 
     def _send(self, outgoing: list[Outgoing], time_us: int) -> set[str]:
         for server, body, cluster, request in outgoing:

@@ -21,7 +21,7 @@ from raftudp.formats.wire.client_messages import (
     Watch,
     Write,
 )
-from raftudp.formats.wire.codec import encode_answer
+from raftudp.formats.wire.codec import encode_message
 from tests.client.world import MS, SECOND, Replica, SessionWorld, watch_page
 
 KEPT_US: Final = 2_500 * MS
@@ -88,7 +88,7 @@ class BusyWorld(SessionWorld):
     def _serve(self, replica: Replica, request: Request) -> None:
         def answer(one: Answer) -> None:
             if replica.is_up:
-                self._travel_back(replica.source(), encode_answer(one))
+                self._travel_back(replica.source(), encode_message(one))
 
         answers = replica._answer(request)
         for one in answers:

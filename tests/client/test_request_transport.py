@@ -8,7 +8,7 @@ from raftudp.client.session.request_transport import (
 from raftudp.client.session.timers import Timers
 from raftudp.core.congestion.runs import cut_runs
 from raftudp.formats.wire.client_messages import ArrivedParts, Part, PartsArrived, Write
-from raftudp.formats.wire.codec import decode_request, encode_request
+from raftudp.formats.wire.codec import decode_request, encode_message
 from raftudp.formats.wire.part_sender import OutgoingParts
 from raftudp.formats.wire.parts import ACKNOWLEDGEMENT_DELAY_US, FIRST_TRANSFER
 from raftudp.limits import BODY_BYTES_MINIMUM, PART_BYTES_OVERHEAD, TRANSFER_SILENCE_US
@@ -21,7 +21,7 @@ PROCESS = b"p" * 16
 def made() -> tuple[RequestTransport, Timers]:
     timers = Timers()
     transport = RequestTransport(
-        timers, lambda _: BODY_BYTES_MINIMUM, lambda _: None, encode_request
+        timers, lambda _: BODY_BYTES_MINIMUM, lambda _: None, encode_message
     )
     return transport, timers
 
@@ -98,7 +98,7 @@ def test_a_delivery_knows_whether_it_can_have_arrived_and_how_often() -> None:
 def test_a_request_that_is_sent_again_in_smaller_parts_may_arrive_twice() -> None:
     """It keeps its cluster, and is not taken for one that never left."""
     sizes = {"a": 1_400}
-    transport = RequestTransport(Timers(), sizes.__getitem__, lambda _: CLUSTER, encode_request)
+    transport = RequestTransport(Timers(), sizes.__getitem__, lambda _: CLUSTER, encode_message)
     delivery = transport.send("a", write_of(4), SECOND)
     assert sent_by(transport) == [0, 1, 2]
     assert not delivery.may_arrive_twice

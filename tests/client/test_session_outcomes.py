@@ -44,7 +44,7 @@ from raftudp.formats.wire.client_messages import (
     WriteRefused,
     WriteResult,
 )
-from raftudp.formats.wire.codec import decode_request, encode_answer
+from raftudp.formats.wire.codec import decode_request, encode_message
 from tests.client.world import (
     CLUSTER,
     FOREIGN,
@@ -150,7 +150,7 @@ def test_only_the_named_process_refuses_for_good(by_named: bool, kind: type[Clie
     if not by_named:
         source = source._replace(process=b"another process.")
     world.stop_all()
-    world.session.receive(source, encode_answer(refusal), world.now_us)
+    world.session.receive(source, encode_message(refusal), world.now_us)
     assert isinstance(world.outcome(handle), kind)
 
 
@@ -173,10 +173,10 @@ def test_a_large_write_that_may_have_arrived_twice_is_not_refused_for_good() -> 
             # Only the repetition of the last part is acknowledged, so the first one counts as lost.
             is_told = times_seen[1] == 2
             last_part = PartsArrived((ArrivedParts(request.transfer, bytes([0b10])),))
-            return [encode_answer(last_part)] if is_told else []
+            return [encode_message(last_part)] if is_told else []
         world.stop_all()
         reason = RefusalReason.NOT_LEADER
-        return [encode_answer(WriteRefused(b"client-id-000000", 3, reason, NOBODY, (2,)))]
+        return [encode_message(WriteRefused(b"client-id-000000", 3, reason, NOBODY, (2,)))]
 
     leader.take = take
     outcome = world.ask(Put(b"k", bytes(1_500)), 3 * SECOND)
@@ -617,6 +617,6 @@ def test_only_the_named_process_knows_that_a_probed_write_is_missing(by_named: b
     if not by_named:
         source = source._replace(process=b"another process.")
     missing = refusal_of(probe, RefusalReason.PENDING_LOST)
-    world.session.receive(source, encode_answer(missing), world.now_us)
+    world.session.receive(source, encode_message(missing), world.now_us)
     world.run_for(5 * MS)
     assert len(world.received(Write)) - len(before) == by_named

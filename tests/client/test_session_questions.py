@@ -25,7 +25,7 @@ from raftudp.formats.wire.client_messages import (
     Status,
     StatusAnswer,
 )
-from raftudp.formats.wire.codec import encode_answer
+from raftudp.formats.wire.codec import encode_message
 from raftudp.limits import KEY_BYTES_MAXIMUM, LIST_ITEMS_MAXIMUM
 from tests.client.world import (
     MS,
@@ -230,7 +230,7 @@ def test_unexpected_answers_are_ignored() -> None:
     """Late and invented answers change nothing."""
     world = SessionWorld()
     world.ask(Get(b"k"))
-    answer = encode_answer(ReadAnswer(5, (GetResult(12345, b"v", 1),)))
+    answer = encode_message(ReadAnswer(5, (GetResult(12345, b"v", 1),)))
     world.session.receive(world["ss-1"].source(), answer, world.now_us)
     assert world.session.take_completions() == []
 
@@ -238,7 +238,7 @@ def test_unexpected_answers_are_ignored() -> None:
 def test_invalid_answers_have_one_kind_of_error() -> None:
     """For any bytes, the session raises DecodeError or accepts them."""
     world = SessionWorld()
-    for body in (b"", b"\x80", b"\xff" * 9, encode_answer(ReadAnswer(5, ()))[:-1]):
+    for body in (b"", b"\x80", b"\xff" * 9, encode_message(ReadAnswer(5, ()))[:-1]):
         with pytest.raises(DecodeError):
             world.session.receive(world["ss-1"].source(), body, world.now_us)
 

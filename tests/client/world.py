@@ -78,7 +78,7 @@ from raftudp.formats.wire.client_messages import (
     WriteRefused,
     WriteResult,
 )
-from raftudp.formats.wire.codec import decode_request, encode_answer, encode_request
+from raftudp.formats.wire.codec import decode_request, encode_message
 from raftudp.formats.wire.part_sender import OutgoingParts
 from raftudp.formats.wire.parts import FIRST_TRANSFER, PartReceiver
 from raftudp.limits import BODY_BYTES_MINIMUM, PART_BYTES_OVERHEAD, WATCH_ANSWER_BYTES
@@ -313,7 +313,7 @@ class Replica:
 
         Returns the bodies of the answers.
         """
-        return [encode_answer(answer) for answer in self._take(decode_request(body), cluster)]
+        return [encode_message(answer) for answer in self._take(decode_request(body), cluster)]
 
     def _take(self, request: Request, cluster: Cluster | None) -> list[Answer]:
         match request:
@@ -339,7 +339,7 @@ class Replica:
         return [piece for answer in answers for piece in self._cut(answer)]
 
     def _cut(self, answer: Answer) -> list[Answer]:
-        body = encode_answer(answer)
+        body = encode_message(answer)
         if len(body) <= self.body_bytes:
             return [answer]
 
@@ -603,7 +603,7 @@ class SessionWorld:
     def _settle(self) -> None:
         self.session.handle_timer(self.now_us)
         for server, body, cluster, request in self.session.take_outgoing(self.now_us):
-            for one in map(encode_request, cut(request)) if isinstance(request, Run) else [body]:
+            for one in map(encode_message, cut(request)) if isinstance(request, Run) else [body]:
                 assert len(one) <= BODY_BYTES_MINIMUM
                 self._send(server, one, cluster)
         for handle, value in self.session.take_completions():

@@ -22,8 +22,8 @@ from tests.formats.wire import strategies
 
 FAMILIES: dict[Kind, tuple[Callable[[Any], bytes], Callable[[bytes], Any], Any]] = {
     Kind.SERVER: (codec.encode_message, codec.decode_message, strategies.messages),
-    Kind.REQUEST: (codec.encode_request, codec.decode_request, strategies.requests),
-    Kind.ANSWER: (codec.encode_answer, codec.decode_answer, strategies.answers),
+    Kind.REQUEST: (codec.encode_message, codec.decode_request, strategies.requests),
+    Kind.ANSWER: (codec.encode_message, codec.decode_answer, strategies.answers),
 }
 PROCESS = b"p" * 16
 PAGE = Page(3, (b"a", b"b"), (bytes(9), b"\x40" + bytes(40)))

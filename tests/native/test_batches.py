@@ -57,7 +57,7 @@ def test_batches_are_decrypted_in_the_same_way(keys: KeyRing | None, data: st.Da
         encryptor.encrypt(Kind.REQUEST, ServerId("", b"i" * 16), ANYBODY, cluster, body)
         for encryptor in encryptors
         for cluster in (None, CLUSTER)
-        for body in (codec.encode_request(WRITE), b"other", b"")
+        for body in (codec.encode_message(WRITE), b"other", b"")
     ]
     foreign = DatagramEncryptor(KeyRing([OTHER_KEY]), b"f" * 16)
     valid.append(foreign.encrypt(Kind.REQUEST, ANYBODY, ANYBODY, None, b"foreign"))

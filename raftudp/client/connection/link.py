@@ -12,7 +12,7 @@ import os
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from random import Random
-from typing import Final
+from typing import Any, Final, TypeAlias
 
 from raftudp.client.connection.key_file import ClientKeys
 from raftudp.client.connection.server_addresses import ServerAddresses, is_in_pod, parse_servers
@@ -26,11 +26,11 @@ from raftudp.client.uwsgi import uwsgi_will_fork
 from raftudp.common.allocator import reuse_large_blocks
 from raftudp.common.clock import monotonic_us
 from raftudp.core.congestion.path import NEVER
-from raftudp.core.congestion.runs import Run, split_segments
+from raftudp.core.congestion.runs import Run
 from raftudp.core.consensus.vocabulary import Cluster, ServerId
 from raftudp.diagnosis.places import NOWHERE, Places
 from raftudp.errors import ClientError, NotDone, RemoteError
-from raftudp.formats.wire.batches import decrypt_batch, encrypt_requests
+from raftudp.formats.wire.batches import decrypt_batch, encrypt_batch
 from raftudp.formats.wire.client_messages import (
     PROBE,
     Hello,
@@ -47,7 +47,7 @@ from raftudp.formats.wire.envelope import (
     CLIENT_NAME,
     DatagramDecryptor,
     DatagramEncryptor,
-    DecryptedDatagram,
+    Header,
     Kind,
 )
 from raftudp.formats.wire.forks import fork_count
@@ -92,6 +92,9 @@ entry in the session's heap.
 WAIT_S_MAXIMUM: Final = 3_600.0
 """Longest single wait for the socket, in seconds. Selectors refuse to wait for more than some days.
 """
+
+_Addressed: TypeAlias = tuple[tuple[SocketAddress, Cluster | None], Request | Run | bytes]
+"""A request, which may be encoded already, with its address and the cluster that it names."""
 
 
 def _tell(on_recovery: Callable[[int], None], epoch: int) -> None:
@@ -176,7 +179,6 @@ class Link:
         )
 
         self.socket = _open_socket()
-        self.socket.use_gro()
         self._addresses = ServerAddresses(look_up_for(self.socket.family), wake, _start_look_up)
         self._addresses.assume(addresses or {})
         self._separate_addresses: dict[str, list[SocketAddress]] = {}
@@ -260,8 +262,11 @@ class Link:
         self._paths.note_sent(address, size_bytes)
 
     def _encrypt_probe(self, address: SocketAddress, probe: Part) -> Datagram:
-        requests = [((address, None), probe)]
-        return split_segments(encrypt_requests(self._encryptor, self._identity, requests))[0]
+        return self._encrypt([((address, None), probe)])[0]
+
+    def _encrypt(self, requests: Sequence[_Addressed]) -> list[Datagram]:
+        prefixes = self._encryptor.prefixes_of_requests(self._identity)
+        return encrypt_batch(self._encryptor, prefixes, requests)
 
     def submit(self, operation: ClientOperation, time_us: int, deadline_us: int) -> int:
         """Start an operation, as `Session.submit` does, and return its handle. The operation is
@@ -300,11 +305,12 @@ class Link:
         A caller that expects few datagrams passes a small `maximum`, which saves a system call. It
         must be called again if more have arrived.
         """
-        arrived = self.socket.receive_segments(maximum)
+        arrived = self.socket.receive_batch(maximum)
         time_us = monotonic_us()
-        for opened, address in decrypt_batch(self._decryptor, arrived):
-            if not isinstance(opened, str):  # a string says why the datagram was refused
-                self._take(opened, address, time_us)
+        if arrived:
+            opened, _ = decrypt_batch(self._decryptor, arrived)
+            for header, answer, address in opened:
+                self._take(header, answer, address, time_us)
         self.session.handle_timer(time_us)
         return time_us
 
@@ -314,15 +320,15 @@ class Link:
 
         Otherwise return None. The caller must then call `receive` or `turn`.
         """
-        arrived = self.socket.receive_segments(1)
+        arrived = self.socket.receive_batch(1)
         if not arrived:
             return None
         time_us = monotonic_us()
-        decrypted = decrypt_batch(self._decryptor, arrived)
+        opened, _ = decrypt_batch(self._decryptor, arrived)
         is_completed = False
-        for opened, address in decrypted:  # several, if the kernel has joined them
-            is_completed = not isinstance(opened, str) and self._take(opened, address, time_us)
-        if not is_completed or len(decrypted) > 1:
+        for header, answer, address in opened:  # several, if the kernel has joined them
+            is_completed = self._take(header, answer, address, time_us)
+        if not is_completed or len(opened) > 1:
             return None
         (completion,) = self.session.take_completions()
         return completion
@@ -369,7 +375,7 @@ class Link:
         while addresses.spares_to_try:
             _, spares = addresses.spares_to_try.popitem()
             hellos = [((address, None), SPARE_HELLO) for address in spares]
-            self.socket.send_batch(encrypt_requests(self._encryptor, self._identity, hellos))
+            self.socket.send_batch(self._encrypt(hellos))
         wanted = unresolved.union(filter(addresses.has_name, session.roster.maybe_moved))
         session.roster.maybe_moved.clear()
         if wanted:
@@ -377,9 +383,9 @@ class Link:
                 session.address_requests.ask(server, time_us)
             self._send(session.take_outgoing(time_us), time_us)
 
-    def _take(self, opened: DecryptedDatagram, address: SocketAddress, time_us: int) -> bool:
+    def _take(self, header: Header, answer: Any, address: SocketAddress, time_us: int) -> bool:
         """Process a datagram. Returns whether it completed the operation of the fast path."""
-        kind, sender, receiver, cluster, process, _, _, _, answer = opened
+        kind, sender, receiver, cluster, process, _ = header
         if kind is not Kind.ANSWER or receiver[1] != self._identity[1]:
             return False
 
@@ -409,7 +415,7 @@ class Link:
         server = self._addresses.server_of(address)
         if type(answer) is Part and answer.transfer >= PROBE:
             requests = [((address, None), probe_arrived(answer))]
-            self.socket.send_batch(encrypt_requests(self._encryptor, self._identity, requests))
+            self.socket.send_batch(self._encrypt(requests))
             return False
         if (
             self._paths is not None
@@ -432,12 +438,12 @@ class Link:
         address = self._addresses.address_of(server, time_us)
         if address is not None:  # otherwise it is lost, and the ordinary session repeats it
             requests = [((address, cluster), request)]
-            self.socket.send_batch(encrypt_requests(self._encryptor, self._identity, requests))
+            self.socket.send_batch(self._encrypt(requests))
 
     def _send(self, outgoing: list[Outgoing], time_us: int) -> set[str]:
         """Send the datagrams. Returns the servers whose address is not known yet."""
         without_address: set[str] = set()
-        requests: list[tuple[tuple[SocketAddress, Cluster | None], Request | Run | bytes]] = []
+        requests: list[_Addressed] = []
         for message in outgoing:
             address = self._addresses.address_of(message.server, time_us)
             if address is not None:
@@ -453,7 +459,7 @@ class Link:
                     self._held.append(message)
 
         if requests:
-            self.socket.send_batch(encrypt_requests(self._encryptor, self._identity, requests))
+            self.socket.send_batch(self._encrypt(requests))
         return without_address
 
     def wait_s(self) -> float | None:

@@ -77,7 +77,7 @@ from raftudp.formats.wire.client_messages import (
     WriteAnswer,
     WriteRefused,
 )
-from raftudp.formats.wire.codec import decode_answer, encode_request
+from raftudp.formats.wire.codec import decode_answer, encode_message
 from raftudp.limits import CLIENT_ID_BYTES_SHOWN, IDENTIFIER_BYTES
 
 Completion: TypeAlias = tuple[int, Value | ClientError]
@@ -98,7 +98,7 @@ class Session:
         random: Random,
         body_bytes: Callable[[str], int],
         on_recovery: Callable[[int], None] = lambda _epoch: None,
-        encode: Callable[[Request], bytes] = encode_request,
+        encode: Callable[[Request], bytes] = encode_message,
         places: Places = NOWHERE,
     ) -> None:
         """Create a session. `servers` has at least one address. `client_id` must be new random

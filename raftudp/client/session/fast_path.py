@@ -18,6 +18,7 @@ from raftudp.client.session.request_transport import Delivery, Outgoing
 from raftudp.client.session.response_timer import SentRequest
 from raftudp.client.session.roster import AnswerSource, KnownServer
 from raftudp.client.session.writes import WriteSession
+from raftudp.common.tuples import make
 from raftudp.core.consensus.vocabulary import Cluster, ServerId
 from raftudp.core.store.commands import CallStatus, Command, Outcome, Put
 from raftudp.core.store.keys.commands import Increment, PlainPut
@@ -223,8 +224,8 @@ class FastPathSession(Session):
         message: messages.Request
         if isinstance(operation, Get):
             request.number = next(self._numbers)
-            get = GetRequest(request.number, operation.key)
-            message = Read(stale=False, gets=(get,))
+            get = make(GetRequest, (request.number, operation.key))
+            message = make(Read, (operation.stale, (get,)))
         else:
             writes = path.writes
             sequence = writes.next_idle_sequence()
@@ -236,7 +237,7 @@ class FastPathSession(Session):
                 command = encode_command(Command(*head, operation))
             else:
                 command = encode_put(*head, operation)
-            message = messages.Write(process, request.attempt, (command,))
+            message = make(messages.Write, (process, request.attempt, (command,)))
 
         request.asked_us = now_us
         request.message = message

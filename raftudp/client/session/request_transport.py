@@ -12,7 +12,7 @@ from raftudp.core.congestion.path import NEVER
 from raftudp.core.congestion.runs import Run
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.formats.wire.client_messages import Part, PartsArrived, Request
-from raftudp.formats.wire.codec import encode_request
+from raftudp.formats.wire.codec import encode_message
 from raftudp.formats.wire.part_sender import OutgoingParts, PartSender
 from raftudp.formats.wire.parts import FIRST_TRANSFER, PartReceiver, Unacknowledged, first_part
 from raftudp.limits import KIB, TRANSFER_BYTES_PER_PEER_MAXIMUM
@@ -168,7 +168,7 @@ class RequestTransport:
         if now_us >= self._unacknowledged.due_us:
             for (server, process), transfers in self._unacknowledged.take().items():
                 for message in self._receiver.acknowledgements(process, transfers):
-                    out.append(Outgoing(server, encode_request(message), None, message))
+                    out.append(Outgoing(server, encode_message(message), None, message))
         due_us = self._unacknowledged.due_us
         if self._clusters:
             due_us = min(due_us, self._add_parts(out, now_us))
@@ -233,7 +233,7 @@ class RequestTransport:
             if sender:
                 self._resize(sender, self.body_bytes(server), now_us)
             for parts in sender.take_parts(now_us):
-                body = b"" if isinstance(parts, Run) else encode_request(parts)
+                body = b"" if isinstance(parts, Run) else encode_message(parts)
                 out.append(Outgoing(server, body, clusters[first_part(parts).transfer], parts))
             self._forget_ended(sender)
             due_us = min(due_us, sender.next_deadline_us())

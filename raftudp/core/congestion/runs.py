@@ -5,7 +5,6 @@ The transport cuts a run into these messages, and joins those that arrive togeth
 works once for each run.
 """
 
-from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Any, Final, NamedTuple, TypeVar
 
@@ -15,7 +14,6 @@ RUN_BYTES_MAXIMUM: Final = 4 * GSO_BYTES_MAXIMUM
 RUN_PIECES_MAXIMUM: Final = 4 * GSO_DATAGRAMS_MAXIMUM
 
 EnvelopeT = TypeVar("EnvelopeT", bound=tuple[Any, ...])
-AddressT = TypeVar("AddressT")
 
 
 class Run(NamedTuple):
@@ -29,16 +27,6 @@ class Run(NamedTuple):
     """The message of the first piece, whose last field, `data`, holds the data of all pieces."""
     piece_bytes: int
     """The size of each piece's data. The last piece may be shorter, but not empty."""
-
-
-class Segments(NamedTuple):
-    """Datagrams of equal size, concatenated in one buffer for the kernel's UDP segmentation
-    offload. Only the native module creates such buffers.
-    """
-
-    data: bytes
-    segment_bytes: int
-    """The size of each datagram. The last one may be shorter."""
 
 
 def run_of(message: Any, piece_bytes: int) -> Any:
@@ -104,27 +92,3 @@ def datagram_count(message: object) -> tuple[type, int]:
     if type(message) is not Run:
         return type(message), 1
     return type(message.message), -(-len(message.message.data) // message.piece_bytes)
-
-
-def count_by_class(messages: Iterable[object], counts: Counter[type]) -> None:
-    """Add the `datagram_count` of each message to `counts`."""
-    for message in messages:
-        if type(message) is Run:
-            message_class, count = datagram_count(message)
-            counts[message_class] += count
-        else:
-            counts[type(message)] += 1
-
-
-def split_segments(
-    datagrams: Iterable[tuple[bytes | Segments, AddressT]],
-) -> list[tuple[bytes, AddressT]]:
-    """Split each `Segments` into its datagrams. One without data becomes one empty datagram."""
-    singles: list[tuple[bytes, AddressT]] = []
-    for content, address in datagrams:
-        if isinstance(content, Segments):
-            data, size = content
-            singles += [(data[at : at + size], address) for at in range(0, len(data) or 1, size)]
-        else:
-            singles.append((content, address))
-    return singles

@@ -10,9 +10,11 @@ apply `committed` to the store in index order, and answer the clients.
 from __future__ import annotations
 
 from collections.abc import Hashable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from enum import IntEnum
 from typing import NamedTuple
+
+from msgspec import Struct, field
 
 from raftudp.core.congestion.runs import Run
 from raftudp.core.consensus.messages import AddressedMessage
@@ -141,9 +143,8 @@ class PieceReceived(NamedTuple):
     message: InstallSnapshot | Run
 
 
-@dataclass(slots=True)
-class Outputs:
-    """The outputs of one step."""
+class Outputs(Struct):
+    """The outputs of one step. A dataclass would take much longer to set all the defaults."""
 
     instance_ended: bool = False
     """This instance has ended: it was vacated, removed or evicted, or is in an old epoch.

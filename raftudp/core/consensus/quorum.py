@@ -7,6 +7,7 @@ replaced) counts in that total, but can't be part of a quorum.
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from itertools import repeat
 
 from raftudp.core.consensus.vocabulary import Membership, ServerId
 
@@ -30,7 +31,7 @@ def quorum_value(membership: Membership, values: Mapping[ServerId, int], absent:
     the result is the highest index that may be committed (paper, section 5.3). With rounds, it is
     the latest one that a quorum has answered. With times, it is when a quorum was last heard from.
     """
-    reached = [values.get(identity, absent) for identity in membership.identities()]
-    reached.extend([absent] * (len(membership.members) - len(reached)))
-    reached.sort(reverse=True)
-    return reached[quorum_size(membership) - 1]
+    reached = list(map(values.get, membership.identities(), repeat(absent)))
+    reached += [absent] * (len(membership.members) - len(reached))
+    reached.sort()
+    return reached[-quorum_size(membership)]

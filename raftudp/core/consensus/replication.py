@@ -29,6 +29,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import TypeAlias
 
+from raftudp.common.tuples import make
 from raftudp.core.congestion.runs import datagram_count, run_of
 from raftudp.core.consensus.entry_transfer import SentMessage
 from raftudp.core.consensus.messages import LeftBehind, Message
@@ -239,7 +240,7 @@ def append_commands(state: State, commands: Sequence[bytes]) -> Index:
     """
     term = state.current_term
     kind = EntryKind.COMMAND
-    return append(state, [Entry(term, kind, command) for command in commands])
+    return append(state, [make(Entry, (term, kind, command)) for command in commands])
 
 
 def resize(state: State, name: str, body_bytes: int) -> None:
@@ -496,14 +497,18 @@ def _choose_messages(
     awaited = set()
 
     for follower, progress in leadership.progress.items():
-        is_heartbeat = follower in heartbeat_to
-        if is_heartbeat:
-            # `_find_losses` does not see probes, so each heartbeat repeats an unanswered one.
-            progress.probe_sent = False
-
         needed_index = progress.next_index
         if progress.entries.lost.count:
             needed_index = _first_lost_index(progress)
+
+        is_heartbeat = follower in heartbeat_to
+        is_up_to_date = needed_index > log.last_index and progress.sent_commit_index >= commit_index
+        if is_heartbeat:
+            # `_find_losses` does not see probes, so each heartbeat repeats an unanswered one.
+            progress.probe_sent = False
+        elif is_up_to_date and follower not in asked:
+            continue
+
         if needed_index <= log.base.index:
             # The log no longer has that entry, so the follower may need a snapshot (section 7).
             progress.compacted(log.base.index)
@@ -745,7 +750,7 @@ def _build(state: State, previous: Index, last: Index) -> AppendEntries:
     entries: tuple[Entry, ...] = ()
     if last > previous:
         entries = tuple(state.log.between(previous + 1, last))
-    return AppendEntries(*_first_fields(state, previous), entries)
+    return make(AppendEntries, (*_first_fields(state, previous), entries))
 
 
 def _build_pieces(state: State, message: SentMessage, numbers: range) -> EntryPiece:
@@ -757,7 +762,8 @@ def _build_pieces(state: State, message: SentMessage, numbers: range) -> EntryPi
     piece_bytes = message.piece_bytes
     data = command[numbers.start * piece_bytes : numbers.stop * piece_bytes]
     first_fields = _first_fields(state, message.previous)
-    piece = EntryPiece(*first_fields, entry_term, len(command), piece_bytes, numbers.start, data)
+    own_fields = (entry_term, len(command), piece_bytes, numbers.start, data)
+    piece = make(EntryPiece, first_fields + own_fields)
     run: EntryPiece = run_of(piece, piece_bytes)
     return run
 

@@ -1,11 +1,11 @@
 """The messages between servers that carry entries and snapshots, and their answers.
 
-The rules in the module `messages` apply to them too. They have their own module because the native
-module needs their classes in every process, even in a client.
+The rules in the module `messages` apply to them too.
 """
 
 from typing import NamedTuple
 
+from raftudp.common.tuples import make
 from raftudp.core.consensus.vocabulary import Entry, Index, Term
 
 
@@ -59,7 +59,8 @@ def acceptance(
 ) -> AppendEntriesResponse:
     """The answer that the follower's log matches the leader's up to `match_index`."""
     no_rejection = (0, 0, 0)
-    return AppendEntriesResponse(term, round_, True, match_index, *no_rejection, level, machine)
+    fields = (term, round_, True, match_index, *no_rejection, level, machine)
+    return make(AppendEntriesResponse, fields)
 
 
 def rejection(

@@ -15,6 +15,7 @@ from collections.abc import Collection, Hashable, Iterable, Sequence
 from random import Random
 from typing import assert_never
 
+from raftudp.common.tuples import make
 from raftudp.core.congestion.runs import message_of, piece_of
 from raftudp.core.consensus import (
     administration,
@@ -1172,6 +1173,5 @@ class Server:
 
     def _send(self, receiver: ServerId, message: Message) -> None:
         state = self._state
-        self._outputs.messages.append(
-            AddressedMessage(state.identity, receiver, state.cluster, message)
-        )
+        addressed = make(AddressedMessage, (state.identity, receiver, state.cluster, message))
+        self._outputs.messages.append(addressed)

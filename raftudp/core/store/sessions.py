@@ -6,7 +6,7 @@ All decisions depend only on the log, so all replicas keep and drop the same ses
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator
 
 from raftudp.core.store.commands import Command, Outcome, Result
 from raftudp.core.store.slices import CallResultsSlice, FrozenSession, SessionsSlice
@@ -138,13 +138,16 @@ class Sessions:
             self._frozen.save_before_change(client_id, session)
         self.by_client.move_to_end(client_id)
         if first_incomplete > session.first_incomplete:
-            self.drop_results_below(session, first_incomplete)
+            self._drop_results_below(session, first_incomplete)
 
-        if sequence < session.first_incomplete:
+        ahead = sequence - session.first_incomplete
+        if ahead < 0:
             return Result(Outcome.SEQUENCE_FORGOTTEN, index)
-        if sequence >= session.first_incomplete + SESSION_OUTSTANDING_MAXIMUM:
+        if ahead >= SESSION_OUTSTANDING_MAXIMUM:
             return Result(Outcome.TOO_MANY_OUTSTANDING, index)
-        return _result(session, sequence) or session
+        if sequence in session.results:
+            return _unpacked(session.results[sequence])
+        return session
 
     def record(
         self, session: StoredSession, sequence: int, outcome: Outcome, revision: int
@@ -178,9 +181,9 @@ class Sessions:
         dropped.
         """
         session = self.by_client.get(client_id)
-        if session is None or session.opened_at != opened_at:
+        if session is None or sequence not in session.results or session.opened_at != opened_at:
             return None
-        return _result(session, sequence)
+        return _unpacked(session.results[sequence])
 
     def freeze(self) -> FrozenSessions:
         """Freeze the current sessions, so that they can be read while writes continue.
@@ -216,16 +219,17 @@ class Sessions:
             return 0
         return 1 + len(self.by_client.popitem()[1].results) // PASSED_PER_KEY
 
-    def drop_results_below(self, session: StoredSession, first_incomplete: int) -> None:
+    def _drop_results_below(self, session: StoredSession, first_incomplete: int) -> None:
         """Drop the results below `first_incomplete`, because the client has them."""
-        # All results are within the window, so a large jump of `first_incomplete` costs no extra
-        # work.
-        window_end = session.first_incomplete + SESSION_OUTSTANDING_MAXIMUM
-        dropped: Sequence[int] = range(session.first_incomplete, min(first_incomplete, window_end))
-        if len(dropped) > len(session.results):
-            dropped = [sequence for sequence in session.results if sequence < first_incomplete]
+        results = session.results
+        dropped: Iterable[int]
+        if first_incomplete - session.first_incomplete <= len(results):
+            dropped = range(session.first_incomplete, first_incomplete)
+        else:  # a large jump must cost no extra work
+            dropped = [sequence for sequence in results if sequence < first_incomplete]
+
         for sequence in dropped:
-            packed = session.results.pop(sequence, None)
+            packed = results.pop(sequence, None)
             if packed is not None:
                 self.results_count -= 1
                 if self.call_results:
@@ -288,8 +292,5 @@ class FrozenSessions:
         return SessionsSlice(tuple(sessions)) if sessions else None
 
 
-def _result(session: StoredSession, sequence: int) -> Result | None:
-    packed = session.results.get(sequence)
-    if packed is None:
-        return None
+def _unpacked(packed: int) -> Result:
     return Result(_OUTCOMES[packed & _OUTCOME_MASK], packed >> OUTCOME_BITS)

@@ -6,8 +6,6 @@ They differ from a `Txn` in three ways, which logs and clients depend on:
 - They reach all keys, also those of raftudp itself.
 - They have no receipt. Their outcome is kept in the session, and so it is in snapshots.
 - An expected revision may be a log index: see `Revisions.is_of`.
-
-The native module does the same as this one for a Put and a PlainPut.
 """
 
 from __future__ import annotations

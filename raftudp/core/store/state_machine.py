@@ -6,17 +6,16 @@ from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from itertools import chain
-from typing import Any, Final, TypeAlias, assert_never
+from typing import Any, Final, assert_never
 
-from raftudp import native
 from raftudp.common.old_data.formats import format_at
+from raftudp.common.tuples import make
 from raftudp.core.store import short_commands
 from raftudp.core.store.commands import (
     Call,
     CallAnswer,
     CallStatus,
     Command,
-    CommandKey,
     CompareMachines,
     OpenSession,
     Operation,
@@ -31,9 +30,7 @@ from raftudp.core.store.commands import (
 from raftudp.core.store.during_restore import is_executed, is_release, revoked_token
 from raftudp.core.store.keys.commands import (
     AdvanceEpoch,
-    Failure,
     PlainPut,
-    Receipt,
     is_keyspace_operation,
 )
 from raftudp.core.store.keys.executor import KeyspaceExecutor
@@ -57,7 +54,7 @@ from raftudp.core.store.restores.kept_changes import KeptChanges
 from raftudp.core.store.restores.kept_keys import has_data
 from raftudp.core.store.restores.pending import PendingRestore
 from raftudp.core.store.restores.switch import Switch, beyond_lost_switch, work_of_switch
-from raftudp.core.store.sessions import Sessions
+from raftudp.core.store.sessions import Sessions, StoredSession
 from raftudp.core.store.short_commands import is_short
 from raftudp.core.store.slices import (
     CallResultsSlice,
@@ -73,7 +70,7 @@ from raftudp.core.store.slices import (
 from raftudp.core.store.state_digest import StateDigest
 from raftudp.core.store.user_machine.own_machine import OwnMachine
 from raftudp.core.store.user_machine.runner import MachineOutOfMemory, MachineRunner
-from raftudp.core.store.work import CHANGE_WORK, STEP_WORK, Stepwise, finish, work_of
+from raftudp.core.store.work import BYTES_PER_KEY, CHANGE_WORK, PUT_WORK, Stepwise, finish, work_of
 from raftudp.errors import DecodeError
 from raftudp.feature_level import FIXED_EXPIRY, LASTING_TIMES, SERVING_LEVEL
 from raftudp.limits import (
@@ -81,18 +78,16 @@ from raftudp.limits import (
     KEY_MEMORY_BYTES,
     LIST_ITEMS_MAXIMUM,
     REVISION_BYTES,
-    SESSION_OUTSTANDING_MAXIMUM,
-    SESSION_RESULTS_MAXIMUM,
     SNAPSHOT_SLICE_BYTES,
     SNAPSHOT_SLICE_RESULTS,
 )
 
 _FOR_MACHINES: Final = (Call, RestoreMachine)
-AppliedWrite: TypeAlias = tuple[CommandKey, int, Receipt | None]
-"""A command with the outcome DONE, the revision after it, and its receipt if it has one."""
-APPLIER: Final = None if native.WriteApplier is None else native.WriteApplier(Receipt, Failure.NONE)
-"""The native module's fast path for applying small writes. None if that module is not active."""
-assert not int(Outcome.DONE), "so the native module stores a result as its shifted revision"
+assert level_of(PlainPut(b"", b"")) <= SERVING_LEVEL, "so `apply_puts` checks only that level"
+DECODED_MAXIMUM: Final = 2_048
+"""The number of commands that are kept decoded until they are applied."""
+DECODED_BYTES_MAXIMUM: Final = 4_096
+"""The size of the largest command that is kept decoded."""
 
 
 class ReplicatedState:
@@ -122,6 +117,10 @@ class ReplicatedState:
         """The feature level of the entries that were applied."""
 
         self._decode = decode
+        self._decoded: dict[bytes, Command] = {}
+        """The commands from `read_command`, by their encoding, so that they are not decoded again
+        when they are applied.
+        """
         self.store = KeyValueStore(history_limits)
         """The key-value store, which callers must only read. `swap` and a restore replace the
         object.
@@ -168,51 +167,57 @@ class ReplicatedState:
         self._advance(index)
         self._parts.add(term, data, self.level)
 
-    def apply_small_writes(
+    def apply_puts(
         self,
-        entries: list[Any],
+        entries: Sequence[tuple[int, int, Any]],
         position: int,
-        kind: int,
-        applied: list[AppliedWrite] | None = None,
-        allowance: int = STEP_WORK,
+        command_kind: int,
+        allowance: int,
+        applied: list[tuple[Command, Result]] | None,
     ) -> tuple[int, int]:
-        """Apply small writes with the native module, starting at `entries[position]`. Stops at an
-        entry that needs `command_steps`, or when the work exceeds `allowance`. Returns the number
-        of entries applied and the units of work used, excluding the cost per byte.
+        """Apply the puts from `entries[position]` on, as `command_steps` would, but without its
+        steps. Stops at any other entry, or when the work reaches `allowance`. Returns the number of
+        entries applied and the units of work used.
 
-        Each entry is a tuple (term, kind, data). `kind` is the value of `EntryKind.COMMAND`. The
-        results of the writes are appended to `applied`.
+        Each entry is a tuple (term, kind, data), and `command_kind` is the kind of commands. The
+        puts and their results are appended to `applied`.
         """
-        # A freeze holds the sessions until its end, also if a restore has replaced the store.
-        if self._sessions.is_frozen or self.restore is not None:
-            return 0, 0
-        # The native module would drop neither an unfinished command's parts nor results of calls.
-        has_unfinished_command = self._parts.term != 0
-        if APPLIER is None or has_unfinished_command or self._sessions.call_results:
+        if self.restore is not None or self._parts.term or self.level < SERVING_LEVEL:
             return 0, 0
 
-        revisions = self.store.revisions
-        commands_use_revisions = revisions.since != 0
-        only_puts = self.level < SERVING_LEVEL or not commands_use_revisions
-        # The native module takes -1 to mean that the store does not count versions.
-        revision_offset = revisions.offset if self.store.counts_versions else -1
-        count, work = APPLIER.apply(
-            self._sessions,
-            self.keyspace,
-            revision_offset,
-            only_puts,
-            SESSION_OUTSTANDING_MAXIMUM,
-            SESSION_RESULTS_MAXIMUM,
-            entries,
-            position,
-            kind,
-            self.last_applied + 1,
-            allowance,
-            applied,
-        )
+        sessions = self._sessions
+        store = self.store
+        decoded = self._decoded
+        before = self.last_applied
+        work = 0
 
-        self.last_applied += count
-        return count, work
+        for place in range(position, len(entries)):
+            _, kind, data = entries[place]
+            if kind != command_kind or work >= allowance:
+                break
+            try:
+                command = (decoded and self._take_decoded(data)) or self._decode(data)
+            except DecodeError:
+                break
+            _, _, sequence, _, operation = command
+            if type(operation) is not Put and type(operation) is not PlainPut:
+                self._keep_decoded(data, command)
+                break
+
+            index = self.last_applied + 1
+            admitted = sessions.admit(command, index)
+            if isinstance(admitted, StoredSession):
+                key, value = operation
+                store.put(key, value, index)
+                sessions.record(admitted, sequence, Outcome.DONE, index)
+                if applied is not None:
+                    applied.append((command, make(Result, (Outcome.DONE, index))))
+            elif applied is not None:
+                applied.append((command, admitted))
+
+            self.last_applied = index
+            work += PUT_WORK + len(data) // BYTES_PER_KEY
+        return self.last_applied - before, work
 
     def apply_command(self, index: int, term: int, data: bytes) -> tuple[Command | None, Result]:
         """Do all steps of `command_steps` at once."""
@@ -240,7 +245,7 @@ class ReplicatedState:
             if self.level < SERVING_LEVEL or self._parts.term:
                 command, size_bytes = self._parts.command(term, data, self.level, self._decode)
             elif size_bytes <= COMMAND_BYTES_MAXIMUM:
-                command = self._decode(data)
+                command = self._take_decoded(data) or self._decode(data)
         except DecodeError:
             pass  # it changes nothing
 
@@ -316,41 +321,26 @@ class ReplicatedState:
         """Return the store's revision as of the log index `index`, at most the current revision.
         Below the feature level `SERVING_LEVEL`, the result is `index` itself.
         """
-        store = self.store
         if self.level < SERVING_LEVEL:
             return index
+        store = self.store
         return store.revisions.of_index(min(index, store.changed_at))
 
-    def read_command(self, data: bytes) -> tuple[CommandKey, Operation | None]:
-        """Validate an encoded command, and return its `CommandKey` and operation. The operation is
-        None for a small put that the native module has validated. Raises DecodeError if the command
-        is invalid.
-        """
-        if APPLIER is not None and (key := APPLIER.key_of(data)) and not APPLIER.parts_of(data):
-            return key, None
+    def read_command(self, data: bytes) -> Command:
+        """Decode a command that will probably be applied soon, or raise DecodeError."""
         command = self._decode(data)
-        return command[:3], command[4]
+        self._keep_decoded(data, command)
+        return command
 
-    def new_small_writes(
-        self, commands: Sequence[bytes]
-    ) -> tuple[list[CommandKey], list[int]] | None:
-        """Check with the native module that `commands` are distinct small writes of one session,
-        none of which has a stored result. Returns None if not, or if there is no native module.
+    def _keep_decoded(self, data: bytes, command: Command) -> None:
+        if len(data) <= DECODED_BYTES_MAXIMUM:
+            if len(self._decoded) >= DECODED_MAXIMUM:
+                self._decoded.clear()  # refused commands are never taken
+            self._decoded[data] = command
 
-        Otherwise returns two lists: the `CommandKey` of each command, and the number of comparisons
-        and steps in each command that is not a put.
-        """
-        if APPLIER is None:
-            return None
-        keys = list(filter(None, map(APPLIER.key_of, commands)))
-        if len({key[:2] for key in keys}) != 1:
-            return None
-        sequences = {sequence for _, _, sequence in keys}
-        session = self._sessions.by_client.get(keys[0][0])
-        are_new = session is None or session.results.keys().isdisjoint(sequences)
-        if not are_new or len(sequences) != len(commands):
-            return None
-        return keys, list(filter(None, map(APPLIER.parts_of, commands)))
+    def _take_decoded(self, data: bytes) -> Command | None:
+        # To look up a large command would take longer than to decode it.
+        return self._decoded.pop(data, None) if len(data) <= DECODED_BYTES_MAXIMUM else None
 
     @property
     def keys_count(self) -> int:
@@ -381,7 +371,7 @@ class ReplicatedState:
         """An estimate of the units of work to apply the operation now, excluding the cost per
         byte.
         """
-        if type(operation) is PlainPut:  # the most frequent operation of etcd's API
+        if type(operation) is Put or type(operation) is PlainPut:  # the most frequent
             return CHANGE_WORK
         if is_short(operation):
             return short_commands.work_of(operation)
@@ -565,10 +555,9 @@ class ReplicatedState:
 
     def _apply(self, command: Command, index: int) -> Stepwise[Result]:
         _, _, sequence, _, operation = command
-        if type(operation) is not Put:  # the most frequent operation needs no other check
-            result = self._apply_at_once(command, index)
-            if result is not None:
-                return result
+        result = self._apply_at_once(command, index)
+        if result is not None:
+            return result
 
         # What a leader appends by itself is in no session.
         session = self._sessions.admit(command, index) if sequence else None
@@ -594,7 +583,7 @@ class ReplicatedState:
 
         if session is not None:
             self._sessions.record(session, sequence, outcome, index)
-        return Result(outcome, index)
+        return make(Result, (outcome, index))
 
     def _apply_at_once(self, command: Command, index: int) -> Result | None:
         """Return the result of a command that needs only one step: after applying an `OpenSession`,

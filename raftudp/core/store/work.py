@@ -24,6 +24,8 @@ PASSED_PER_KEY: Final = 8
 """The number of keys that are compared, sorted or freed in one unit of work."""
 CHANGE_WORK: Final = 4
 """The units of work to write or delete a key."""
+PUT_WORK: Final = 2
+"""The units of work to apply one put of a batch, not counting its bytes. No write costs less."""
 COMMAND_WORK: Final = 16
 """The units of work to decode and execute a command, or to handle a request, without its keys."""
 REFUSAL_WORK: Final = 2

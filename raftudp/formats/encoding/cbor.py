@@ -12,14 +12,13 @@ here would need a second pass over each message. They still end in a `DecodeErro
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, NoReturn
 
 import cbor2
 
 from raftudp.errors import DecodeError, EncodeError
 from raftudp.limits import CBOR_DEPTH_MAXIMUM
-from raftudp.native import encode_cbor
 
 
 def _reject(*_: object) -> NoReturn:
@@ -46,31 +45,26 @@ class _RejectAllTags(dict[int, Any]):
 
 
 _REJECT_ALL_TAGS: Mapping[int, Any] = _RejectAllTags()
-_PAIR_HEAD = b"\x82"
-_MARK_HEAD = b"\x50"
+_ARRAY_HEAD = b"\x9a"
+"""The first byte of an array whose length follows in four bytes."""
 _MARK = os.urandom(16)
+_ENCODED_MARK = cbor2.dumps(_MARK)
 
 
 def encode(value: object) -> bytes:
-    """Encode integers, booleans, None, bytes, text, and tuples of these.
+    """Encode integers, booleans, None, bytes, text, and tuples or lists of these.
 
     A NamedTuple is encoded as a tuple, and another object as the tuple of its `__match_args__`.
     Raises `EncodeError` for values that CBOR can't hold.
     """
-    if encode_cbor is not None and (encoded := encode_cbor(value)) is not None:
-        return encoded
     try:
-        return _encode_with_cbor2(value)
+        try:
+            # cbor2 is a third faster without `default`, which only memberships need.
+            return cbor2.dumps(value)
+        except cbor2.CBOREncodeError:
+            return cbor2.dumps(value, default=_encode_object)
     except (cbor2.CBOREncodeError, AttributeError, ValueError) as error:
         raise EncodeError(f"a value can't be written as CBOR: {error}") from error
-
-
-def _encode_with_cbor2(value: object) -> bytes:
-    try:
-        # cbor2 is a third faster without `default`, which only memberships need.
-        return cbor2.dumps(value)
-    except cbor2.CBOREncodeError:
-        return cbor2.dumps(value, default=_encode_object)
 
 
 def _encode_object(encoder: cbor2.CBOREncoder, value: Any) -> None:
@@ -81,16 +75,24 @@ def _encode_object(encoder: cbor2.CBOREncoder, value: Any) -> None:
 
 
 def decode(data: bytes | memoryview) -> object:
-    """Decode a single value that takes up all of `data`, or raise `DecodeError`.
+    """Decode a single value that takes up all of `data`, or raise `DecodeError`."""
+    return decode_each((data,))[0]
+
+
+def decode_each(items: Sequence[bytes | memoryview]) -> tuple[Any, ...]:
+    """Decode one value from each item, with one call of cbor2. Raises `DecodeError` unless each
+    item is exactly one value.
 
     A wrong length can't waste memory: cbor2 allocates at most 64 KiB in advance.
     """
     # cbor2 doesn't report trailing bytes, unless it reads from a stream, which takes twice as long.
-    # So `data` is decoded as the first element of a pair. The second element is a random value that
-    # nobody else knows. If bytes are missing or left over, the second element is different.
+    # So the items are decoded as an array, in which each stands between two copies of a random
+    # value that nobody else knows. If bytes are missing or left over, a copy is not in its place.
+    count = len(items)
+    head = _ARRAY_HEAD + (1 + 2 * count).to_bytes(4)
     try:
-        value, end = cbor2.loads(
-            b"".join((_PAIR_HEAD, data, _MARK_HEAD, _MARK)),
+        values: tuple[Any, ...] = cbor2.loads(
+            _ENCODED_MARK.join((head, *items, b"")),
             tag_hook=_reject,
             object_hook=_reject,
             semantic_decoders=_REJECT_ALL_TAGS,
@@ -102,7 +104,6 @@ def decode(data: bytes | memoryview) -> object:
     except Exception as error:
         raise DecodeError(f"invalid CBOR: {error}") from error
 
-    if type(end) is not bytes or end != _MARK:
+    if values[2::2] != (_MARK,) * count:
         raise DecodeError("the data is not exactly one CBOR value")
-    decoded: object = value
-    return decoded
+    return values[1::2]

@@ -46,7 +46,6 @@ from raftudp.limits import (
     TTL_MS_MINIMUM,
     VALUE_BYTES_MAXIMUM,
 )
-from raftudp.native import decode_transaction
 
 _Checks: TypeAlias = tuple[Callable[[object], object], ...]
 _FAILURES: Final = tuple(Failure)
@@ -152,7 +151,6 @@ _KINDS: Final = (
     commands.Refuse,
 )
 """The types of the elements of a transaction. A type's position is its code in the encoding."""
-_LIMITS: Final = (KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM, TRANSACTION_KEYS_MAXIMUM)
 _STEP_KINDS: Final = tuple(kind for kind in _KINDS if kind is not Compare)
 _BRANCH_KINDS: Final[tuple[Sequence[type[Any]], ...]] = ((Compare,), _STEP_KINDS, _STEP_KINDS)
 """The element types allowed in a transaction's comparisons and in each of its two branches."""
@@ -218,11 +216,6 @@ def has_deletion(txn: bytes) -> bool:
 
 def decode_operation(kind: type[Any], data: bytes) -> KeyspaceOperation:
     """Decode and check the fields of an operation, or raise `DecodeError`."""
-    if kind is Txn and decode_transaction is not None:
-        txn: Txn | None = decode_transaction(data, _KINDS, _TARGETS, _RELATIONS, *_LIMITS)
-        if txn is not None:
-            return txn
-
     fields = cbor.decode(data)
     if kind is Txn:
         elements = iter(array_up_to(fields, TRANSACTION_KEYS_MAXIMUM))

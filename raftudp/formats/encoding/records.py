@@ -34,9 +34,12 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Annotated, Any, Final
+
+from msgspec import Meta, Struct, ValidationError, convert
 
 from raftudp.common.old_data.formats import COMMAND_PART_BYTES_MAXIMUM
+from raftudp.common.tuples import make
 from raftudp.core.consensus.vocabulary import (
     Cluster,
     Entry,
@@ -107,6 +110,7 @@ _OPEN_SESSION, _PUT, _DELETE, _COMPARE_AND_SET, _TRANSACTION = range(5)
 _PUT_WITH_TTL, _RENEW_TTL, _EXPIRE_KEY = range(5, 8)
 _CALL, _USE_MACHINE, _COMPARE_MACHINES, _RESTORE_MACHINE = range(8, 12)
 _PLAIN_ASSIGN = 12
+_PUTS: Final[dict[int, type[Any]]] = {_PUT: Put, _PLAIN_ASSIGN: keyspace.PlainPut}
 _KEYSPACE_KINDS: dict[int, type[Operation]] = {
     declaration.code: kind for kind, declaration in keyspace.DECLARATIONS.items()
 }
@@ -150,11 +154,10 @@ _RESTORE: Final = struct.Struct(">IIB")
 _INCREMENT_NUMBERS: Final = struct.Struct(">qqq")
 _COMPARISON: Final = struct.Struct(">q?")
 DATA_BYTES_MAXIMUM: dict[int, int] = {
+    EntryKind.NOOP: 0,
     EntryKind.COMMAND: COMMAND_BYTES_MAXIMUM,
     EntryKind.COMMAND_PART: COMMAND_PART_BYTES_MAXIMUM,
 }
-_ENTRY_KINDS = tuple(EntryKind)
-assert all(kind == place for place, kind in enumerate(_ENTRY_KINDS))
 assert INTEGER_MAXIMUM == 2**63 - 1, "the greatest signed integer of 8 bytes"
 assert KEY_BYTES_MAXIMUM < 2**16 and VALUE_BYTES_MAXIMUM < 2**32 - 1
 
@@ -204,6 +207,11 @@ def encode_command(command: Command) -> bytes:
     return b"".join((_pack_command(*head), key, rest))
 
 
+def with_operation(data: bytes, operation: Operation) -> bytes:
+    """Return a valid encoded command with another operation."""
+    return encode_command(make(Command, (*_unpack_command(data)[:4], operation)))
+
+
 def is_plain_write(data: bytes) -> bool:
     """Whether an encoded command counts as a plain write of data, which is not expected to release
     a lock. A transaction counts unless it is small and contains a deletion.
@@ -251,15 +259,14 @@ def operation_key(data: bytes) -> bytes:
 
 def decode_command(data: bytes) -> Command:
     """Decode a command and check the limits of its key and values, or raise `DecodeError`."""
-    if len(data) < _COMMAND_HEAD_BYTES:
-        raise DecodeError("not a command")
+    try:
+        client_id, opened_at, sequence, first_incomplete, code, key_bytes = _unpack_command(data)
+    except struct.error:
+        raise DecodeError("not a command") from None
 
-    client_id, opened_at, sequence, first_incomplete, code, key_bytes = _unpack_command(data)
     key_end = _COMMAND_HEAD_BYTES + key_bytes
     if (
-        opened_at < 0
-        or sequence < 0
-        or first_incomplete < 0
+        opened_at | sequence | first_incomplete < 0
         or ((code in _WITHOUT_SESSION) != (sequence == 0) and code != _BEGIN_RESTORE)
         or key_bytes > KEY_BYTES_MAXIMUM
         or key_end > len(data)
@@ -268,18 +275,17 @@ def decode_command(data: bytes) -> Command:
 
     key = data[_COMMAND_HEAD_BYTES:key_end]
     rest = data[key_end:]
-    if code == _PUT and len(rest) <= VALUE_BYTES_MAXIMUM:
-        operation: Operation = Put(key, rest)
-    elif code == _INCREMENT:
-        operation = _increment_from(key, rest)
+    operation: Operation
+    if code in _PUTS and len(rest) <= VALUE_BYTES_MAXIMUM:
+        operation = make(_PUTS[code], (key, rest))
     else:
         operation = _decode_other_operation(code, key, rest)
-    return Command(client_id, opened_at, sequence, first_incomplete, operation)
+    return make(Command, (client_id, opened_at, sequence, first_incomplete, operation))
 
 
 def _decode_other_operation(code: int, key: bytes, rest: bytes) -> Operation:
-    if code == _PLAIN_ASSIGN:
-        return keyspace.PlainPut(key, stored_value(rest))
+    if code == _INCREMENT:
+        return _increment_from(key, rest)
     if code in _KEYSPACE_KINDS and not key:
         return decode_operation(_KEYSPACE_KINDS[code], rest)
     if code == _DELETE and not rest:
@@ -437,60 +443,43 @@ def _are_octets(values: Sequence[Any], length_maximum: int) -> bool:
     return set(map(type, values)) <= {bytes} and max(map(len, values), default=0) <= length_maximum
 
 
+class _Entries(Struct, array_like=True):
+    """The form of an array of entries. msgspec prepares its checks only once for a class."""
+
+    entries: Annotated[
+        tuple[tuple[Annotated[int, Meta(ge=0, le=INTEGER_MAXIMUM)], EntryKind, Any], ...],
+        Meta(max_length=ENTRIES_PER_MESSAGE_MAXIMUM),
+    ]
+
+
 def entries_from(value: object) -> tuple[Entry, ...]:
     """Check a decoded array of entries, or raise `DecodeError`."""
-    entries = array_up_to(value, ENTRIES_PER_MESSAGE_MAXIMUM)
-    if entries and _are_commands(entries):
-        return tuple([Entry(term, EntryKind.COMMAND, data) for term, _, data in entries])
-    return tuple([entry_from(entry) for entry in entries])
+    try:
+        checked = convert((value,), _Entries)
+    except ValidationError as error:
+        raise DecodeError(f"not an array of entries: {error}") from None
+
+    entries = []
+    for fields in checked.entries:
+        term, kind, data = fields
+        if type(data) is bytes and len(data) <= DATA_BYTES_MAXIMUM.get(kind, -1):
+            entries.append(make(Entry, fields))
+        else:
+            entries.append(Entry(term, kind, _other_data(kind, data)))
+    return tuple(entries)
 
 
-def _are_commands(entries: tuple[Any, ...]) -> bool:
-    """Whether all entries are valid and contain whole commands, which is the usual case.
-
-    Checking column by column takes half as long as checking entry by entry.
-    """
-    if set(map(type, entries)) != {tuple} or set(map(len, entries)) != {3}:
-        return False
-    terms, kinds, datas = zip(*entries, strict=True)
-    return (
-        set(map(type, kinds)) == {int}
-        and set(kinds) == {EntryKind.COMMAND}
-        and set(map(type, terms)) == {int}
-        and 0 <= min(terms) <= max(terms) <= INTEGER_MAXIMUM
-        and set(map(type, datas)) == {bytes}
-        and max(map(len, datas)) <= COMMAND_BYTES_MAXIMUM
-    )
-
-
-def entry_from(value: object) -> Entry:
-    """Check one decoded entry, or raise `DecodeError`."""
-    if type(value) is not tuple or len(value) != 3:
-        raise DecodeError("not an entry")
-
-    term, kind, data = value
-    if not (
-        type(term) is type(kind) is int
-        and 0 <= term <= INTEGER_MAXIMUM
-        and 0 <= kind < len(_ENTRY_KINDS)
-    ):
-        raise DecodeError("not an entry")
-
-    if kind in DATA_BYTES_MAXIMUM:
-        if type(data) is not bytes or len(data) > DATA_BYTES_MAXIMUM[kind]:
-            raise DecodeError("not the data of an entry")
-    elif kind == EntryKind.MEMBERSHIP:
-        data = membership_from(data)
-    elif kind == EntryKind.OPEN:
-        data = cluster_from(data)
-    elif kind == EntryKind.LEVEL:
-        data = integer(data, LEVEL_SUPPORTED, minimum=1)
-    elif kind == EntryKind.SKIP:
-        data = Skip(integer(array(data, 1)[0], minimum=1))
-    elif data != b"":
-        raise DecodeError("a NOOP entry has no data")
-
-    return Entry(term, _ENTRY_KINDS[kind], data)
+def _other_data(kind: EntryKind, data: object) -> Membership | Cluster | int | Skip:
+    """Check the data of an entry that is no byte string of the size that its kind allows."""
+    if kind is EntryKind.MEMBERSHIP:
+        return membership_from(data)
+    if kind is EntryKind.OPEN:
+        return cluster_from(data)
+    if kind is EntryKind.LEVEL:
+        return integer(data, LEVEL_SUPPORTED, minimum=1)
+    if kind is EntryKind.SKIP:
+        return Skip(integer(array(data, 1)[0], minimum=1))
+    raise DecodeError("not the data of an entry")
 
 
 def membership_from(value: object) -> Membership:

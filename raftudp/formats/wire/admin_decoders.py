@@ -6,8 +6,6 @@ from raftudp.core.store.restores.commands import LeaseRule
 from raftudp.errors import DecodeError
 from raftudp.formats.encoding.fields import (
     address,
-    boolean,
-    identifier,
     integer,
     name,
     text,
@@ -17,9 +15,13 @@ from raftudp.formats.wire import admin_messages as wire
 from raftudp.formats.wire.client_decoders import word
 from raftudp.formats.wire.client_messages import Answer, Request, UnknownRequest
 from raftudp.formats.wire.field_checks import (
+    BOOLEAN,
+    IDENTIFIER,
+    Decode,
     DecoderRow,
     array_of,
     bytes_up_to,
+    decoder,
     in_range,
     or_empty,
     record,
@@ -47,7 +49,7 @@ def _action(value: object) -> wire.AdminAction:
             raise DecodeError("not an action")
 
 
-_known_admin = record(wire.Admin, challenge=identifier, action=_action)
+_known_admin: Decode[wire.Admin] = decoder(record(wire.Admin, challenge=IDENTIFIER, action=_action))
 
 
 def _admin(fields: tuple[object, ...]) -> wire.Admin | UnknownRequest:
@@ -58,10 +60,12 @@ def _admin(fields: tuple[object, ...]) -> wire.Admin | UnknownRequest:
             return _known_admin(fields)
 
 
-_plain_entry = record(wire.LogEntry, kind=word)
+_plain_entry: Decode[wire.LogEntry] = decoder(record(wire.LogEntry, kind=word))
 
-_summarised_entry = record(
-    wire.SummarisedEntry, kind=word, summary=lambda value: text(value, 4 * SUMMARY_CHARACTERS)
+_summarised_entry: Decode[wire.SummarisedEntry] = decoder(
+    record(
+        wire.SummarisedEntry, kind=word, summary=lambda value: text(value, 4 * SUMMARY_CHARACTERS)
+    )
 )
 
 
@@ -102,12 +106,12 @@ REQUESTS: dict[int, DecoderRow[Request]] = {
     35: row(
         wire.HistoryRequest,
         entries_maximum=in_range(0, LOG_ENTRIES_MAXIMUM),
-        with_summaries=boolean,
+        with_summaries=BOOLEAN,
     ),
 }
 
 ANSWERS: dict[int, DecoderRow[Answer]] = {
-    47: row(wire.ChallengeAnswer, challenge=identifier),
+    47: row(wire.ChallengeAnswer, challenge=IDENTIFIER),
     48: row(wire.AdminAnswer),
     52: row(
         wire.DiagnosisAnswer,
@@ -117,11 +121,11 @@ ANSWERS: dict[int, DecoderRow[Answer]] = {
     ),
     112: row(
         wire.RestoreAnswer,
-        keys_only=boolean,
-        leases=in_range(0, max(LeaseRule)),
+        keys_only=BOOLEAN,
+        leases=in_range(0, max(LeaseRule).value),
         prefixes=array_of(bytes_up_to(KEY_BYTES_MAXIMUM), RESTORE_KEPT_PREFIXES_MAXIMUM),
     ),
-    53: row(wire.DigestAnswer, is_expected=boolean, digest=bytes_up_to(DIGEST_BYTES)),
+    53: row(wire.DigestAnswer, is_expected=BOOLEAN, digest=bytes_up_to(DIGEST_BYTES)),
     56: row(
         wire.HistoryAnswer,
         entries=array_of(_log_entry, LOG_ENTRIES_MAXIMUM),
@@ -132,11 +136,6 @@ ANSWERS: dict[int, DecoderRow[Answer]] = {
 _ACTION_CODES = {kind: code for code, (kind, _) in ACTIONS.items()}
 
 
-def fields_of(request: Request) -> tuple[object, ...]:
-    """The fields of a request as they are sent. The action of an `Admin` request is prefixed with
-    its type code.
-    """
-    if isinstance(request, wire.Admin):
-        action = request.action
-        return (request.request, request.challenge, (_ACTION_CODES[type(action)], *action))
-    return request
+def action_fields(action: wire.AdminAction) -> tuple[object, ...]:
+    """The type code and the fields of the action in an `Admin` request."""
+    return (_ACTION_CODES[type(action)], *action)

@@ -6,13 +6,14 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from raftudp.core.consensus.messages import Message
+from raftudp.core.consensus.replication_messages import EntryPiece, InstallSnapshot
 from raftudp.formats.wire import (
     admin_decoders,
     client_decoders,
     replication_decoders,
     server_decoders,
 )
-from raftudp.formats.wire.client_messages import Answer, Request
+from raftudp.formats.wire.client_messages import Answer, Part, Request
 from raftudp.formats.wire.envelope import Kind
 from raftudp.formats.wire.field_checks import DecoderRow, codes_in
 
@@ -27,3 +28,10 @@ TABLES: Final[dict[Kind, Mapping[int, DecoderRow[Any]]]] = {
     Kind.ANSWER: ANSWERS,
 }
 CODES: Final = codes_in(MESSAGES, REQUESTS, ANSWERS)
+NUMBER_AT: Final[dict[type, int]] = {
+    kind: kind._fields.index("number") for kind in (Part, EntryPiece, InstallSnapshot)
+}
+"""The message types whose consecutive pieces form a `Run`, each with the position of its field
+`number`. All their fields but `data` are integers. If a decoder accepts two pieces of a run, it
+must accept those between them.
+"""

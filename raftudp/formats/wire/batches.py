@@ -1,183 +1,183 @@
-"""Decrypts and encrypts datagrams in batches.
+"""Converts between messages and datagrams, a batch at a time.
 
-The native module does the work if it is active. Otherwise Python code handles one datagram at a
-time, with the same results (tests/native compares them).
-
-A `Run`, which stands for consecutive pieces of one large message, is split for sending and joined
-on receipt.
+A `Run`, which stands for consecutive pieces of one large message, is cut for sending and joined on
+receipt.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import repeat
+from typing import Any
 
+from raftudp.common.tuples import make
 from raftudp.core.congestion.runs import (
     RUN_BYTES_MAXIMUM,
     RUN_PIECES_MAXIMUM,
-    AddressT,
     EnvelopeT,
     Run,
-    Segments,
-    cut_runs,
-    datagram_count,
-    split_segments,
     with_message,
 )
-from raftudp.core.consensus.replication_messages import EntryPiece, InstallSnapshot
-from raftudp.core.consensus.vocabulary import Cluster, ServerId
-from raftudp.errors import EnvelopeError
-from raftudp.formats.wire.client_messages import Answer, Part, Request
-from raftudp.formats.wire.codec import (
-    code_of,
-    decode_body,
-    encode_answer,
-    encode_message,
-    encode_request,
-)
+from raftudp.errors import DecodeError
+from raftudp.formats.encoding import cbor
+from raftudp.formats.wire.all_decoders import NUMBER_AT, TABLES
+from raftudp.formats.wire.codec import encode_message, encode_pieces, message_from
 from raftudp.formats.wire.envelope import (
+    AddressT,
     DatagramDecryptor,
     DatagramEncryptor,
-    DecryptedDatagram,
-    Route,
+    Header,
+    KeyT,
 )
-from raftudp.formats.wire.native_codec import CODEC
 
-if TYPE_CHECKING:
-    from raftudp.core.consensus.messages import Message
 
-JOINED: Final[tuple[Any, ...]] = (
-    Part,
-    EntryPiece,
-    InstallSnapshot,
-)
-"""The message types whose consecutive pieces are joined into one `Run` on receipt. All their fields
-but `data` are integers. If a decoder accepts two pieces of a run, it must accept those between
-them.
-"""
-_COUNTER_AT: Final = DecryptedDatagram._fields.index("counter")
-_NUMBER_AT: Final = {code_of(one): one._fields.index("number") for one in JOINED}
+def encrypt_batch(
+    encryptor: DatagramEncryptor,
+    prefixes: Mapping[KeyT, bytes],
+    messages: Iterable[tuple[tuple[AddressT, KeyT], Any]],
+) -> list[tuple[bytes, AddressT]]:
+    """Encode and encrypt messages, each given as `((address, key), message)`. `prefixes` is one of
+    the encryptor's caches, and has the header's prefix for each key.
+
+    A message may be a `Run`, or encoded already. Raises EncodeError.
+    """
+    bodies: list[tuple[bytes, bytes, AddressT]] = []
+    for (address, key), message in messages:
+        prefix = prefixes[key]
+        if type(message) is Run:
+            bodies += zip(repeat(prefix), encode_pieces(message), repeat(address))
+        elif type(message) is bytes:
+            bodies.append((prefix, message, address))
+        else:
+            bodies.append((prefix, encode_message(message), address))
+    return encryptor.encrypt_all(bodies)
 
 
 def decrypt_batch(
-    decryptor: DatagramDecryptor, datagrams: Sequence[tuple[bytes | Segments, AddressT]]
-) -> list[tuple[DecryptedDatagram | str, AddressT]]:
-    """Decrypt and decode datagrams, and join pieces into runs. Returns a reason, as in
-    EnvelopeError, for each datagram that is refused.
-    """
+    decryptor: DatagramDecryptor, datagrams: Iterable[tuple[bytes, AddressT]]
+) -> tuple[list[tuple[Header, Any, AddressT]], list[str]]:
+    """Decrypt and decode datagrams, and join pieces into runs.
 
-    def decrypt(datagram: bytes) -> DecryptedDatagram | str:
+    Returns the header, message and address of those that `decrypt_all` accepts, and its reasons for
+    the others. The message is None if the body is invalid.
+    """
+    sources, bodies, reasons = decryptor.decrypt_all(datagrams)
+    try:
+        values = cbor.decode_each(bodies)
+    except DecodeError:
+        values = tuple(map(_value_or_none, bodies))
+
+    opened = []
+    position = source_end = 0
+    while position < len(values):
+        header, address = sources[position]
+        message = _message_or_none(values[position], header)
+        count = 1
+        if type(message) in NUMBER_AT:
+            source_end = _end_of_equal(sources, position, source_end)
+            message, count = _joined(message, values[position:source_end], header)
+        opened.append((header, message, address))
+        position += count
+    return opened, reasons
+
+
+def _value_or_none(body: bytes) -> object:
+    try:
+        return cbor.decode(body)
+    except DecodeError:
+        return None
+
+
+def _message_or_none(value: object, header: Header) -> Any:
+    try:
+        return message_from(value, TABLES[header.kind])
+    except DecodeError:
+        return None
+
+
+def _end_of_equal(items: Sequence[object], start: int, known_end: int) -> int:
+    """The position of the first item that differs from the one at `start`. The items from `start`
+    up to `known_end` are known to be equal.
+    """
+    first = items[start]
+    for position in range(max(start, known_end), len(items)):
+        if items[position] != first:
+            return position
+    return len(items)
+
+
+def _joined(piece: Any, values: Sequence[Any], header: Header) -> tuple[Any, int]:
+    """Join `piece` with those that follow it. `values` are the CBOR arrays from that of `piece` on.
+
+    Returns a `Run` or the piece, and the number of pieces. Of the others, only the last one is
+    validated, because the rest have the same fields.
+    """
+    has_further_fields = len(values[0]) > 1 + len(piece)
+    if has_further_fields:
+        return piece, 1
+
+    datas = _data_of_run(values, 1 + NUMBER_AT[type(piece)])
+    while len(datas) > 1 and _message_or_none(values[len(datas) - 1], header) is None:
+        datas.pop()
+    return _run_of(piece, datas), len(datas)
+
+
+def _data_of_run(pieces: Sequence[Any], number_at: int) -> list[bytes]:
+    """Return the data of the leading pieces that form a run.
+
+    A piece is a tuple, with its number at `number_at` and its data last. Only the first is known
+    to be valid.
+    """
+    *expected, data = pieces[0]
+    piece_bytes = len(data)
+    most = min(RUN_PIECES_MAXIMUM, RUN_BYTES_MAXIMUM // piece_bytes) if piece_bytes else 1
+
+    datas = [data]
+    for piece in pieces[1:most]:
+        expected[number_at] += 1
         try:
-            opened = decryptor.decrypt(datagram)
-        except EnvelopeError as error:
-            return error.reason
-        return DecryptedDatagram(*opened[:-1], message=decode_body(opened.kind, opened.body))
+            *fields, data = piece
+        except (TypeError, ValueError):  # it is no array, or an empty one
+            break
+        if fields != expected or type(data) is not bytes:
+            break
 
-    if CODEC is not None:
-        return CODEC.decrypt(datagrams, decryptor.processes, _NUMBER_AT, decrypt, decode_body)
-    singles = [(decrypt(datagram), address) for datagram, address in split_segments(datagrams)]
-    envelopes = [
-        (address, one, None) if isinstance(one, str) else (address, one[:_COUNTER_AT], one.message)
-        for one, address in singles
-    ]
-    results = []
-    position = 0
-    for address, _, message in join_runs(envelopes):
-        opened = singles[position][0]
-        if type(message) is Run and not isinstance(opened, str):
-            opened = opened._replace(body=b"", message=message)
-        results.append((opened, address))
-        position += datagram_count(message)[1]
-    return results
+        if len(data) != piece_bytes:
+            if 0 < len(data) < piece_bytes:  # only the last piece may be shorter
+                datas.append(data)
+            break
+        datas.append(data)
+    return datas
 
 
-def encrypt_messages(
-    encryptor: DatagramEncryptor,
-    messages: Sequence[tuple[tuple[AddressT, Route], Message | Run]],
-) -> Sequence[tuple[bytes | Segments, AddressT]]:
-    """Encode and encrypt messages to servers, each given as `((address, route), message)`."""
-    return _encrypt(encryptor, messages, encryptor.prefixes, encode_message)
-
-
-def encrypt_answers(
-    encryptor: DatagramEncryptor,
-    sender: ServerId,
-    cluster: Cluster | None,
-    answers: Sequence[tuple[tuple[AddressT, bytes], Answer | Run]],
-) -> Sequence[tuple[bytes | Segments, AddressT]]:
-    """Encode and encrypt answers, each given as `((address, client's process ID), answer)`."""
-    prefixes = encryptor.prefixes_of_answers(sender, cluster)
-    return _encrypt(encryptor, answers, prefixes, encode_answer)
-
-
-def encrypt_requests(
-    encryptor: DatagramEncryptor,
-    sender: ServerId,
-    requests: Sequence[tuple[tuple[AddressT, Cluster | None], Request | Run | bytes]],
-) -> Sequence[tuple[bytes | Segments, AddressT]]:
-    """Encode and encrypt a client's requests, each given as `((address, cluster), request)`.
-
-    The datagram's header names that cluster, and `ANY_SERVER` as the receiver. A request may be
-    encoded already.
-    """
-    return _encrypt(encryptor, requests, encryptor.prefixes_of_requests(sender), encode_request)
-
-
-def _encrypt(
-    encryptor: DatagramEncryptor,
-    messages: Sequence[tuple[tuple[AddressT, Any], object]],
-    prefixes: Mapping[Any, bytes],
-    encode: Callable[[Any], bytes],
-) -> Sequence[tuple[bytes | Segments, AddressT]]:
-    if CODEC is not None:
-        return CODEC.encrypt(encryptor.cipher, encryptor.take_counters, messages, prefixes, encode)
-    datagrams = []
-    for (address, key), message in cut_runs(messages):
-        body = message if isinstance(message, bytes) else encode(message)
-        datagrams.append((encryptor.encrypt_after(prefixes[key], body), address))
-    return datagrams
+def _run_of(first: Any, datas: list[bytes]) -> Any:
+    if len(datas) == 1:
+        return first
+    message = make(type(first), (*first[:-1], b"".join(datas)))
+    return make(Run, (message, len(first.data)))
 
 
 def join_runs(envelopes: Sequence[EnvelopeT], at: int = -1) -> list[EnvelopeT]:
-    """Join consecutive envelopes whose messages form a `Run`, and whose other fields are equal.
+    """Join messages as `decrypt_batch` does, for a simulated network that does not encode them.
 
-    An envelope is a tuple with a valid message at the index `at`. `cut_runs` does the opposite.
+    An envelope is a tuple with a valid message at the index `at`. The other fields of a run's
+    envelopes are equal. `cut_runs` does the opposite.
     """
-    joined: list[EnvelopeT] = []
-    position = 0
+    if not any(type(envelope[at]) in NUMBER_AT for envelope in envelopes):
+        return list(envelopes)
+    sources = [with_message(envelope, at, type(envelope[at])) for envelope in envelopes]
+    messages = [envelope[at] for envelope in envelopes]
+
+    joined = []
+    position = source_end = 0
     while position < len(envelopes):
-        envelope = envelopes[position]
-        length = _run_length(envelopes, position, at) if type(envelope[at]) in JOINED else 1
-        if length > 1:
-            first = envelope[at]
-            data = b"".join([one[at].data for one in envelopes[position : position + length]])
-            envelope = with_message(envelope, at, Run(first._replace(data=data), len(first.data)))
-        joined.append(envelope)
-        position += length
+        message = messages[position]
+        count = 1
+        if type(message) in NUMBER_AT:
+            source_end = _end_of_equal(sources, position, source_end)
+            datas = _data_of_run(messages[position:source_end], NUMBER_AT[type(message)])
+            message = _run_of(message, datas)
+            count = len(datas)
+        joined.append(with_message(envelopes[position], at, message))
+        position += count
     return joined
-
-
-def _run_length(envelopes: Sequence[tuple[Any, ...]], start: int, at: int) -> int:
-    """Count the consecutive pieces, from `envelopes[start]` on, that can be joined into one `Run`.
-    Each envelope has its piece at the index `at`.
-    """
-    first = envelopes[start][at]
-    piece_bytes = len(first.data)
-    if not piece_bytes:
-        return 1
-
-    most = min(len(envelopes) - start, RUN_PIECES_MAXIMUM, RUN_BYTES_MAXIMUM // piece_bytes)
-    length = 1
-    while length < most:
-        envelope = envelopes[start + length]
-        piece = envelope[at]
-        if type(piece) is not type(first) or not 0 < len(piece.data) <= piece_bytes:
-            break
-        expected = first._replace(number=first.number + length, data=piece.data)
-        if envelope != with_message(envelopes[start], at, expected):
-            break
-
-        length += 1
-        if len(piece.data) < piece_bytes:
-            break
-    return length

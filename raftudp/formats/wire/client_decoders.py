@@ -8,25 +8,20 @@ from __future__ import annotations
 
 from raftudp.core.store.commands import CallStatus, Outcome
 from raftudp.core.store.keys.changes import Loss, Place
-from raftudp.core.store.keys.commands import StoredEvent
+from raftudp.core.store.keys.commands import Failure, StoredEvent
 from raftudp.core.store.keys.records import NUMBERS
 from raftudp.errors import DecodeError
 from raftudp.formats.encoding.fields import (
     address,
     array,
-    boolean,
-    identifier,
     instance_id,
     integer,
-    key,
     name,
     octets,
-    stored_value,
     text,
 )
 from raftudp.formats.encoding.keyspace import (
     bound,
-    failure_from,
     fetch_from,
     page_from,
     record_from,
@@ -36,9 +31,17 @@ from raftudp.formats.encoding.records import cluster_from, membership_or_empty_f
 from raftudp.formats.wire import client_messages as wire
 from raftudp.formats.wire.client_messages import LeaderHint, RefusalReason
 from raftudp.formats.wire.field_checks import (
+    BOOLEAN,
+    IDENTIFIER,
+    INTEGER,
+    KEY,
+    VALUE,
+    Decode,
     DecoderRow,
+    Form,
     array_of,
     bytes_up_to,
+    decoder,
     in_range,
     or_empty,
     or_none,
@@ -64,8 +67,6 @@ from raftudp.limits import (
     WATCH_WAIT_MS_MAXIMUM,
 )
 
-_OUTCOMES = tuple(Outcome)
-assert all(outcome == place for place, outcome in enumerate(_OUTCOMES))
 _REASONS = {int(reason): reason for reason in RefusalReason}
 
 
@@ -88,22 +89,14 @@ def _leader_hint(value: object) -> LeaderHint:
     return LeaderHint(name(leader), address(leader_address))
 
 
-def _outcome(value: object) -> Outcome:
-    return _OUTCOMES[integer(value, len(_OUTCOMES) - 1)]
-
-
 def _reason(value: object) -> RefusalReason:
     return _REASONS.get(integer(value), RefusalReason.UNKNOWN)
 
 
-def _numbers_of_key(value: object) -> bytes:
-    if type(value) is not bytes or len(value) != NUMBERS.size:
-        raise DecodeError("not the numbers of a key")
-    return value
-
-
-_short_result = record(wire.GetResult, value=or_none(stored_value))
-_long_result = record(wire.LongGetResult, value=stored_value, numbers=_numbers_of_key)
+_short_result: Decode[wire.GetResult] = decoder(record(wire.GetResult, value=or_none(VALUE)))
+_long_result: Decode[wire.LongGetResult] = decoder(
+    record(wire.LongGetResult, value=VALUE, numbers=bytes_up_to(NUMBERS.size, NUMBERS.size))
+)
 
 
 def _get_result(value: object) -> wire.GetResult | wire.LongGetResult:
@@ -114,14 +107,6 @@ def _get_result(value: object) -> wire.GetResult | wire.LongGetResult:
 def word(value: object) -> str:
     """Check a short text, such as the name of a state."""
     return text(value, STATUS_TEXT_BYTES_MAXIMUM)
-
-
-_CALL_STATUSES = tuple(sorted(CallStatus))
-"""The members of `CallStatus`, indexed by number. Calling an enum takes much longer."""
-
-
-def _call_status(value: object) -> CallStatus:
-    return _CALL_STATUSES[integer(value, len(_CALL_STATUSES) - 1)]
 
 
 def _lease_names(value: object) -> bytes:
@@ -138,17 +123,17 @@ def _record_or_empty(value: object) -> bytes:
 
 _called = record(
     wire.Called,
-    client_id=identifier,
-    status=_call_status,
+    client_id=IDENTIFIER,
+    status=Form(CallStatus),
     data=bytes_up_to(CALL_RESULT_BYTES_MAXIMUM),
 )
-_place = record(Place, key=or_none(key))
-_event = record(StoredEvent, key=key, record=_record_or_empty, previous=_record_or_empty)
+_place = record(Place, key=or_none(KEY))
+_event = record(StoredEvent, key=KEY, record=_record_or_empty, previous=_record_or_empty)
 _wait_ms = in_range(0, WATCH_WAIT_MS_MAXIMUM)
-_numbers = array_of(integer, COMMANDS_PER_REQUEST_MAXIMUM)
+_numbers = array_of(INTEGER, COMMANDS_PER_REQUEST_MAXIMUM)
 _part_number = in_range(0, PARTS_MAXIMUM - 1)
 _follower = record(
-    wire.Follower, name=name, rtt_us=or_none(integer), last_heard_us=or_none(integer)
+    wire.Follower, name=name, rtt_us=or_none(INTEGER), last_heard_us=or_none(INTEGER)
 )
 
 
@@ -174,29 +159,29 @@ REQUESTS: dict[int, DecoderRow[wire.Request]] = {
     20: row(wire.Hello),
     21: row(
         wire.Write,
-        process=identifier,
+        process=IDENTIFIER,
         commands=array_of(bytes_up_to(COMMAND_BYTES_MAXIMUM), COMMANDS_PER_REQUEST_MAXIMUM),
     ),
     22: row(
         wire.Read,
-        stale=boolean,
-        gets=array_of(record(wire.GetRequest, key=key), COMMANDS_PER_REQUEST_MAXIMUM),
+        stale=BOOLEAN,
+        gets=array_of(record(wire.GetRequest, key=KEY), COMMANDS_PER_REQUEST_MAXIMUM),
     ),
     24: row(wire.Status),
-    27: row(wire.Backup, token=identifier),
+    27: row(wire.Backup, token=IDENTIFIER),
     28: row(wire.AddressRequest, server=address),
     **_IN_BOTH_DIRECTIONS,
-    34: row(wire.Ask, stale=boolean, query=bytes_up_to(CALL_BYTES_MAXIMUM)),
-    36: row(wire.LifetimeRequest, key=key),
+    34: row(wire.Ask, stale=BOOLEAN, query=bytes_up_to(CALL_BYTES_MAXIMUM)),
+    36: row(wire.LifetimeRequest, key=KEY),
     75: row(
         wire.RangePages,
-        stale=boolean,
+        stale=BOOLEAN,
         fetch=fetch_from,
-        entries=or_none(integer),
-        for_etcd=boolean,
+        entries=or_none(INTEGER),
+        for_etcd=BOOLEAN,
         size_bytes=in_range(0, LIST_PAGES_BYTES_MAXIMUM),
     ),
-    71: row(wire.TxnRequest, stale=boolean, transaction=bytes_up_to(COMMAND_BYTES_MAXIMUM)),
+    71: row(wire.TxnRequest, stale=BOOLEAN, transaction=bytes_up_to(COMMAND_BYTES_MAXIMUM)),
     72: row(wire.LeaseRequest, lease=signed, first_key=or_none(bound)),
     73: row(wire.LeasesRequest, after=or_none(signed)),
     100: row(
@@ -204,28 +189,30 @@ REQUESTS: dict[int, DecoderRow[wire.Request]] = {
         key=bound,
         end=bound,
         place=_place,
-        for_etcd=boolean,
-        with_previous=boolean,
-        is_new=boolean,
+        for_etcd=BOOLEAN,
+        with_previous=BOOLEAN,
+        is_new=BOOLEAN,
         wait_ms=_wait_ms,
     ),
-    101: row(wire.LockWait, key=key, wait_ms=_wait_ms),
+    101: row(wire.LockWait, key=KEY, wait_ms=_wait_ms),
     102: row(wire.RenewLeases, names=_lease_names),
     103: row(wire.LeaseCheck, lease=signed, first_key=bound),
-    104: row(wire.BackupSaved, token=identifier),
-    106: row(wire.MemberBackup, token=identifier),
+    104: row(wire.BackupSaved, token=IDENTIFIER),
+    106: row(wire.MemberBackup, token=IDENTIFIER),
 }
 
 ANSWERS: dict[int, DecoderRow[wire.Answer]] = {
-    40: row(wire.HelloAnswer, process=identifier, leader=_leader_hint, is_open=boolean),
+    40: row(wire.HelloAnswer, process=IDENTIFIER, leader=_leader_hint, is_open=BOOLEAN),
     41: row(
         wire.WriteAnswer,
-        client_id=identifier,
-        results=array_of(record(wire.WriteResult, outcome=_outcome), COMMANDS_PER_REQUEST_MAXIMUM),
+        client_id=IDENTIFIER,
+        results=array_of(
+            record(wire.WriteResult, outcome=Form(Outcome)), COMMANDS_PER_REQUEST_MAXIMUM
+        ),
     ),
     42: row(
         wire.WriteRefused,
-        client_id=identifier,
+        client_id=IDENTIFIER,
         reason=_reason,
         leader=_leader_hint,
         sequences=_numbers,
@@ -249,48 +236,51 @@ ANSWERS: dict[int, DecoderRow[wire.Answer]] = {
         cluster=or_none(cluster_from),
         version=word,
         membership=membership_or_empty_from,
-        is_dismissed=boolean,
-        is_open=boolean,
+        is_dismissed=BOOLEAN,
+        is_open=BOOLEAN,
         followers=array_of(_follower, MEMBERS_MAXIMUM),
     ),
     49: row(wire.BackupBlock, data=bytes_up_to(BACKUP_BLOCK_BYTES)),
     50: row(wire.AddressAnswer, address=or_empty(address)),
-    54: (wire.Called, _called),
-    55: row(wire.AskAnswer, status=_call_status, data=bytes_up_to(QUERY_RESULT_BYTES_MAXIMUM)),
-    57: row(wire.LifetimeAnswer, left_us=or_none(integer), no_ttl_before=key, is_window=boolean),
+    54: (wire.Called, decoder(_called)),
+    55: row(wire.AskAnswer, status=Form(CallStatus), data=bytes_up_to(QUERY_RESULT_BYTES_MAXIMUM)),
+    57: row(wire.LifetimeAnswer, left_us=or_none(INTEGER), no_ttl_before=KEY, is_window=BOOLEAN),
     58: row(wire.LockTurn),
     86: row(
         wire.RangePage,
-        failure=failure_from,
+        failure=Form(Failure),
         start=bound,
         page=page_from,
-        has_indexes=boolean,
-        is_last=boolean,
+        has_indexes=BOOLEAN,
+        is_last=BOOLEAN,
     ),
     81: row(wire.TxnAnswer, result=bytes_up_to(CALL_RESULT_BYTES_MAXIMUM)),
     82: row(
-        wire.LeaseAnswer, failure=failure_from, keys=array_of(key, LIST_ITEMS_MAXIMUM), more=boolean
+        wire.LeaseAnswer,
+        failure=Form(Failure),
+        keys=array_of(KEY, LIST_ITEMS_MAXIMUM),
+        more=BOOLEAN,
     ),
     83: row(
         wire.LeasesAnswer,
-        failure=failure_from,
+        failure=Form(Failure),
         leases=array_of(signed, LIST_ITEMS_MAXIMUM),
-        more=boolean,
+        more=BOOLEAN,
     ),
     84: row(
         wire.EventsAnswer,
-        failure=failure_from,
+        failure=Form(Failure),
         place=_place,
         events=array_of(_event, LIST_ITEMS_MAXIMUM),
     ),
-    85: row(wire.RenewalAnswer, ttls_ms=array_of(or_none(integer), wire.RENEWALS_MAXIMUM)),
+    85: row(wire.RenewalAnswer, ttls_ms=array_of(or_none(INTEGER), wire.RENEWALS_MAXIMUM)),
     87: row(
         wire.WatchPage,
-        loss=lambda value: Loss(integer(value, len(Loss) - 1)),
+        loss=Form(Loss),
         place=_place,
         changes=bytes_up_to(MESSAGE_BYTES_MAXIMUM),
     ),
-    110: row(wire.SessionOpened, client_id=identifier, machine_version=or_none(integer)),
+    110: row(wire.SessionOpened, client_id=IDENTIFIER, machine_version=or_none(INTEGER)),
     111: row(wire.BackupNoted),
     113: row(wire.CalledBatch, _not_empty, answers=array_of(_called, COMMANDS_PER_REQUEST_MAXIMUM)),
     **_IN_BOTH_DIRECTIONS,

@@ -1,105 +1,105 @@
 """Encodes and decodes all messages. Each is a CBOR array of its type code and its fields.
 
 Encoding is one call of cbor2, because NamedTuples are tuples. Decoding checks the number, types and
-ranges of the fields: any bytes give a valid message or a `DecodeError`. If the native module is
-active, its `CODEC` encodes and decodes the most frequent messages. It returns None for all others,
-which the Python code then handles.
+ranges of the fields: any bytes give a valid message or a `DecodeError`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TypeVar, cast
+from typing import Any, Final, TypeVar, cast
 
+from raftudp.core.congestion.runs import Run
 from raftudp.core.consensus.messages import Message
+from raftudp.core.consensus.replication_messages import AppendEntries
 from raftudp.errors import DecodeError, EncodeError
 from raftudp.formats.encoding import cbor
 from raftudp.formats.encoding.fields import integer
-from raftudp.formats.wire.admin_decoders import fields_of
-from raftudp.formats.wire.all_decoders import ANSWERS, CODES, MESSAGES, REQUESTS, TABLES
-from raftudp.formats.wire.client_messages import Answer, Request, UnknownRequest
-from raftudp.formats.wire.envelope import Kind
+from raftudp.formats.wire.admin_decoders import action_fields
+from raftudp.formats.wire.admin_messages import Admin
+from raftudp.formats.wire.all_decoders import ANSWERS, CODES, MESSAGES, NUMBER_AT, REQUESTS
+from raftudp.formats.wire.client_messages import (
+    Answer,
+    CalledBatch,
+    EventsAnswer,
+    PartsArrived,
+    Read,
+    ReadAnswer,
+    Request,
+    UnknownRequest,
+    WriteAnswer,
+)
 from raftudp.formats.wire.field_checks import DecoderRow
-from raftudp.formats.wire.native_codec import CODEC
 
 T = TypeVar("T")
 
+_END_WITH_RECORDS: Final = frozenset(
+    {AppendEntries, Read, WriteAnswer, ReadAnswer, CalledBatch, EventsAnswer, PartsArrived}
+)
+"""The frequent messages whose last field is an array of named tuples. They are converted to plain
+tuples, because cbor2 tests each named tuple against several abstract classes.
+"""
 
-def encode_message(message: Message) -> bytes:
-    """Encode a message between servers."""
-    if CODEC is not None and (encoded := CODEC.encode(message)):
-        return encoded
 
-    code = code_of(type(message))
-    return cbor.encode((code, *message))
+def encode_message(message: Message | Request | Answer) -> bytes:
+    """Encode a message between servers, a client's request or a replica's answer."""
+    kind = type(message)
+    if kind not in CODES:
+        raise EncodeError(f"{kind.__name__} has no type code")
+
+    fields: list[Any] = [CODES[kind], *message]
+    if kind in _END_WITH_RECORDS:
+        fields[-1] = list(map(tuple, fields[-1]))
+    elif type(message) is Admin:
+        fields[-1] = action_fields(message.action)
+    return cbor.encode(fields)
+
+
+def encode_pieces(content: Message | Request | Answer | Run) -> list[bytes]:
+    """Encode the body of each datagram of a run, or the only one of a message."""
+    if not isinstance(content, Run):
+        return [encode_message(content)]
+
+    message, piece_bytes = content
+    data = message.data
+    fields = [CODES[type(message)], *message]
+    number_at = 1 + NUMBER_AT[type(message)]
+
+    bodies = []
+    for at in range(0, len(data), piece_bytes):
+        fields[-1] = data[at : at + piece_bytes]
+        bodies.append(cbor.encode(fields))
+        fields[number_at] += 1
+    return bodies
 
 
 def decode_message(data: bytes) -> Message:
     """Decode a message between servers, or raise `DecodeError`."""
-    return _decode(Kind.SERVER, data, MESSAGES)
-
-
-def encode_request(request: Request) -> bytes:
-    """Encode a client's request."""
-    if CODEC is not None and (encoded := CODEC.encode(request)):
-        return encoded
-
-    code = code_of(type(request))
-    return cbor.encode((code, *fields_of(request)))
+    return message_from(cbor.decode(data), MESSAGES)
 
 
 def decode_request(data: bytes) -> Request:
     """Decode a client's request, or raise `DecodeError`."""
-    return _decode(Kind.REQUEST, data, REQUESTS)
-
-
-def encode_answer(answer: Answer) -> bytes:
-    """Encode a replica's answer."""
-    if CODEC is not None and (encoded := CODEC.encode(answer)):
-        return encoded
-
-    code = code_of(type(answer))
-    return cbor.encode((code, *answer))
+    return message_from(cbor.decode(data), REQUESTS)
 
 
 def decode_answer(data: bytes) -> Answer:
     """Decode a replica's answer, or raise `DecodeError`."""
-    return _decode(Kind.ANSWER, data, ANSWERS)
+    return message_from(cbor.decode(data), ANSWERS)
 
 
-def decode_body(kind: Kind, data: bytes) -> object:
-    """Decode the body of a datagram. None if it is not valid."""
-    try:
-        return _decode(kind, data, TABLES[kind])
-    except DecodeError:
-        return None
-
-
-def code_of(message_class: type) -> int:
-    """The type code of a class of messages."""
-    if message_class not in CODES:
-        raise EncodeError(f"{message_class.__name__} has no type code")
-    return CODES[message_class]
-
-
-def _decode(kind: Kind, data: bytes, table: Mapping[int, DecoderRow[T]]) -> T:
-    if CODEC is not None:
-        decoded: T | None = CODEC.decode(kind, data)
-        if decoded is not None:
-            return decoded
-
-    value = cbor.decode(data)
+def message_from(value: object, table: Mapping[int, DecoderRow[T]]) -> T:
+    """Check a decoded array as one of the messages in `table`, or raise `DecodeError`."""
     if type(value) is not tuple or not value or type(value[0]) is not int:
         raise DecodeError("not an array with a message type")
     code = value[0]
-    fields = value[1:]
 
     if code in table:
         _, decode = table[code]
-        return decode(fields)
+        return decode(value[1:])
 
     # A client of a later version may send a new type of request. Its first field is the request's
     # number, with which the replica can refuse it.
-    if kind is Kind.REQUEST and fields and code not in CODES.values():
-        return cast("T", UnknownRequest(request=integer(fields[0])))
+    if table is REQUESTS and len(value) > 1 and code not in CODES.values():
+        return cast("T", UnknownRequest(request=integer(value[1])))
     raise DecodeError("unknown message type")

@@ -14,9 +14,9 @@ Without keys the body is not encrypted, and the tag is a CRC-32.
 
 import struct
 from collections import OrderedDict
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
 from enum import IntEnum
-from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
+from typing import Final, NamedTuple, TypeAlias, TypeVar
 
 from cryptography.exceptions import InvalidTag
 
@@ -26,7 +26,7 @@ from raftudp.formats.encoding.fields import is_name
 from raftudp.formats.wire.client_messages import PROTOCOL
 from raftudp.formats.wire.forks import fork_count
 from raftudp.formats.wire.keys import PLAIN_KEY_ID, Checksum, Cipher, KeyRing
-from raftudp.formats.wire.replay_window import new_replay_window
+from raftudp.formats.wire.replay_window import ReplayWindow
 from raftudp.limits import (
     ENVELOPE_BYTES_MAXIMUM,
     IDENTIFIER_BYTES,
@@ -40,6 +40,7 @@ __all__ = [
     "DatagramDecryptor",
     "DatagramEncryptor",
     "DecryptedDatagram",
+    "Header",
     "KeyRing",
     "Kind",
 ]
@@ -51,7 +52,8 @@ _PROCESS = slice(7, 23)
 _PREFIX_BYTES_MINIMUM = _FIXED.size + 2
 _PREFIX_BYTES_MAXIMUM = _PREFIX_BYTES_MINIMUM + 2 * NAME_BYTES_MAXIMUM
 _COUNTER_BYTES = 8
-_NONCE_HEAD = bytes(4)
+_NONCE_BYTES = 12
+_NONCE_HEAD = bytes(_NONCE_BYTES - _COUNTER_BYTES)
 _TAG_BYTES = 16
 _NO_IDENTIFIER = bytes(IDENTIFIER_BYTES)
 _PREFIXES_PER_PROCESS_MAXIMUM = 64
@@ -64,6 +66,7 @@ assert _PREFIX_BYTES_MAXIMUM + _COUNTER_BYTES + _TAG_BYTES <= ENVELOPE_BYTES_MAX
 
 
 KeyT = TypeVar("KeyT")
+AddressT = TypeVar("AddressT")
 ANY_SERVER: Final = ServerId("", ANY_INSTANCE)
 """The wildcard that a client's request has as the receiver in its header. It matches every server.
 """
@@ -88,8 +91,8 @@ Route: TypeAlias = tuple[Kind, ServerId, ServerId, Cluster | None]
 """The fields of a datagram's header that a sender chooses: kind, sender, receiver and cluster."""
 
 
-class DecryptedDatagram(NamedTuple):
-    """An authentic datagram that was not received before."""
+class Header(NamedTuple):
+    """The prefix of an authentic datagram. Datagrams with the same prefix share one object."""
 
     kind: Kind
     sender: ServerId
@@ -103,26 +106,19 @@ class DecryptedDatagram(NamedTuple):
     instance ID.
     """
     key_id: bytes
-    counter: int
-    """The sender's sequence number of this datagram. If several datagrams were joined into a `Run`,
-    it is that of the first.
-    """
-    body: bytes
-    """The decrypted body. Empty if several datagrams were joined into a `Run`."""
-    message: Any = None
-    """The decoded body, or a `Run` of consecutive pieces of one large message. None if the body is
-    invalid or was not decoded: only `decrypt_batch` decodes it.
-    """
 
 
-class _Prefix(NamedTuple):
-    """The parsed prefix of a datagram's header, and the cipher of its sender."""
+class DecryptedDatagram(NamedTuple):
+    """The fields of a `Header`, and the rest of the datagram."""
 
     kind: Kind
     sender: ServerId
     receiver: ServerId
     cluster: Cluster | None
-    cipher: Cipher
+    process: bytes
+    key_id: bytes
+    counter: int
+    body: bytes
 
 
 class _Process:
@@ -131,8 +127,8 @@ class _Process:
     __slots__ = ("prefixes", "window")
 
     def __init__(self) -> None:
-        self.prefixes: dict[bytes, _Prefix] = {}
-        self.window = new_replay_window()
+        self.prefixes: list[bytes] = []
+        self.window = ReplayWindow()
 
 
 class PrefixCache(dict[KeyT, bytes]):
@@ -206,7 +202,7 @@ class DatagramEncryptor:
         self._key_id = PLAIN_KEY_ID if keys is None else keys.encryption_key_id()
         cipher = _cipher(keys, self._key_id, self._process)
         assert cipher is not None, "the key ring has its own encryption key"
-        self.cipher = cipher
+        self._cipher = cipher
         self._tag_bytes = Checksum.tag_bytes if keys is None else _TAG_BYTES
         self.prefixes.clear()
         self._of_answers = self._of_requests = None
@@ -220,13 +216,26 @@ class DatagramEncryptor:
         body: bytes,
     ) -> bytes:
         """Return the datagram that contains `body`. Raises RaftudpError after a fork."""
-        return self.encrypt_after(self.prefixes[kind, sender, receiver, cluster], body)
+        prefix = self.prefixes[kind, sender, receiver, cluster]
+        ((datagram, _),) = self.encrypt_all([(prefix, body, None)])
+        return datagram
 
-    def encrypt_after(self, prefix: bytes, body: bytes) -> bytes:
-        """Like `encrypt`, but take a header prefix that this encryptor has already built."""
-        counter = self.take_counters(1).to_bytes(_COUNTER_BYTES)
-        header = prefix + counter
-        return header + self.cipher.encrypt(_NONCE_HEAD + counter, body, header)
+    def encrypt_all(
+        self, bodies: Sequence[tuple[bytes, bytes, AddressT]]
+    ) -> list[tuple[bytes, AddressT]]:
+        """Return the datagram and the address for each `(prefix, body, address)`. The prefixes must
+        be from this encryptor. Raises RaftudpError after a fork.
+        """
+        encrypt = self._cipher.encrypt
+        counter = self.take_counters(len(bodies))
+
+        datagrams = []
+        for prefix, body, address in bodies:
+            nonce = counter.to_bytes(_NONCE_BYTES)
+            counter += 1
+            header = prefix + nonce[-_COUNTER_BYTES:]
+            datagrams.append((header + encrypt(nonce, body, header), address))
+        return datagrams
 
     def prefixes_of_answers(self, sender: ServerId, cluster: Cluster | None) -> PrefixCache[bytes]:
         """Return the cache of header prefixes for answers, keyed by the client's process ID. The
@@ -295,86 +304,111 @@ class DatagramDecryptor:
     def __init__(self, keys: KeyRing | None) -> None:
         """Accept datagrams encrypted with any of the keys. Without keys, accept only plain ones."""
         self._keys = keys
-        self.processes: OrderedDict[bytes, _Process] = OrderedDict()
+        self._known: dict[bytes, tuple[Header, Cipher, ReplayWindow]] = {}
+        """What each cached prefix of `_processes` stands for."""
+        self._processes: OrderedDict[bytes, _Process] = OrderedDict()
         """The replay window and cached header prefixes of each sender, by process ID. The sender
         that was silent for longest is first.
         """
 
     def __len__(self) -> int:
         """How many sending processes are stored."""
-        return len(self.processes)
+        return len(self._processes)
 
     def replace_keys(self, keys: KeyRing) -> None:
         """Use new keys from now on. Datagrams that were already received are still rejected."""
         self._keys = keys
-        for process in self.processes.values():
+        self._known.clear()
+        for process in self._processes.values():
             process.prefixes.clear()
 
     def decrypt(self, datagram: bytes) -> DecryptedDatagram:
-        """Decrypt a datagram, or raise EnvelopeError.
+        """Decrypt one datagram, or raise EnvelopeError with a reason from `decrypt_all`."""
+        sources, bodies, reasons = self.decrypt_all([(datagram, None)])
+        if reasons:
+            raise EnvelopeError(reasons[0])
 
-        The reason is one of: short, version, unknown-key, unauthenticated, replayed, malformed.
+        header, _ = sources[0]
+        counter = datagram[datagram[1] :][:_COUNTER_BYTES]
+        return DecryptedDatagram(*header, int.from_bytes(counter), bodies[0])
+
+    def decrypt_all(
+        self, datagrams: Iterable[tuple[bytes, AddressT]]
+    ) -> tuple[list[tuple[Header, AddressT]], list[bytes], list[str]]:
+        """Decrypt datagrams. Returns the header and address of each that is authentic and was not
+        received before, the bodies of these, and the reason for each other one.
+
+        A reason is one of: short, version, unknown-key, unauthenticated, replayed, malformed.
         """
-        if len(datagram) < _PREFIX_BYTES_MINIMUM:
-            raise EnvelopeError("short")
+        sources = []
+        bodies = []
+        reasons = []
 
-        version = datagram[0]
-        prefix_bytes = datagram[1]
-        if version != _VERSION:
-            raise EnvelopeError("version")
-        header_bytes = prefix_bytes + _COUNTER_BYTES
-        if len(datagram) < header_bytes:
-            raise EnvelopeError("short")
+        for datagram, address in datagrams:
+            prefix_bytes = datagram[1] if len(datagram) > 1 else 0
+            header_bytes = prefix_bytes + _COUNTER_BYTES
+            if len(datagram) < header_bytes:
+                reasons.append(_fault_of_form(datagram) or "short")
+                continue
 
-        prefix = datagram[:prefix_bytes]
-        process_id = datagram[_PROCESS]
-        process = self.processes.get(process_id)
-        known = None if process is None else process.prefixes.get(prefix)
-        cipher = self._cipher_for(datagram) if known is None else known.cipher
+            prefix = datagram[:prefix_bytes]
+            counter = datagram[prefix_bytes:header_bytes]
+            known = self._known.get(prefix)
+            try:
+                cipher = self._cipher_for(datagram) if known is None else known[1]
+                nonce = _NONCE_HEAD + counter
+                body = cipher.decrypt(nonce, datagram[header_bytes:], prefix + counter)
+                header, _, window = known or self._store_sender(prefix, cipher)
+            except InvalidTag:
+                reasons.append("unauthenticated")
+                continue
+            except EnvelopeError as error:
+                reasons.append(error.reason)
+                continue
 
-        header = datagram[:header_bytes]
-        counter = header[prefix_bytes:]
-        try:
-            body = cipher.decrypt(_NONCE_HEAD + counter, datagram[header_bytes:], header)
-        except InvalidTag:
-            raise EnvelopeError("unauthenticated") from None
-
-        if known is None:
-            known = _parse_prefix(prefix, cipher)
-            process = self._store_sender(process_id, prefix, known)
-        else:
-            self.processes.move_to_end(process_id)
-        assert process is not None
-
-        number = int.from_bytes(counter)
-        if not process.window.accept(number):
-            raise EnvelopeError("replayed")
-
-        kind, sender, receiver, cluster, _ = known
-        key_id = datagram[KEY_ID]
-        return DecryptedDatagram(
-            kind, sender, receiver, cluster, process_id, key_id, number, body, message=None
-        )
+            self._processes.move_to_end(header.process)
+            if window.accept(int.from_bytes(counter)):
+                sources.append((header, address))
+                bodies.append(body)
+            else:
+                reasons.append("replayed")
+        return sources, bodies, reasons
 
     def _cipher_for(self, datagram: bytes) -> Cipher:
+        """The cipher for a datagram whose prefix is not cached. Raises EnvelopeError."""
+        if fault := _fault_of_form(datagram):
+            raise EnvelopeError(fault)
         cipher = _cipher(self._keys, datagram[KEY_ID], datagram[_PROCESS])
         if cipher is None:
             raise EnvelopeError("unknown-key")
         return cipher
 
-    def _store_sender(self, process_id: bytes, prefix: bytes, parsed: _Prefix) -> _Process:
-        """Store the sending process and prefix of an authentic datagram."""
-        process = self.processes.get(process_id)
+    def _store_sender(self, prefix: bytes, cipher: Cipher) -> tuple[Header, Cipher, ReplayWindow]:
+        """Store the sending process and prefix of an authentic datagram. Raises EnvelopeError."""
+        header = _parse_prefix(prefix)
+        process = self._processes.get(header.process)
         if process is None:
-            if len(self.processes) >= SENDING_PROCESSES_MAXIMUM:
-                self.processes.popitem(last=False)
-            process = self.processes[process_id] = _Process()
-        else:
-            self.processes.move_to_end(process_id)
+            if len(self._processes) >= SENDING_PROCESSES_MAXIMUM:
+                _, oldest = self._processes.popitem(last=False)
+                self._forget_prefixes(oldest)
+            process = self._processes[header.process] = _Process()
+
         if len(process.prefixes) >= _PREFIXES_PER_PROCESS_MAXIMUM:
-            process.prefixes.clear()
-        process.prefixes[prefix] = parsed
-        return process
+            self._forget_prefixes(process)
+        process.prefixes.append(prefix)
+        known = self._known[prefix] = (header, cipher, process.window)
+        return known
+
+    def _forget_prefixes(self, process: _Process) -> None:
+        while process.prefixes:
+            del self._known[process.prefixes.pop()]
+
+
+def _fault_of_form(datagram: bytes) -> str:
+    """The reason why these bytes can't be a datagram of this version, or an empty text."""
+    if len(datagram) < _PREFIX_BYTES_MINIMUM:
+        return "short"
+    return "" if datagram[0] == _VERSION else "version"
 
 
 def _cipher(keys: KeyRing | None, key_id: bytes, process: bytes) -> Cipher | None:
@@ -387,13 +421,14 @@ def _cipher(keys: KeyRing | None, key_id: bytes, process: bytes) -> Cipher | Non
     return keys.cipher(key_id, process)
 
 
-def _parse_prefix(prefix: bytes, cipher: Cipher) -> _Prefix:
+def _parse_prefix(prefix: bytes) -> Header:
     """Parse an authentic prefix. It can still be malformed, if the sender is faulty."""
     if len(prefix) < _PREFIX_BYTES_MINIMUM:
         raise EnvelopeError("malformed")
 
     fields = _FIXED.unpack_from(prefix)
-    _, _, kind, _, _, cluster_id, epoch, epoch_id, sender_instance, receiver_instance = fields
+    _, _, kind, key_id, process, cluster_id, epoch, epoch_id = fields[:-2]
+    sender_instance, receiver_instance = fields[-2:]
     sender_name, rest = _parse_name(prefix[_FIXED.size :])
     receiver_name, rest = _parse_name(rest)
     cluster = Cluster(cluster_id, epoch, epoch_id)
@@ -408,12 +443,13 @@ def _parse_prefix(prefix: bytes, cipher: Cipher) -> _Prefix:
     ):
         raise EnvelopeError("malformed")
 
-    return _Prefix(
+    return Header(
         Kind(kind),
         ServerId(sender_name, sender_instance),
         ServerId(receiver_name, receiver_instance),
         None if no_cluster else cluster,
-        cipher,
+        process,
+        key_id,
     )
 
 

@@ -1,85 +1,151 @@
-"""Builds the decoder of a message from the checks of its fields."""
+"""Builds the decoder of a message from the checks of its fields.
+
+msgspec checks the numbers, byte strings and arrays of a whole message in one call. Python runs only
+to make named tuples, and for rules that msgspec can't express.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from operator import call
-from typing import Any, TypeAlias, TypeVar
+from types import GenericAlias
+from typing import Annotated, Any, Final, NamedTuple, TypeAlias, TypeVar
 
+from msgspec import NODEFAULT, Meta, ValidationError, convert, defstruct
+from msgspec.structs import astuple
+
+from raftudp.common.tuples import make
 from raftudp.errors import DecodeError
-from raftudp.formats.encoding.fields import array, each, integer, octets
-from raftudp.limits import INTEGER_MAXIMUM
+from raftudp.limits import IDENTIFIER_BYTES, INTEGER_MAXIMUM, KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
 
 T = TypeVar("T")
 RecordT = TypeVar("RecordT", bound=tuple[Any, ...])
 
-Check: TypeAlias = Callable[[Any], T]
+Decode: TypeAlias = Callable[[Any], T]
 """A function that returns a decoded value if it is valid, and raises `DecodeError` if not."""
-DecoderRow: TypeAlias = tuple[type[T], Check[T]]
+DecoderRow: TypeAlias = tuple[type[T], Decode[T]]
 """A message class, and the function that decodes its fields."""
+_AS_THEY_ARE: Final = (bytes,)
+"""Without this, msgspec would take a text for a byte string in base64."""
 
 
-def record(kind: type[RecordT], /, **checks: Check[object]) -> Check[RecordT]:
-    """Build a check that validates an array and converts it to the named tuple `kind`.
+class Form(NamedTuple):
+    """What a field must look like."""
 
-    A field without an entry in `checks` must be an integer. Extra fields are ignored, and fields
-    with a default may be missing, so that later versions can add fields to a message.
+    annotation: Any
+    """The type to which msgspec converts the field."""
+    finish: Decode[Any] | None = None
+    """A function that then checks and converts it further."""
+
+
+Check: TypeAlias = Form | Decode[Any]
+
+
+def _form_of(check: Check) -> Form:
+    return check if isinstance(check, Form) else Form(Any, check)
+
+
+def in_range(minimum: int, maximum: int = INTEGER_MAXIMUM) -> Form:
+    """An integer from `minimum` to `maximum`, both included."""
+    return Form(Annotated[int, Meta(ge=minimum, le=maximum)])
+
+
+def bytes_up_to(length_maximum: int, length_minimum: int = 0) -> Form:
+    """A byte string of at most `length_maximum` bytes."""
+    return Form(Annotated[bytes, Meta(min_length=length_minimum, max_length=length_maximum)])
+
+
+INTEGER: Final = in_range(0)
+BOOLEAN: Final = Form(bool)
+IDENTIFIER: Final = bytes_up_to(IDENTIFIER_BYTES, IDENTIFIER_BYTES)
+KEY: Final = bytes_up_to(KEY_BYTES_MAXIMUM)
+VALUE: Final = bytes_up_to(VALUE_BYTES_MAXIMUM)
+
+
+def array_of(check: Check, length_maximum: int) -> Form:
+    """An array of at most `length_maximum` elements that each pass `check`."""
+    element, finish = _form_of(check)
+    array = GenericAlias(tuple, (element, ...))
+    annotation = Annotated[array, Meta(max_length=length_maximum)]  # type: ignore[valid-type]
+    if finish is None:
+        return Form(annotation)
+    return Form(annotation, lambda elements: tuple(map(finish, elements)))
+
+
+def or_none(check: Check) -> Form:
+    """Extend `check` so that it also accepts None."""
+    annotation, finish = _form_of(check)
+    if finish is None:
+        return Form(annotation | None)
+    return Form(annotation | None, lambda value: None if value is None else finish(value))
+
+
+def or_empty(check: Decode[str]) -> Decode[str]:
+    """Extend `check` so that it also accepts an empty text."""
+    return lambda value: "" if value == "" else check(value)
+
+
+def record(kind: type[RecordT], /, **checks: Check) -> Form:
+    """An array that becomes the named tuple `kind`. A field without an entry in `checks` must be an
+    integer.
+
+    Extra fields are ignored, and fields with a default may be missing, so that later versions can
+    add fields to a message.
     """
-    in_order = [checks.pop(field, integer) for field in vars(kind)["_fields"]]
-    assert not checks, "each check is for a field"
-    required = len(in_order) - len(vars(kind)["_field_defaults"])
+    return _record(kind, checks, vars(kind)["_field_defaults"])
 
-    def decode(value: object) -> RecordT:
-        if type(value) is not tuple or len(value) < required:
-            raise DecodeError(f"not an array of at least {required}")
-        fields: Any = map(call, in_order, value)
-        return kind(*fields)
+
+def _record(kind: type[RecordT], checks: dict[str, Check], defaults: Mapping[str, object]) -> Form:
+    fields: list[Any] = []
+    finishes = []
+    for place, name in enumerate(vars(kind)["_fields"]):
+        annotation, finish = _form_of(checks.pop(name, INTEGER))
+        default = defaults.get(name, NODEFAULT)
+        fields.append((name, annotation, default))
+        if finish is not None:
+            finishes.append((place, finish, default))
+    assert not checks, "each check is for a field"
+
+    def named(converted: Any) -> RecordT:
+        if not finishes:
+            return make(kind, astuple(converted))
+        values = list(astuple(converted))
+        for place, finish, default in finishes:
+            if values[place] is not default:
+                values[place] = finish(values[place])
+        return make(kind, values)
+
+    return Form(defstruct(kind.__name__, fields, array_like=True), named)
+
+
+def decoder(form: Form, rules: Decode[T] | None = None) -> Decode[Any]:
+    """Build the function that decodes a `record`. `rules` gets the named tuple, and checks what
+    involves several fields.
+    """
+    annotation, named = form
+    assert named is not None
+
+    def decode(value: object) -> Any:
+        try:
+            converted = convert(value, annotation, builtin_types=_AS_THEY_ARE)
+        except ValidationError as error:
+            raise DecodeError(f"not a valid {annotation.__name__}: {error}") from None
+        return named(converted) if rules is None else rules(named(converted))
 
     return decode
 
 
-def complete(kind: type[RecordT], /, **checks: Check[object]) -> Check[RecordT]:
-    """Build a check like `record`, but one that also requires the fields that have a default."""
-    decode = record(kind, **checks)
-    count = len(vars(kind)["_fields"])
-    return lambda value: decode(array(value[:count], count))
-
-
 def row(
-    kind: type[RecordT], finish: Check[RecordT] | None = None, /, **checks: Check[object]
+    kind: type[RecordT], rules: Decode[RecordT] | None = None, /, **checks: Check
 ) -> DecoderRow[RecordT]:
-    """Build the decoder table's row for the message class `kind`, whose fields are checked as in
-    `record`. `finish` gets the decoded message, and checks the rules that involve several fields.
-    """
-    decode = record(kind, **checks)
-    return kind, decode if finish is None else lambda value: finish(decode(value))
+    """Build the decoder table's row for the message class `kind`. See `record` and `decoder`."""
+    return kind, decoder(record(kind, **checks), rules)
+
+
+def complete_row(kind: type[RecordT], /, **checks: Check) -> DecoderRow[RecordT]:
+    """Like `row`, but the fields that have a default are required too."""
+    return kind, decoder(_record(kind, checks, {}))
 
 
 def codes_in(*tables: Mapping[int, DecoderRow[Any]]) -> dict[type, int]:
     """The type code of each class in these tables."""
     return {kind: code for table in tables for code, (kind, _) in table.items()}
-
-
-def in_range(minimum: int, maximum: int = INTEGER_MAXIMUM) -> Check[int]:
-    """Build a check for an integer from `minimum` to `maximum`, both included."""
-    return lambda value: integer(value, maximum, minimum)
-
-
-def bytes_up_to(length_maximum: int) -> Check[bytes]:
-    """Build a check for a byte string of at most `length_maximum` bytes."""
-    return lambda value: octets(value, length_maximum)
-
-
-def array_of(check: Check[T], length_maximum: int) -> Check[tuple[T, ...]]:
-    """Build a check for an array of at most `length_maximum` elements that each pass `check`."""
-    return lambda value: each(check, value, length_maximum)
-
-
-def or_none(check: Check[T]) -> Check[T | None]:
-    """Extend `check` so that it also accepts None."""
-    return lambda value: None if value is None else check(value)
-
-
-def or_empty(check: Check[str]) -> Check[str]:
-    """Extend `check` so that it also accepts an empty text."""
-    return lambda value: "" if value == "" else check(value)

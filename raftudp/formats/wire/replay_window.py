@@ -4,15 +4,9 @@ The window is stored as the bits of one integer. The RFC avoids shifting it, but
 is cheaper.
 """
 
-from __future__ import annotations
+from typing import Final
 
-from typing import TYPE_CHECKING, Final
-
-from raftudp import native
 from raftudp.limits import REPLAY_WINDOW_BITS
-
-if TYPE_CHECKING:
-    from raftudp.native import _native
 
 _WHOLE: Final = (1 << REPLAY_WINDOW_BITS) - 1
 
@@ -22,28 +16,36 @@ class ReplayWindow:
     that are `REPLAY_WINDOW_BITS` or more below the highest counter seen.
     """
 
-    __slots__ = ("_greatest", "_seen")
+    __slots__ = ("_end", "_first", "_missing")
 
     def __init__(self) -> None:
-        self._greatest = -1
-        self._seen = 0
-        """A bit mask in which bit n is set if the counter `_greatest - n` was accepted."""
+        self._first = self._end = 0
+        """The latest counters, from `_first` up to before `_end`, have arrived without a gap."""
+        self._missing = 0
+        """A bit mask in which bit n is set if the counter `_first - 1 - n` has not arrived."""
 
     def accept(self, counter: int) -> bool:
         """Record an authentic counter. Returns False if it was seen before or is below
         the window.
         """
-        ahead = counter - self._greatest
-        if ahead > 0:
-            self._greatest = counter
-            self._seen = (self._seen << ahead | 1) & _WHOLE if ahead < REPLAY_WINDOW_BITS else 1
+        if counter == self._end:
+            self._end = counter + 1
             return True
-        if ahead <= -REPLAY_WINDOW_BITS or self._seen >> -ahead & 1:
+
+        if counter > self._end:
+            shift = counter - self._first
+            gap = counter - self._end
+            if shift < REPLAY_WINDOW_BITS:
+                self._missing = (self._missing << shift | (1 << gap) - 1) & _WHOLE
+            else:
+                self._missing = (1 << min(gap, REPLAY_WINDOW_BITS)) - 1
+            self._first = counter
+            self._end = counter + 1
+            return True
+
+        place = self._first - 1 - counter
+        is_in_window = self._end - counter <= REPLAY_WINDOW_BITS
+        if place < 0 or not is_in_window or not self._missing >> place & 1:
             return False
-        self._seen |= 1 << -ahead
+        self._missing ^= 1 << place
         return True
-
-
-def new_replay_window() -> ReplayWindow | _native.ReplayWindow:
-    """Return a new replay window. It uses the native module if that module is active."""
-    return ReplayWindow() if native.ReplayWindow is None else native.ReplayWindow()

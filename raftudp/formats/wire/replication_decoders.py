@@ -13,13 +13,13 @@ from raftudp.core.consensus.replication_messages import (
     PiecesReceived,
 )
 from raftudp.errors import DecodeError
-from raftudp.formats.encoding.fields import boolean
 from raftudp.formats.encoding.records import entries_from
 from raftudp.formats.wire.field_checks import (
+    BOOLEAN,
     DecoderRow,
     array_of,
     bytes_up_to,
-    complete,
+    complete_row,
     in_range,
     row,
 )
@@ -39,12 +39,14 @@ if TYPE_CHECKING:
 
 
 def _append_entries(message: AppendEntries) -> AppendEntries:
-    if message.previous_log_index + len(message.entries) > INTEGER_MAXIMUM:
+    leader_term, _, previous_index, latest_term, _, entries = message
+    if previous_index + len(entries) > INTEGER_MAXIMUM:
         raise DecodeError("the index of an entry is too large")
-    terms = [message.previous_log_term, *[entry.term for entry in message.entries]]
-    if terms != sorted(terms):
-        raise DecodeError("the terms of the entries decrease")
-    if terms[-1] > message.term:
+    for term, _, _ in entries:
+        if term < latest_term:
+            raise DecodeError("the terms of the entries decrease")
+        latest_term = term
+    if latest_term > leader_term:
         raise DecodeError("an entry has a later term than the leader")
     return message
 
@@ -104,5 +106,5 @@ MESSAGES: dict[int, DecoderRow[Message]] = {
         piece_bytes=in_range(1, DATAGRAM_BYTES_MAXIMUM),
         runs=array_of(in_range(0, ENTRY_PIECES_MAXIMUM), 2 * ENTRY_RUNS_MAXIMUM),
     ),
-    120: (AppendEntriesResponse, complete(AppendEntriesResponse, success=boolean)),
+    120: complete_row(AppendEntriesResponse, success=BOOLEAN),
 }

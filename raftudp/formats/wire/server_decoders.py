@@ -9,9 +9,10 @@ from raftudp.core.consensus import messages
 from raftudp.core.consensus.messages import Message
 from raftudp.core.consensus.vocabulary import MembershipPosition, ObservedState
 from raftudp.errors import DecodeError
-from raftudp.formats.encoding.fields import address, boolean
+from raftudp.formats.encoding.fields import address
 from raftudp.formats.encoding.records import membership_from, server_id_from
 from raftudp.formats.wire.field_checks import (
+    BOOLEAN,
     DecoderRow,
     or_empty,
     or_none,
@@ -26,13 +27,13 @@ def _discovery_response(response: messages.DiscoveryResponse) -> messages.Discov
     return response
 
 
-_position = record(MembershipPosition, was_member=boolean)
+_position = record(MembershipPosition, was_member=BOOLEAN)
 
 MESSAGES: dict[int, DecoderRow[Message]] = {
     3: row(messages.RequestVote),
-    4: row(messages.RequestVoteResponse, vote_granted=boolean),
+    4: row(messages.RequestVoteResponse, vote_granted=BOOLEAN),
     5: row(messages.RequestPreVote),
-    6: row(messages.RequestPreVoteResponse, vote_granted=boolean),
+    6: row(messages.RequestPreVoteResponse, vote_granted=BOOLEAN),
     7: row(messages.TimeoutNow),
     8: row(messages.FirstMembership, membership=membership_from),
     9: row(messages.DiscoveryMessage, address=address, membership_position=_position),
@@ -41,8 +42,8 @@ MESSAGES: dict[int, DecoderRow[Message]] = {
         _discovery_response,
         leader=or_none(server_id_from),
         leader_address=or_empty(address),
-        is_dismissed=boolean,
-        is_quorum_lost=boolean,
+        is_dismissed=BOOLEAN,
+        is_quorum_lost=BOOLEAN,
         seen=record(ObservedState, voted_for=or_none(server_id_from)),
     ),
     11: row(messages.Challenge),
@@ -50,7 +51,7 @@ MESSAGES: dict[int, DecoderRow[Message]] = {
         messages.ChallengeResponse,
         address=address,
         membership_position=_position,
-        wants_to_join=boolean,
+        wants_to_join=BOOLEAN,
     ),
     13: row(messages.Leave),
     14: row(messages.Removed),

@@ -8,7 +8,7 @@ with it costs more than everything here.
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Sequence
 from itertools import accumulate
 from typing import Final, NamedTuple
@@ -42,7 +42,7 @@ class Latencies:
     """The latencies of operations, in microseconds."""
 
     def __init__(self) -> None:
-        self._counts: Counter[int] = Counter()
+        self._counts: defaultdict[int, int] = defaultdict(int)
         """Maps each latency in microseconds, rounded down to `SIGNIFICANT_BITS` bits, to the number
         of operations that had it. The rounding limits it to about 25,000 entries.
         """
@@ -57,7 +57,7 @@ class Latencies:
 
     @property
     def count(self) -> int:
-        return self._counts.total()
+        return sum(self._counts.values())
 
     def percentile_us(self, share: float) -> int | None:
         """The time within which this share of the operations ended. None if there were none.

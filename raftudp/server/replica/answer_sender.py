@@ -16,7 +16,7 @@ from raftudp.formats.wire.client_messages import (
     PartsArrived,
     ReadAnswer,
 )
-from raftudp.formats.wire.codec import decode_answer, encode_answer
+from raftudp.formats.wire.codec import decode_answer, encode_message
 from raftudp.limits import MESSAGE_BYTES_MAXIMUM
 from raftudp.server.replica.guards.availability import Availability
 from raftudp.server.replica.received import AnswerTo, Observer, Origin, RequestReport, Transport
@@ -173,7 +173,7 @@ class AnswerSender:
                 if not large_messages.is_answered(origin, one.request, now_us)
             }
             if 0 < len(new) < len(answer.results):
-                body = encode_answer(answer._replace(results=tuple(new.values())))
+                body = encode_message(answer._replace(results=tuple(new.values())))
             if new:
                 large_messages.send(origin, tuple(new), body, now_us)
         elif not large_messages.is_answered(origin, request := _request_of(answer), now_us) or (
@@ -185,7 +185,7 @@ class AnswerSender:
 
 def _checked_body(answer: Answer) -> bytes:
     """Encode an answer. Raises EncodeError also if its client would reject it."""
-    body = encode_answer(answer)
+    body = encode_message(answer)
     if len(body) > MESSAGE_BYTES_MAXIMUM:
         raise EncodeError(f"it has {len(body)} bytes, and the limit is {MESSAGE_BYTES_MAXIMUM}")
     if type(answer) not in _WITH_DATA:

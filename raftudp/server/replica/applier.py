@@ -7,26 +7,17 @@ read while it has made only some of its changes.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from operator import itemgetter
 from typing import Final
 
-from raftudp.core.consensus.vocabulary import Entry, EntryKind, Index
+from raftudp.core.consensus.vocabulary import Entry, EntryKind
 from raftudp.core.store.commands import Command, Result
-from raftudp.core.store.state_machine import AppliedWrite, ReplicatedState
-from raftudp.core.store.work import COMMAND_WORK, Stepwise, work_of
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.work import COMMAND_WORK, Stepwise
 from raftudp.server.replica.requests.write_requests import WriteRequests
 from raftudp.server.replica.snapshots.snapshot_work import SnapshotWork
 
-PUT_WORK: Final = 2
-"""The units of work to apply and answer one put, not counting its bytes. No write costs less."""
-ENTRIES_PER_STEP: Final = 256
-"""The maximum number of entries that are applied in one batch. Even if each is a small write of the
-maximum size (9 KiB), the work charged for their bytes fits into one event-loop iteration's budget
-for commands.
-"""
 AT_ONCE: Final = 2**62
 """An unlimited allowance of work, with which `apply` applies all entries without a pause."""
-_DATA: Final = itemgetter(2)
 
 
 class Applier:
@@ -69,13 +60,9 @@ class Applier:
                 if digests.next_index == state_machine.last_applied:
                     self._snapshots.begin_digest()
 
-                affordable = 1 + (allowance - self.work) // PUT_WORK
-                stop = min(end, index + affordable, index + ENTRIES_PER_STEP)
-                if digests.next_index is not None:
-                    # Replicas compare their digests, so each must begin at exactly this index.
-                    stop = min(stop, digests.next_index + 1)
-                batch = list(entries[index - first : stop - first])
-                self._apply_batch(index, batch, allowance, now_us)
+                # Replicas compare their digests, so each must begin at exactly its index.
+                stop = end if digests.next_index is None else digests.next_index + 1
+                self._apply_batch(entries[index - first : stop - first], allowance, now_us)
                 continue
 
             # A long command is partly applied. Reads or a snapshot may be waiting for its end.
@@ -85,25 +72,23 @@ class Applier:
                 self.has_paused = True
                 return
 
-    def _apply_batch(self, index: Index, entries: list[Entry], allowance: int, now_us: int) -> None:
+    def _apply_batch(self, entries: Sequence[Entry], allowance: int, now_us: int) -> None:
         """Apply entries until the allowance is used up, maybe in the middle of a command."""
         state_machine = self._state_machine
-        writes = self._writes
-        # Results are collected only if a client waits here. On a follower, none does.
-        applied: list[AppliedWrite] | None = [] if writes.pending else None
+        index = state_machine.last_applied + 1
 
         position = 0
         while position < len(entries) and self.work < allowance:
-            count, work = state_machine.apply_small_writes(
-                entries, position, EntryKind.COMMAND, applied, allowance - self.work
+            # Results are collected only if a client waits here. On a follower, none does.
+            applied: list[tuple[Command, Result]] | None = [] if self._writes.pending else None
+            count, work = state_machine.apply_puts(
+                entries, position, EntryKind.COMMAND, allowance - self.work, applied
             )
             if count:
-                if applied:
-                    writes.small_writes_applied(applied, now_us)
-                    applied = []
-                size_bytes = sum(map(len, map(_DATA, entries[position : position + count])))
-                self.work += work_of(work, size_bytes)
+                self.work += work
                 position += count
+                if applied:
+                    self._writes.applied(applied, now_us)
                 continue
 
             term, kind, data = entries[position]
@@ -141,7 +126,7 @@ class Applier:
             self._snapshots.note_work(COMMAND_WORK + self.work - before)
             command, result = end.value
             if command is not None and self._writes.pending:
-                self.work += self._writes.applied(command, result, now_us)
+                self.work += self._writes.applied([(command, result)], now_us)
             return True
 
         self._snapshots.note_work(self.work - before)

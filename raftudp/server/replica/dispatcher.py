@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import assert_never
 
 from raftudp.core.congestion.runs import Run
@@ -38,7 +37,7 @@ from raftudp.server.replica.admin.admin_requests import Administration
 from raftudp.server.replica.answer_sender import AnswerSender
 from raftudp.server.replica.guards.application_rights import ApplicationRights
 from raftudp.server.replica.guards.availability import Availability, OnStore
-from raftudp.server.replica.received import Origin, ReceivedRequest
+from raftudp.server.replica.received import Origin
 from raftudp.server.replica.requests.intake import Intake, intake_work
 from raftudp.server.replica.requests.lock_queues import LockQueues
 from raftudp.server.replica.requests.read_requests import Reads
@@ -79,7 +78,7 @@ class Dispatcher:
         self._administration = administration
         self._self_report = self_report
 
-        self.intake = Intake(budget, log_work, self._handle, self._accept_small_writes)
+        self.intake = Intake(budget, log_work, self._handle)
         self._has_writes = False
         """Whether a request of this iteration is a Write."""
         self.malformed = 0
@@ -92,22 +91,6 @@ class Dispatcher:
         work = self.intake.take_in(allowance, now_us)
         self._core_inputs += self._writes.core_inputs()
         return work
-
-    def _begin_writes(self) -> None:
-        if not self._has_writes:
-            self._has_writes = True
-            self._writes.data_limit.begin_iteration(leads=self._availability.leads)
-
-    def _accept_small_writes(
-        self, requests: Sequence[ReceivedRequest], allowance: int, now_us: int
-    ) -> tuple[Sequence[ReceivedRequest], int]:
-        """Try the fast path for writes. Returns the requests that need `_handle`, and the units
-        of work used."""
-        cluster = self._availability.status.cluster
-        if cluster is None or Write not in [type(request) for _, request, _ in requests]:
-            return requests, 0
-        self._begin_writes()
-        return self._writes.accept_small_writes(requests, cluster, allowance, now_us)
 
     def _handle(
         self,
@@ -141,13 +124,17 @@ class Dispatcher:
     ) -> int:
         if write.process == wire.NO_PROCESS and self.intake:
             return CHANGE_WORK  # the write itself may wait for its turn, and would seem to be lost
-        self._begin_writes()
         availability = self._availability
+        if not self._has_writes:
+            self._has_writes = True
+            self._writes.begin_iteration(leads=availability.leads)
+
         refusal = None if availability.serves(cluster) else availability.refusal_of(write, cluster)
         postponed, work = self._writes.receive(
             origin, write, now_us, refusal=refusal, may_be_long=may_be_long
         )
-        for rest, is_long in reversed(postponed):
+        while postponed:
+            rest, is_long = postponed.pop()
             self.intake.postpone(origin, rest, cluster, now_us, is_long=is_long)
         return CHANGE_WORK + work
 

@@ -23,6 +23,7 @@ from raftudp.core.consensus.messages import AddressedMessage
 from raftudp.core.consensus.outputs import Outputs, ServerStatus
 from raftudp.core.consensus.replication_messages import AppendEntries, EntryPiece
 from raftudp.core.consensus.server import Server
+from raftudp.core.consensus.state import NEVER
 from raftudp.core.consensus.trace import TraceEvent
 from raftudp.core.consensus.vocabulary import Index, Role
 from raftudp.core.store.keys.history import HistoryReach
@@ -222,18 +223,25 @@ class Replica:
         work as the budget allows.
         """
         self._now_us = now_us
-        self.budget.begin_iteration()
+        budget = self.budget
+        budget.begin_iteration()
 
         if self._is_ending:
             requests = self.service.announce_end(requests)
         else:
             self._receive_from_servers(addressed_messages)
-        self._receive_from_clients(requests)
+        if requests:
+            self.service.intake.add(requests)
+        if self._schedule.requests.armed:
+            # This calls `Dispatcher.run`. `ClientService._register` says what each stage calls.
+            budget.requests -= self._schedule.requests.run(budget.requests, now_us)
         if self._inputs or now_us >= self._committed.next_step_us():
             self._step()  # the core, then storage, messages and the store
 
-        self.budget.grant_background(is_idle=not (addressed_messages or requests))
-        if self._schedule.is_due(now_us):
+        is_due = self._schedule.earliest_us(NEVER) <= now_us
+        if is_due or budget.reads or budget.housekeeping:
+            budget.grant_background(is_idle=not (addressed_messages or requests))
+        if is_due:
             self._run_housekeeping()
             self._make_answers()
 
@@ -330,13 +338,6 @@ class Replica:
         self.budget.commands -= work
         self.budget.loading += work
 
-    def _receive_from_clients(self, requests: Sequence[ReceivedRequest]) -> None:
-        """Turn new and waiting requests into inputs for the core."""
-        if requests:
-            self.service.receive(requests)
-        # This calls `Dispatcher.run`. `ClientService._register` says what each stage calls.
-        self.budget.requests -= self._schedule.requests.run(self.budget.requests, self._now_us)
-
     def _step(self) -> None:
         """Run a step of the Raft core, and further steps while processing the outputs yields urgent
         inputs for the core.
@@ -356,12 +357,12 @@ class Replica:
         """Run due background work, such as expiry and snapshots, as far as the budget allows."""
         inputs_before = len(self._inputs)
 
-        if self._schedule.expiry.is_due(self._now_us):
+        if self._schedule.expiry.armed:
             allowance = max(self.budget.share // 2, 1)
             work = self._housekeeping.run(self._schedule.expiry, allowance, self._now_us)
             self.budget.expiry = work  # it is charged to the next iteration's requests
 
-        if self._schedule.housekeeping.is_due(self._now_us):
+        if self._schedule.housekeeping.armed:
             allowance = self.budget.housekeeping
             work = self._housekeeping.run(self._schedule.housekeeping, allowance, self._now_us)
             self.budget.housekeeping -= work
@@ -376,12 +377,18 @@ class Replica:
         Most writes have their answer already: `WriteRequests` makes it when they are applied.
         """
         budget = self.budget
-        budget.answers -= self._schedule.answers.run(budget.share, self._now_us)
-        budget.reads -= self._schedule.reads.run(budget.reads, self._now_us)
-        budget.answers -= self._schedule.sending.run(budget.answers, self._now_us)
+        schedule = self._schedule
+        if schedule.answers.armed:
+            budget.answers -= schedule.answers.run(budget.share, self._now_us)
+        if schedule.reads.armed:
+            budget.reads -= schedule.reads.run(budget.reads, self._now_us)
+        if schedule.sending.armed:
+            budget.answers -= schedule.sending.run(budget.answers, self._now_us)
 
     def _send_answers(self) -> None:
-        self.budget.answers -= self.service.send_answers(self.budget.answers, self._now_us)
+        sender = self.service.sender
+        if not sender.responses.is_empty:
+            self.budget.answers -= sender.send(self.budget.answers, self._now_us)
 
     # ---- outputs, in order
 

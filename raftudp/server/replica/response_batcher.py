@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, TypeVar
 
+from raftudp.common.tuples import make
 from raftudp.core.consensus.state import NEVER
 from raftudp.core.store.keys.records import NUMBERS
 from raftudp.core.store.work import Stepwise, work_of
@@ -106,11 +107,10 @@ class ResponseBatcher:
         if (substitute := substitute_for(answer, error)) is not None:
             self.add(origin, substitute)
 
-    def add_written(self, results: Sequence[tuple[Origin, bytes, WriteResult]]) -> None:
-        """Add results of commands, each with its origin and its client ID."""
+    def add_written(self, origin: Origin, client_id: bytes, result: WriteResult) -> None:
+        """Add the result of a command."""
         self.is_empty = False
-        for origin, client_id, result in results:
-            self._write_results.setdefault((origin, client_id), []).append(result)
+        self._write_results.setdefault((origin, client_id), []).append(result)
 
     def add_write_refused(
         self, origin: Origin, client_id: bytes, attempt: int, reason: RefusalReason, sequence: int
@@ -159,33 +159,44 @@ class ResponseBatcher:
         taken = self._answers
         self._answers = []
 
-        for (origin, client_id), written in self._write_results.items():
-            if len(written) == 1:  # a single result can't be split, so its size does not matter
-                taken.append(AnswerTo(origin, WriteAnswer(client_id, tuple(written))))
-                continue
-            room = self._body_bytes(origin) - ANSWER_OVERHEAD_BYTES
-            sizes = [WRITE_RESULT_BYTES] * len(written)
-            for group in _cut(written, sizes, room):
-                taken.append(AnswerTo(origin, WriteAnswer(client_id, group)))
-
-        for (origin, _), calls in self._calls.items():
-            taken += [AnswerTo(origin, answer) for answer in self._group_calls(origin, calls)]
-
-        for (origin, applied_index), results in self._read_results.items():
-            if len(results) == 1:
-                taken.append(AnswerTo(origin, ReadAnswer(applied_index, tuple(results))))
-                continue
-            room = self._body_bytes(origin) - ANSWER_OVERHEAD_BYTES
-            for values in _group_values(results, room):
-                taken.append(AnswerTo(origin, ReadAnswer(applied_index, values)))
-
-        self._write_results.clear()
-        self._calls.clear()
-        self._read_results.clear()
-
+        if self._write_results:
+            self._take_write_results(taken)
+        if self._calls:
+            for (origin, _), calls in self._calls.items():
+                for answer in self._group_calls(origin, calls):
+                    taken.append(make(AnswerTo, (origin, answer)))
+            self._calls.clear()
+        if self._read_results:
+            self._take_read_results(taken)
         if self._write_refused or self._refused:
             taken += self._take_refusals(leader)
         return taken
+
+    def _take_write_results(self, taken: list[AnswerTo]) -> None:
+        for (origin, client_id), written in self._write_results.items():
+            groups: Iterable[tuple[WriteResult, ...]]
+            if len(written) == 1:  # a single result can't be split, so its size does not matter
+                groups = (tuple(written),)
+            else:
+                room = self._body_bytes(origin) - ANSWER_OVERHEAD_BYTES
+                groups = _cut(written, [WRITE_RESULT_BYTES] * len(written), room)
+            for group in groups:
+                answer = make(WriteAnswer, (client_id, group))
+                taken.append(make(AnswerTo, (origin, answer)))
+        self._write_results.clear()
+
+    def _take_read_results(self, taken: list[AnswerTo]) -> None:
+        for (origin, applied_index), results in self._read_results.items():
+            groups: Iterable[tuple[GetResult | LongGetResult, ...]]
+            if len(results) == 1:
+                groups = (tuple(results),)
+            else:
+                room = self._body_bytes(origin) - ANSWER_OVERHEAD_BYTES
+                groups = _group_values(results, room)
+            for group in groups:
+                answer = make(ReadAnswer, (applied_index, group))
+                taken.append(make(AnswerTo, (origin, answer)))
+        self._read_results.clear()
 
     def _take_refusals(self, leader: LeaderHint) -> list[AnswerTo]:
         taken = []

@@ -212,10 +212,6 @@ class ClientService:
         schedule.reads.add(self.reading.alarm, self._read)
         schedule.sending.add(self.sender.large_messages.alarm, self.sender.send)
 
-    def receive(self, requests: Sequence[ReceivedRequest]) -> None:
-        """Take the requests of an iteration. The stage `requests` handles them."""
-        self.intake.add(requests)
-
     def announce_end(self, requests: Sequence[ReceivedRequest]) -> list[ReceivedRequest]:
         """Tell the senders of these requests, and the clients of waiting watches, that this process
         is about to end. Returns the requests that are still handled: all but the watches.
@@ -246,10 +242,6 @@ class ClientService:
         """
         self.history_release.now_us = now_us
         return 0 if self._state_machine.is_half_applied else self.reading.run(allowance, now_us)
-
-    def send_answers(self, allowance: int, now_us: int) -> int:
-        """Send the answers of this iteration. Returns the units of work used."""
-        return 0 if self.sender.responses.is_empty else self.sender.send(allowance, now_us)
 
     # ---- news from the core and the store
 

@@ -8,6 +8,7 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from raftudp.common.tuples import make
 from raftudp.core.consensus.inputs import (
     EntriesPersisted,
     Input,
@@ -72,41 +73,29 @@ class WriteBarrier:
         without waiting for the write. This is safe only if the term is already durable. Otherwise
         another server could lead in the same term with a different log.
         """
+        messages = outputs.messages
+        has_term_or_vote = outputs.hard_state is not None or outputs.joined_cluster is not None
+        has_to_write = (
+            outputs.entries
+            or has_term_or_vote
+            or outputs.truncate_after is not None
+            or outputs.installed is not None
+        )
+        if not has_to_write and not self._awaiting_sync:
+            if messages:
+                self._transport.send_messages(messages)
+            return None
+
+        is_term_durable = not has_term_or_vote and not self._votes_awaiting_sync
+        if is_term_durable:
+            messages = self._send_independent(messages)
+
         persisted = None
         if outputs.entries:
             last = outputs.first_index + len(outputs.entries) - 1
             persisted = EntriesPersisted(last, outputs.entries[-1].term)
 
-        has_to_write = (
-            persisted is not None
-            or outputs.hard_state is not None
-            or outputs.truncate_after is not None
-            or outputs.installed is not None
-            or outputs.joined_cluster is not None
-        )
-        has_term_or_vote = outputs.hard_state is not None or outputs.joined_cluster is not None
-
-        messages = outputs.messages
-        waits_for_storage = has_to_write or bool(self._awaiting_sync)
-        is_term_durable = not has_term_or_vote and not self._votes_awaiting_sync
-        if messages and waits_for_storage and is_term_durable:
-            early = [
-                addressed
-                for addressed in messages
-                if isinstance(addressed.message, INDEPENDENT_OF_LOG)
-            ]
-            if early:
-                self._transport.send_messages(early)
-                messages = [
-                    addressed
-                    for addressed in messages
-                    if not isinstance(addressed.message, INDEPENDENT_OF_LOG)
-                ]
-
-        is_durable = not self._awaiting_sync
-        if has_to_write:
-            is_durable = self._storage.write(outputs)  # a disk reports later, to `handle_durable`
-        if is_durable:
+        if has_to_write and self._storage.write(outputs):  # a disk reports to `handle_durable`
             assert not self._awaiting_sync, "writes become durable in order"
             if messages:
                 self._transport.send_messages(messages)
@@ -119,13 +108,28 @@ class WriteBarrier:
             self._core_inputs.append(VoteSaving(True))
         if has_to_write:
             self.unfinished_writes += 1
-            self._awaiting_sync.append(_AwaitingSync(messages, persisted, has_term_or_vote, now_us))
+            waiting = make(_AwaitingSync, (messages, persisted, has_term_or_vote, now_us))
+            self._awaiting_sync.append(waiting)
         elif messages and not self.is_disk_broken(now_us):
             # This step wrote nothing, but its messages may promise what an earlier step is still
             # writing. An example is the answer to a repeated AppendEntries. With a broken disk such
             # answers would pile up without end, so they are dropped, as a network may drop them.
             self._awaiting_sync[-1].addressed_messages.extend(messages)
         return None
+
+    def _send_independent(self, messages: list[AddressedMessage]) -> list[AddressedMessage]:
+        """Send the messages that promise nothing about the log, and return the others."""
+        independent = []
+        others = []
+        for addressed in messages:
+            if isinstance(addressed.message, INDEPENDENT_OF_LOG):
+                independent.append(addressed)
+            else:
+                others.append(addressed)
+
+        if independent:
+            self._transport.send_messages(independent)
+        return others
 
     def is_disk_broken(self, now_us: int) -> bool:
         """Whether the oldest unfinished write has waited beyond `SIGNS_OF_LIFE_US`."""

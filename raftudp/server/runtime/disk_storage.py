@@ -97,9 +97,10 @@ class DiskStorage:
             self._writer.adopt(stream, installed.index)
             self._note_snapshot(stream.given_bytes, self._log_cost_bytes)
 
-        self._log_cost_bytes += _cost_bytes(outputs.entries)
+        writing = writing_of(outputs, self._identity)
+        self._log_cost_bytes += writing.size_bytes + DISK_ENTRY_COST_BYTES * len(outputs.entries)
         self.is_due = self._log_cost_bytes >= self._due_cost_bytes
-        self._writer.write(writing_of(outputs, self._identity))
+        self._writer.write(writing)
         return False
 
     def set_aside(self) -> None:
@@ -117,8 +118,8 @@ class DiskStorage:
         self.is_due = self._log_cost_bytes >= self._due_cost_bytes
 
     def _note_snapshot(self, size_bytes: int, at_cost_bytes: int) -> None:
-        # The work during a snapshot is not kept. All commands run in Python then, so one snapshot
-        # of a large store could make the next one due.
+        # The work during a snapshot is not kept. Otherwise one snapshot of a large store could make
+        # the next one due.
         log_bytes = self._log_bytes_after(size_bytes)
         log_work = max(SNAPSHOT_LOG_WORK, size_bytes // SNAPSHOT_BYTES_PER_LOG_WORK)
         self._bytes_per_work = log_bytes // log_work

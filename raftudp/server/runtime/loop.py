@@ -14,7 +14,7 @@ from typing import Final
 from raftudp.core.consensus.outputs import ServerStatus
 from raftudp.diagnosis.level_figure import level_figure
 from raftudp.formats.wire.replica_states import CATCHING_UP
-from raftudp.limits import DATAGRAMS_PER_WAKEUP
+from raftudp.limits import DATAGRAMS_PER_WAKEUP, GSO_DATAGRAMS_MAXIMUM
 from raftudp.server.replica.replica import Replica
 from raftudp.server.runtime.disk_storage import DiskStorage
 from raftudp.server.runtime.log.telemetry import Telemetry
@@ -30,8 +30,12 @@ from raftudp.server.runtime.stopping.wait_reasons import what_it_waits_for
 from raftudp.server.runtime.transport.datagram_transport import DatagramTransport
 from raftudp.server.runtime.waker import Waker
 from raftudp.system.network.addresses import AddressBook
-from raftudp.system.network.udp import UdpSocket, count_datagrams
+from raftudp.system.network.udp import UdpSocket
 
+ENOUGH_DATAGRAMS: Final = DATAGRAMS_PER_WAKEUP - GSO_DATAGRAMS_MAXIMUM + 1
+"""The number of datagrams at which an iteration stops reading. It leaves room for a last read that
+returns many joined datagrams.
+"""
 SLEEP_US_MAXIMUM: Final = 100_000
 """The longest time that the event loop sleeps, so that a pause of the process is noticed."""
 USUAL_DELAY_US: Final = 50_000
@@ -74,7 +78,6 @@ class Loop:
         """`run_periodic_tasks` is called every two seconds and after `request_periodic_tasks`."""
         self._replica = replica
         self._socket = udp_socket
-        udp_socket.use_gro()
         self._transport = transport
         self._addresses = addresses
         self._telemetry = telemetry
@@ -203,7 +206,7 @@ class Loop:
         overslept_us = woken_us - self._ended_us - 1_000 * sleep_ms
         publisher.delay_us = max(publisher.delay_us, overslept_us)
 
-        datagrams = self._socket.receive_segments(DATAGRAMS_PER_WAKEUP)
+        datagrams = self._socket.receive_batch(ENOUGH_DATAGRAMS)
         now_us = self._clock()
         # This is how long the socket was unread, so it includes the previous iteration's work.
         pause_us = now_us - self._read_us - 1_000 * sleep_ms
@@ -221,9 +224,9 @@ class Loop:
 
         if datagrams or now_us >= replica.next_deadline():
             publisher.wakeups += 1
-            publisher.datagrams_received += count_datagrams(datagrams)
-            arrivals = transport.open_batch(datagrams, now_us)
-            replica.handle(arrivals.addressed_messages, arrivals.requests, now_us)
+            publisher.datagrams_received += len(datagrams)
+            messages, requests = transport.open_batch(datagrams, now_us)
+            replica.handle(messages, requests, now_us)
             if replica.latest_status is not self._status:
                 self._update_status(now_us)
             elif publisher.state == CATCHING_UP:  # this state can end without a core event

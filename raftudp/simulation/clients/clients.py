@@ -40,7 +40,7 @@ from raftudp.errors import ClientError, EnvelopeError, NotDone, OutcomeUnknown, 
 from raftudp.feature_level import SERVING_LEVEL
 from raftudp.formats.wire.batches import join_runs
 from raftudp.formats.wire.client_messages import Answer, Request, Write
-from raftudp.formats.wire.codec import decode_answer, encode_request
+from raftudp.formats.wire.codec import decode_answer, encode_message
 from raftudp.formats.wire.envelope import (
     CLIENT_NAME,
     DatagramDecryptor,
@@ -207,7 +207,7 @@ class SimulatedCaller(ABC):
             client_id=self._random.randbytes(16),
             random=Random(self._random.getrandbits(64)),
             body_bytes=self._body_bytes,
-            encode=encode_request if needs_bytes else _encode_large,
+            encode=encode_message if needs_bytes else _encode_large,
         )
 
     def _body_bytes(self, server: str) -> int:
@@ -275,7 +275,7 @@ class SimulatedCaller(ABC):
         server, body, cluster, request = outgoing
         if isinstance(request, Run):
             for part in cut(request):
-                body = b"" if self._encryptor is None else encode_request(part)
+                body = b"" if self._encryptor is None else encode_message(part)
                 self._send(Outgoing(server, body, cluster, part))
             return
 
@@ -565,7 +565,7 @@ def _encode_large(request: Request) -> bytes:
     other requests, which the simulated network carries as objects.
     """
     if isinstance(request, Write) and sum(map(len, request.commands)) > SMALL_BYTES:
-        return encode_request(request)
+        return encode_message(request)
     return b""
 
 

@@ -8,20 +8,20 @@ from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple, cast
 
 from raftudp.client.session.roster import AnswerSource
-from raftudp.core.congestion.runs import cut_runs, split_segments
+from raftudp.core.congestion.runs import cut_runs
 from raftudp.core.consensus.messages import AddressedMessage
 from raftudp.core.consensus.vocabulary import ANY_INSTANCE, ServerId
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer, DiagnosisRequest, Figure
 from raftudp.formats.wire.batches import join_runs
 from raftudp.formats.wire.client_messages import Answer
-from raftudp.formats.wire.codec import encode_answer, encode_message, encode_request
+from raftudp.formats.wire.codec import encode_message
 from raftudp.formats.wire.envelope import KeyRing
 from raftudp.server.replica.received import AnswerTo, ReceivedRequest
 from raftudp.server.runtime.transport.datagram_transport import DatagramTransport
 from raftudp.simulation.network.network import EncryptedPacket
 from raftudp.simulation.servers.process import Process
 from raftudp.system.network.addresses import AddressBook
-from raftudp.system.network.udp import Datagrams, UdpSocket
+from raftudp.system.network.udp import Datagram, UdpSocket
 
 PORT: Final = 6000
 IP_HEADER_BYTES: Final = 28
@@ -72,9 +72,9 @@ def packet_bytes(packet: object) -> int:
     if isinstance(packet, AddressedMessage):
         body = encode_message(packet.message)
     elif isinstance(packet, RequestPacket):
-        body = encode_request(packet.request.request)
+        body = encode_message(packet.request.request)
     else:
-        body = encode_answer(cast("AnswerPacket", packet).answer)
+        body = encode_message(cast("AnswerPacket", packet).answer)
     return IP_HEADER_BYTES + ENVELOPE_BYTES + len(body)
 
 
@@ -164,9 +164,9 @@ class EncryptedTransport:
         """Send and receive further datagrams as the server `identity`."""
         self._transport.take_identity(identity)
 
-    def send_batch(self, datagrams: Sequence[Datagrams]) -> None:
+    def send_batch(self, datagrams: Sequence[Datagram]) -> None:
         """Send datagrams. Takes the place of the socket."""
-        for data, address in split_segments(datagrams):
+        for data, address in datagrams:
             packet = EncryptedPacket(self._process.name, data, self._content)
             self._send(self._process.name, str(address[0]), packet)
 
@@ -204,7 +204,6 @@ class EncryptedTransport:
         self._transport.cluster = self._process.state.cluster
         self._transport.figures = self._process.figures
         datagrams = [cast("EncryptedPacket", packet) for packet in packets]
-        arrivals = self._transport.open_batch(
+        return self._transport.open_batch(
             [(each.data, (each.source, 0)) for each in datagrams], self._process.now_us()
         )
-        return arrivals.addressed_messages, arrivals.requests

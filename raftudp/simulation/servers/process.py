@@ -26,7 +26,7 @@ from raftudp.core.store.commands import Command, Result
 from raftudp.core.store.keys.history import HistoryLimits
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.core.store.user_machine.runner import MachineRunner
-from raftudp.core.store.work import STEP_WORK, Stepwise
+from raftudp.core.store.work import Stepwise
 from raftudp.diagnosis.level_figure import SUPPORTED_LEVEL, level_figure
 from raftudp.errors import EncodeError
 from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED, SERVING_LEVEL
@@ -176,25 +176,19 @@ class WatchedStateMachine(LongSwitchState):
         self._checks.after_apply(self.identity, self)
         return applied
 
-    def apply_small_writes(
+    def apply_puts(
         self,
-        entries: Sequence[Any],
+        entries: Sequence[tuple[int, int, Any]],
         position: int,
-        kind: int,
-        applied: Any = None,
-        allowance: int = STEP_WORK,
+        command_kind: int,
+        allowance: int,
+        applied: list[tuple[Command, Result]] | None,
     ) -> tuple[int, int]:
-        """Apply small writes one at a time, so that the checks can compare replicas between any
-        two. Returns the number of writes applied, and the units of work used.
-        """
-        count = work = 0
-        while position + count < len(entries) and work <= allowance:
-            one = [entries[position + count]]
-            is_applied, more_work = super().apply_small_writes(one, 0, kind, applied)
-            if not is_applied:
-                break
-            count += 1
-            work += more_work
+        """Apply only one put, so that the checks can compare replicas between any two."""
+        count, work = super().apply_puts(
+            entries, position, command_kind, min(allowance, 1), applied
+        )
+        if count:
             self._checks.after_apply(self.identity, self)
         return count, work
 

@@ -28,6 +28,7 @@ from enum import IntEnum
 from itertools import accumulate
 from typing import Final, NamedTuple
 
+from raftudp.common.tuples import make
 from raftudp.core.consensus.log import entry_sizes
 from raftudp.core.consensus.outputs import Outputs
 from raftudp.core.consensus.vocabulary import Cluster, Entry, HardState, Index, Membership, ServerId
@@ -145,7 +146,7 @@ def frame(records: Sequence[Record], place: RecordBoundary) -> tuple[bytes, Reco
         checksum = zlib.crc32(payload, head_check)
         pieces += (fields, _CHECKS.pack(head_check, checksum), payload)
         sequence += 1
-    return b"".join(pieces), RecordBoundary(sequence, checksum)
+    return b"".join(pieces), make(RecordBoundary, (sequence, checksum))
 
 
 class BadRecord(Exception):
@@ -239,8 +240,9 @@ def entry_records(first: Index, entries: Sequence[Entry]) -> list[Record]:
         fitting = bisect_right(ends, ends[begin] + _ENTRIES_BYTES_MAXIMUM) - 1
         end = min(fitting, begin + DISK_ENTRIES_PER_RECORD)
         assert end > begin, "every entry fits a record"
-        payload = cbor.encode((first + begin, tuple(entries[begin:end])))
-        records.append(Record(RecordType.ENTRIES, payload))
+        plain = list(map(tuple, entries[begin:end]))  # cbor2 needs longer for named tuples
+        payload = cbor.encode([first + begin, plain])
+        records.append(make(Record, (RecordType.ENTRIES, payload)))
         begin = end
     return records
 

@@ -10,11 +10,10 @@ from collections.abc import Sequence
 from contextlib import suppress
 from ipaddress import IPv6Address, ip_address
 from itertools import groupby
+from operator import itemgetter
 from typing import Final, NamedTuple, TypeAlias
 
-from raftudp import native
 from raftudp.common.system import IS_LINUX
-from raftudp.core.congestion.runs import Segments, split_segments
 from raftudp.limits import (
     DATAGRAM_BYTES_MAXIMUM,
     DATAGRAM_BYTES_MINIMUM,
@@ -50,8 +49,6 @@ class AddressPair(NamedTuple):
 SocketAddress: TypeAlias = PlainAddress | AddressPair
 """The source or destination of a datagram. Host and port come first."""
 Datagram: TypeAlias = tuple[bytes, SocketAddress]
-Datagrams: TypeAlias = tuple[bytes | Segments, SocketAddress]
-"""One datagram, or several of one size (`Segments`), and the address of the peer."""
 
 BUFFER_BYTES_WANTED: Final = 8 * MIB
 """The size of the socket's send and receive buffers that is requested from the kernel. It has room
@@ -125,9 +122,12 @@ SEND_ERRORS_MAXIMUM: Final = 1_024
 _LINK_LOCAL: Final = bytes.fromhex("fe80")
 _SEGMENT_SIZE = struct.Struct("=H")
 _DROP_COUNT = struct.Struct("=I")
-_ANCILLARY_BYTES: Final = socket.CMSG_SPACE(_DROP_COUNT.size) + socket.CMSG_SPACE(
-    PACKET_INFO_BYTES_MAXIMUM
+_JOINED_SIZE = struct.Struct("=i")
+_ANCILLARY_BYTES: Final = sum(
+    map(socket.CMSG_SPACE, (_DROP_COUNT.size, _JOINED_SIZE.size, PACKET_INFO_BYTES_MAXIMUM))
 )
+_DATA: Final = itemgetter(0)
+_ADDRESS: Final = itemgetter(1)
 _INTERFACE_BYTES: Final = 4
 """The size of the network interface's number in the packet info. It comes first for IPv4 and last
 for IPv6.
@@ -161,8 +161,7 @@ class UdpSocket:
         self._configure()
 
         self.family = self._socket.family
-        is_ipv6 = self.family == socket.AF_INET6
-        if is_ipv6:
+        if self.family == socket.AF_INET6:
             self._packet_info = (socket.IPPROTO_IPV6, IPV6_PKTINFO)
         else:
             self._packet_info = (socket.IPPROTO_IP, IP_PKTINFO)
@@ -173,23 +172,14 @@ class UdpSocket:
         kernel chooses the right one.
         """
 
-        self._native = None
-        """The native module's socket, which receives and sends in place of the Python code except
-        after an error. None if the native module is not active, or the socket is closed.
-        """
-        if native.DatagramSocket is not None:
-            self._native = native.DatagramSocket(
-                self._socket.fileno(), is_ipv6, self._pair, self._count_receive_error, Segments
-            )
-
         self._pairs: dict[tuple[PlainAddress, bytes], SocketAddress] = {}
         """A cache of the addresses to which answers are sent (see `_pair`). The key is the peer's
         address and the IP_PKTINFO data of its datagram.
         """
         self.tells_addresses = False
-        """Whether the socket reads the destination address of every received datagram. That takes
-        time, so it is done only if the machine has several addresses of one family, or after a
-        datagram has arrived for an address outside `_usual_addresses`.
+        """Whether answers name the address from which they are sent. That takes time, so it is
+        done only if the machine has several addresses of one family, or after a datagram has
+        arrived for an address outside `_usual_addresses`.
         """
         if is_server and IS_LINUX and self._is_wildcard():
             self._watch_addresses()
@@ -197,13 +187,14 @@ class UdpSocket:
         self.has_gso = self._supports_gso()
         """Whether the kernel can send several datagrams in one call (generic segmentation offload).
         """
-        self.has_gro = False
-        """Whether the kernel may join received datagrams."""
         self._is_server = is_server
         self._gso_refused: dict[SocketAddress, int] = {}
         """The smallest datagram size for which GSO was refused, by peer."""
         self._refusals: list[GsoRefusal] = []
-        self._kernel_drops = 0
+        self.kernel_drops = 0
+        """The number of datagrams that the kernel dropped because the receive buffer was full,
+        since the start. Datagrams that the kernel had joined count as one.
+        """
 
         self.errors: Counter[str] = Counter()
         """The number of failed sends and receives, by a name such as `send ENETUNREACH`."""
@@ -221,6 +212,7 @@ class UdpSocket:
         for option in (socket.SO_SNDBUF, socket.SO_RCVBUF, SO_RCVBUFFORCE):
             self._set_if_known(socket.SOL_SOCKET, option, BUFFER_BYTES_WANTED)
         self._set_if_known(socket.SOL_SOCKET, SO_RXQ_OVFL, 1)
+        self._set_if_known(SOL_UDP, UDP_GRO, 1)
         self._set_fragments(FRAGMENTS_ALLOWED)
 
     def _enlarge_buffers(self) -> None:
@@ -285,13 +277,6 @@ class UdpSocket:
         return self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF)
 
     @property
-    def kernel_drops(self) -> int:
-        """The number of datagrams that the kernel dropped because the receive buffer was full,
-        since the start. With GRO, datagrams that the kernel had joined count as one.
-        """
-        return self._kernel_drops if self._native is None else self._native.kernel_drops
-
-    @property
     def local_address(self) -> SocketAddress:
         """The address to which the socket is bound."""
         address: SocketAddress = self._socket.getsockname()
@@ -301,85 +286,57 @@ class UdpSocket:
         return self._socket.fileno()
 
     def close(self) -> None:
-        """Free the port, after the native module has stopped using the socket."""
-        self._release_native()
         self._socket.close()
 
     def detach(self) -> None:
         """Leave the socket open until the process ends, without using it again."""
-        self._release_native()
         self._socket.detach()
 
-    def _release_native(self) -> None:
-        """Drop the native module's socket object, so that it can't use the file descriptor after
-        the descriptor is closed and reused for another file.
+    def receive_batch(self, enough: int) -> list[Datagram]:
+        """Read the datagrams that have arrived, without waiting, until there are `enough`.
+
+        Datagrams that the kernel has joined can only be read together, so the last read can add up
+        to `GSO_DATAGRAMS_MAXIMUM`. A failed read counts as a datagram, so that a socket with
+        constant errors does not block the caller.
         """
-        self._kernel_drops = self.kernel_drops
-        self._native = None
-
-    def use_gro(self) -> None:
-        """Let the kernel join datagrams, if it can and the native module is active. From now on,
-        call `receive_segments` instead of `receive_batch`.
-        """
-        self.has_gro = self._native is not None and self._set_if_known(SOL_UDP, UDP_GRO, 1)
-
-    def receive_segments(self, maximum: int) -> Sequence[Datagrams]:
-        """Read the datagrams that have arrived, like `receive_batch`, but return datagrams that the
-        kernel has joined (GRO) as one item.
-
-        Joined datagrams can only be read together. A server stops reading early enough never to
-        exceed `maximum` datagrams, because its work per event-loop iteration is limited. A client
-        may exceed `maximum`, which saves calls.
-        """
-        if self._native is None or not self.has_gro:
-            return self.receive_batch(maximum)
-        joined = GSO_DATAGRAMS_MAXIMUM if self._is_server else 1
-        enough = max(1, maximum - joined + 1)  # the last read may add `joined` datagrams at once
-        return self._native.receive(enough, joined)
-
-    def receive_batch(self, maximum: int) -> list[Datagram]:
-        """Read up to `maximum` datagrams that have arrived, without waiting.
-
-        A failed read counts towards `maximum`, so that a socket with constant errors does not block
-        the caller.
-        """
-        if self._native is not None:
-            return self._native.receive(maximum, 1)
-
         batch: list[Datagram] = []
-        for number in range(maximum):
-            # Ancillary data costs time, and one read of it is enough for the count of drops.
-            needs_ancillary_data = number == 0 or self.tells_addresses
+        while len(batch) < enough:
             try:
-                if needs_ancillary_data:
-                    batch.append(self._receive_with_ancillary_data())
-                else:
-                    batch.append(self._receive())
+                data, ancillary, _, address = self._socket.recvmsg(
+                    DATAGRAM_BYTES_RECEIVED_MAXIMUM, _ANCILLARY_BYTES
+                )
             except BlockingIOError:
                 break
             except OSError as error:
                 self._count("receive", error)
+                enough -= 1
+                continue
+
+            if ancillary:
+                batch += self._datagrams_of(data, ancillary, address)
+            else:
+                batch.append((data, address))
         return batch
 
-    def _receive(self) -> Datagram:
-        return self._socket.recvfrom(DATAGRAM_BYTES_RECEIVED_MAXIMUM)
-
-    def _receive_with_ancillary_data(self) -> Datagram:
-        """Read one datagram, and process its ancillary data: the destination address, if reported,
-        and the kernel's count of dropped datagrams. The count is cumulative, so reading it once per
-        batch is enough.
+    def _datagrams_of(
+        self, data: bytes, ancillary: list[tuple[int, int, bytes]], peer: PlainAddress
+    ) -> list[Datagram]:
+        """Return the datagrams of a read that came with ancillary data: the destination address,
+        the size of joined datagrams, or the count of dropped ones.
         """
-        data, ancillary, _, address = self._socket.recvmsg(
-            DATAGRAM_BYTES_RECEIVED_MAXIMUM, _ANCILLARY_BYTES
-        )
-        packet_info_level, packet_info_kind = self._packet_info
+        address: SocketAddress = peer
+        size_bytes = 0
         for level, kind, value in ancillary:
-            if kind == packet_info_kind and level == packet_info_level:
-                known = self._pairs.get((address, value))
-                address = self._pair(address, value) if known is None else known
+            if (level, kind) == self._packet_info:
+                address = self._pairs.get((peer, value)) or self._pair(peer, value)
+            elif level == SOL_UDP and kind == UDP_GRO:
+                (size_bytes,) = _JOINED_SIZE.unpack(value)
             elif level == socket.SOL_SOCKET and kind == SO_RXQ_OVFL:
-                (self._kernel_drops,) = _DROP_COUNT.unpack(value)
-        return data, address
+                (self.kernel_drops,) = _DROP_COUNT.unpack(value)
+
+        if not size_bytes:
+            return [(data, address)]
+        return [(data[at : at + size_bytes], address) for at in range(0, len(data), size_bytes)]
 
     def _pair(self, peer: PlainAddress, packet_info: bytes) -> SocketAddress:
         """Return and cache the address for answers to `peer`. It is an `AddressPair` if the kernel
@@ -408,13 +365,11 @@ class UdpSocket:
             # The address was added after the start, or exists only in a route.
             self.tells_addresses = True
             self._pairs.clear()
-            if self._native is not None:
-                self._native.forget_senders()
 
         pair = self._pairs[key] = AddressPair(peer[0], peer[1], peer, packet_info)
         return pair
 
-    def send_batch(self, batch: Sequence[Datagrams]) -> None:
+    def send_batch(self, batch: Sequence[Datagram]) -> None:
         """Send all datagrams in order. Consecutive datagrams of one size to one peer are sent in
         one call (GSO).
         """
@@ -422,51 +377,26 @@ class UdpSocket:
             for _, address in batch:
                 self.send_errors.pop(address, None)
 
-        if self._native is None:
-            self._send_rest(batch, self.has_gso)
-        elif self._gso_refused:
-            # The native module takes one choice of GSO for a whole call, so the batch is divided.
-            for is_refused, group in groupby(batch, self._is_gso_refused):
-                datagrams = list(group)
-                use_gso = self.has_gso and not is_refused
-                position = self._send_natively(datagrams, 0, use_gso)
-                self._send_rest(datagrams[position:], use_gso)
-        else:
-            position = self._native.send(batch, 0, self.has_gso)
-            if position < len(batch):
-                self._send_rest(batch[position:], self.has_gso)
+        is_one_per_peer = len(batch) == 1 or len(set(map(_ADDRESS, batch))) == len(batch)
+        if is_one_per_peer or not self.has_gso:
+            for data, address in batch:
+                self._send(data, address)
+            return
 
-    def _is_gso_refused(self, datagrams: Datagrams) -> bool:
-        """Whether the kernel has refused GSO for this peer and size."""
-        data, address = datagrams
-        size_bytes = data.segment_bytes if isinstance(data, Segments) else len(data)
-        return size_bytes >= self._gso_refused.get(address, DATAGRAM_BYTES_RECEIVED_MAXIMUM)
+        for address, group in groupby(batch, _ADDRESS):
+            self._send_to_peer(list(map(_DATA, group)), address)
 
-    def _send_rest(self, batch: Sequence[Datagrams], use_gso: bool) -> None:
-        """Send what the native module has not sent."""
-        datagrams = split_segments(batch)
+    def _send_to_peer(self, datagrams: list[bytes], address: SocketAddress) -> None:
+        sizes = list(map(len, datagrams))
         position = 0
-        while True:
-            use_gso = use_gso and not self._gso_refused  # the kernel may just have refused it
-            position = self._send_natively(datagrams, position, use_gso)
-            if position == len(datagrams):
-                return
-
-            # The native module stops at an error. Python repeats that send, and handles the error.
-            length = self._segments_length(datagrams, position) if self.has_gso else 1
+        while position < len(datagrams):
+            refused_bytes = self._gso_refused.get(address, DATAGRAM_BYTES_RECEIVED_MAXIMUM)
+            length = segments_length(sizes, position) if sizes[position] < refused_bytes else 1
             if length == 1:
-                self._send(*datagrams[position])
+                self._send(datagrams[position], address)
             else:
-                self._send_segments(datagrams[position : position + length])
+                self._send_segments(datagrams[position : position + length], address)
             position += length
-
-    def _send_natively(self, batch: Sequence[Datagrams], position: int, use_gso: bool) -> int:
-        """Send `batch` from `position` on with the native module, if it is active. Returns the
-        first position that the Python code must send.
-        """
-        if self._native is None:
-            return position
-        return self._native.send(batch, position, use_gso)
 
     def route_bytes(self, address: SocketAddress) -> int:
         """The largest datagram that this machine's route to the address carries. This sends
@@ -510,11 +440,6 @@ class UdpSocket:
         """Try GSO again with every peer, because routes and interfaces change."""
         self._gso_refused.clear()
 
-    def _segments_length(self, datagrams: Sequence[Datagram], start: int) -> int:
-        if self._gso_refused and self._is_gso_refused(datagrams[start]):
-            return 1
-        return segments_length(datagrams, start)
-
     def _send(self, data: bytes, address: SocketAddress, expected: int = 0) -> int | None:
         """Send one datagram. If the buffer is full, it is dropped.
 
@@ -555,12 +480,11 @@ class UdpSocket:
             return error.errno
         return None
 
-    def _send_segments(self, segments: Sequence[Datagram]) -> None:
+    def _send_segments(self, segments: list[bytes], address: SocketAddress) -> None:
         """Send datagrams of one size to one peer in one call; the last may be shorter. If that is
         refused, send them one by one.
         """
-        first, address = segments[0]
-        segment_bytes = len(first)
+        segment_bytes = len(segments[0])
         ancillary = [(SOL_UDP, UDP_SEGMENT, _SEGMENT_SIZE.pack(segment_bytes))]
         peer = address
         if type(address) is AddressPair:
@@ -568,14 +492,14 @@ class UdpSocket:
             peer = address.peer
 
         try:
-            self._socket.sendmsg([data for data, _ in segments], ancillary, 0, peer)
+            self._socket.sendmsg(segments, ancillary, 0, peer)
         except OSError as error:
             self._count("send", error)
             if error.errno not in GSO_REFUSED_ERRORS:
                 self._note_send_error(address, error)
                 return
             self._note_refusal(address, segment_bytes, error)
-            for data, _ in segments:
+            for data in segments:
                 self._send(data, address)
 
     def _note_refusal(self, address: SocketAddress, datagram_bytes: int, error: OSError) -> None:
@@ -586,38 +510,21 @@ class UdpSocket:
         if len(self._refusals) < GSO_REFUSALS_MAXIMUM:
             self._refusals.append(GsoRefusal(address[0], datagram_bytes, why))
 
-    def _count_receive_error(self, number: int) -> None:
-        """Count an error of the native module in receiving."""
-        self._count("receive", OSError(number, ""))
-
     def _count(self, what: str, error: OSError) -> None:
         """Count an error under a name such as `send ENETUNREACH`."""
         name = errno.errorcode.get(error.errno or 0, "unknown")
         self.errors[f"{what} {name}"] += 1
 
 
-def count_datagrams(batch: Sequence[Datagrams]) -> int:
-    """How many datagrams a batch has on the network."""
-    count = len(batch)
-    for content, _ in batch:
-        if type(content) is Segments:
-            # The first datagram of each item is counted already.
-            count += (len(content.data) - 1) // content.segment_bytes
-    return count
+def segments_length(sizes: Sequence[int], start: int) -> int:
+    """How many datagrams with these sizes can be sent in one call, from `start` on."""
+    size_bytes = sizes[start]
+    most = min(GSO_DATAGRAMS_MAXIMUM, GSO_BYTES_MAXIMUM // max(size_bytes, 1))
 
-
-def segments_length(datagrams: Sequence[Datagram], start: int) -> int:
-    """How many datagrams from `start` on can be sent in one call."""
-    first, address = datagrams[start]
-    size = total = len(first)
-    position = start + 1
-    end = min(len(datagrams), start + GSO_DATAGRAMS_MAXIMUM)
-    while position < end:
-        data, next_address = datagrams[position]
-        total += len(data)
-        if len(data) > size or next_address != address or total > GSO_BYTES_MAXIMUM:
-            break
-        position += 1
-        if len(data) < size:
-            break  # with GSO, only the last datagram may be shorter
-    return position - start
+    length = 1
+    for next_bytes in sizes[start + 1 : start + most]:
+        if next_bytes != size_bytes:
+            # Only the last datagram may be shorter.
+            return length + 1 if next_bytes < size_bytes else length
+        length += 1
+    return length

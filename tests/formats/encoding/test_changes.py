@@ -11,7 +11,7 @@ from raftudp.errors import DecodeError
 from raftudp.formats.encoding import cbor
 from raftudp.formats.encoding.changes import decode_page, encode_page
 from raftudp.formats.wire.client_messages import WatchPage
-from raftudp.formats.wire.codec import encode_answer
+from raftudp.formats.wire.codec import encode_message
 from raftudp.limits import (
     INTEGER_MAXIMUM,
     KEY_BYTES_MAXIMUM,
@@ -76,4 +76,4 @@ def test_the_largest_change_fits_a_message() -> None:
     key = bytes(KEY_BYTES_MAXIMUM)
     change = KeyChange(key, bytes(VALUE_BYTES_MAXIMUM), most, most, most, most)
     answer = WatchPage(most, Loss.NONE, most, Place(most, most, key), encode_page([change]))
-    assert len(encode_answer(answer)) <= MESSAGE_BYTES_MAXIMUM
+    assert len(encode_message(answer)) <= MESSAGE_BYTES_MAXIMUM

@@ -36,9 +36,7 @@ from raftudp.formats.wire.codec import (
     decode_answer,
     decode_message,
     decode_request,
-    encode_answer,
     encode_message,
-    encode_request,
 )
 from raftudp.limits import (
     COMMAND_BYTES_MAXIMUM,
@@ -65,8 +63,8 @@ from tests.formats.wire.largest_messages import largest_status
 
 FAMILIES = {
     "message": (encode_message, decode_message, strategies.messages),
-    "request": (encode_request, decode_request, strategies.requests),
-    "answer": (encode_answer, decode_answer, strategies.answers),
+    "request": (encode_message, decode_request, strategies.requests),
+    "answer": (encode_message, decode_answer, strategies.answers),
 }
 families = pytest.mark.parametrize(
     ("encode", "decode", "valid"), FAMILIES.values(), ids=FAMILIES.keys()
@@ -84,8 +82,8 @@ def test_every_kind_is_generated(encode: Callable, decode: Callable, valid: st.S
     """The strategy generates every class of the union, and each class has a type code."""
     union, table = {
         encode_message: (m.Message, MESSAGES),
-        encode_request: (w.OrdinaryRequest | admin_wire.RequestOfAdmin, REQUESTS),
-        encode_answer: (w.OrdinaryAnswer | admin_wire.AnswerToAdmin, ANSWERS),
+        encode_message: (w.OrdinaryRequest | admin_wire.RequestOfAdmin, REQUESTS),
+        encode_message: (w.OrdinaryAnswer | admin_wire.AnswerToAdmin, ANSWERS),
     }[encode]
     kinds = set(get_args(union)) - {w.UnknownRequest}
     assert {kind for kind, _ in table.values()} == kinds
@@ -220,12 +218,12 @@ def test_answers_without_their_empty_last_fields_are_decoded():
 def test_a_status_may_have_a_state_of_another_release():
     """Only replicas of 0.11 report this one."""
     status = largest_status()._replace(state="peers-too-old")
-    assert decode_answer(encode_answer(status)) == status
+    assert decode_answer(encode_message(status)) == status
 
 
 def test_requests_answers_and_messages_are_not_mixed():
     """A request is not accepted as an answer or as a message between servers."""
-    encoded = encode_request(w.Hello(1))
+    encoded = encode_message(w.Hello(1))
     for decode in (decode_message, decode_answer):
         with pytest.raises(DecodeError):
             decode(encoded)
@@ -413,7 +411,7 @@ def test_malformed_fields_are_refused(message: m.Message):
 def test_a_part_beyond_the_last_is_refused():
     """Part numbers go from 0 to one below the count."""
     with pytest.raises(DecodeError):
-        decode_request(encode_request(w.Part(1, 3, 3, 10, b"")))
+        decode_request(encode_message(w.Part(1, 3, 3, 10, b"")))
 
 
 def test_the_encoding_does_not_change_between_versions():
@@ -446,7 +444,7 @@ def test_actions_with_equal_fields_keep_their_codes_and_types(
     code: int, action: admin_wire.AdminAction
 ):
     """They are equal as tuples, so a comparison would not notice if one became another."""
-    sent = encode_request(admin_wire.Admin(1, bytes(16), action))
+    sent = encode_message(admin_wire.Admin(1, bytes(16), action))
     assert cbor2.loads(sent)[-1] == [code, *action]
     assert type(decode_request(sent).action) is type(action)
 
@@ -490,8 +488,8 @@ def with_long_numbers(value: object) -> bytes:
 @pytest.mark.parametrize(
     ("messages", "encode", "decode", "decoders"),
     [
-        (short_requests, encode_request, decode_request, REQUESTS),
-        (short_answers, encode_answer, decode_answer, ANSWERS),
+        (short_requests, encode_message, decode_request, REQUESTS),
+        (short_answers, encode_message, decode_answer, ANSWERS),
     ],
     ids=["requests", "answers"],
 )

@@ -14,7 +14,7 @@ from raftudp.core.congestion.runs import Run, cut_runs
 from raftudp.errors import DecodeError
 from raftudp.formats.wire.batches import join_runs
 from raftudp.formats.wire.client_messages import ArrivedParts, Part, PartsArrived
-from raftudp.formats.wire.codec import decode_answer, encode_answer
+from raftudp.formats.wire.codec import decode_answer, encode_message
 from raftudp.formats.wire.part_sender import OutgoingParts, PartSender
 from raftudp.formats.wire.parts import FIRST_TRANSFER, IncomingParts, PartReceiver, ranges_in
 from raftudp.limits import (
@@ -101,7 +101,7 @@ def carry(bodies: list[bytes], is_lost: Callable[[object], bool]) -> tuple[list[
         now_us += ROUND_TRIP_US
         transfers = dict.fromkeys(part.transfer for part in parts)
         for acknowledgement in receiver.acknowledgements(PROCESS, transfers):
-            assert len(encode_answer(acknowledgement)) <= BODY_BYTES_MINIMUM
+            assert len(encode_message(acknowledgement)) <= BODY_BYTES_MINIMUM
             if not is_lost(acknowledgement):
                 sender.acknowledge(acknowledgement, now_us)
     assert (sender.size_bytes, sender.unsent_bytes, sender.path.in_flight_bytes) == (0, 0, 0)
@@ -186,7 +186,7 @@ def test_after_a_shrink_a_message_is_sent_again_and_its_copies_are_counted(
     assert renumbered == {FIRST_TRANSFER: FIRST_TRANSFER + 1}
     assert (message.copies, sender.path.in_flight_bytes) == (earlier_copies, 0)
     small = parts_of(sender, 1)
-    assert max(len(encode_answer(part)) for part in small) <= BODY_BYTES_MINIMUM
+    assert max(len(encode_message(part)) for part in small) <= BODY_BYTES_MINIMUM
     arrived = list(filter(None, [receiver.receive(PROCESS, one, 2) for one in large + small]))
     assert arrived == [body] * message.copies == [body] * (earlier_copies + 1)
     for transfer in (FIRST_TRANSFER, FIRST_TRANSFER + 1):
@@ -290,7 +290,7 @@ def test_acknowledgements_of_many_transfers_fit_into_datagrams():
             message = OutgoingParts(FIRST_TRANSFER + transfer, bytes(size), PART_BYTES)
             receiver.receive(PROCESS, message.part(message.count - 1), 0)
     transfers = range(FIRST_TRANSFER, FIRST_TRANSFER + 210)
-    encoded = map(encode_answer, receiver.acknowledgements(PROCESS, transfers))
+    encoded = map(encode_message, receiver.acknowledgements(PROCESS, transfers))
     fitting = [decode_answer(one) for one in encoded if len(one) <= BODY_BYTES_MINIMUM]
     assert sum(len(one.transfers) for one in fitting) == 210
 
@@ -300,8 +300,8 @@ def test_the_largest_message_in_the_smallest_datagrams():
     parts = cut(bytes(MESSAGE_BYTES_MAXIMUM), BODY_BYTES_MINIMUM - PART_BYTES_OVERHEAD)
     assert len(parts) <= PARTS_MAXIMUM
     parts = [part._replace(transfer=2 * FIRST_TRANSFER - 1) for part in parts]
-    assert all(len(encode_answer(part)) <= BODY_BYTES_MINIMUM for part in parts[-2:])
-    assert decode_answer(encode_answer(parts[-1])) == parts[-1]
+    assert all(len(encode_message(part)) <= BODY_BYTES_MINIMUM for part in parts[-2:])
+    assert decode_answer(encode_message(parts[-1])) == parts[-1]
 
 
 @given(strategies.parts, st.lists(strategies.parts, max_size=4))

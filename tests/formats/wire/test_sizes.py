@@ -40,7 +40,7 @@ from raftudp.core.store.keys.records import LONG_HEAD_BYTES
 from raftudp.formats.encoding import cbor
 from raftudp.formats.encoding.records import encode_command
 from raftudp.formats.wire import client_messages as w
-from raftudp.formats.wire.codec import encode_answer, encode_message, encode_request
+from raftudp.formats.wire.codec import encode_message
 from raftudp.formats.wire.envelope import DatagramEncryptor, KeyRing, Kind
 from raftudp.limits import (
     APPEND_ENTRIES_OVERHEAD_BYTES,
@@ -191,7 +191,7 @@ def test_the_largest_command():
 def test_the_largest_write_of_one_command():
     """A Write with the largest command fits into a message in parts."""
     request = w.Write(ID, GREATEST, (bytes(COMMAND_BYTES_MAXIMUM),))
-    assert len(encode_request(request)) <= MESSAGE_BYTES_MAXIMUM
+    assert len(encode_message(request)) <= MESSAGE_BYTES_MAXIMUM
 
 
 def test_the_largest_answers():
@@ -205,10 +205,10 @@ def test_the_largest_answers():
     page = Page(GREATEST, keys, records)
     start = bytes(KEY_BYTES_MAXIMUM + 1)
     listed = w.RangePage(GREATEST, Failure.NONE, GREATEST, GREATEST, start, page, True, True)
-    assert len(encode_answer(listed)) <= MESSAGE_BYTES_MAXIMUM
+    assert len(encode_message(listed)) <= MESSAGE_BYTES_MAXIMUM
     result = w.GetResult(GREATEST, bytes(VALUE_BYTES_MAXIMUM), GREATEST)
-    assert len(encode_answer(w.ReadAnswer(GREATEST, (result,)))) <= MESSAGE_BYTES_MAXIMUM
-    assert len(encode_answer(largest_status())) <= MESSAGE_BYTES_MAXIMUM
+    assert len(encode_message(w.ReadAnswer(GREATEST, (result,)))) <= MESSAGE_BYTES_MAXIMUM
+    assert len(encode_message(largest_status())) <= MESSAGE_BYTES_MAXIMUM
 
 
 @pytest.mark.parametrize("data_bytes", [1, 300, DATAGRAM_BYTES_MAXIMUM])
@@ -217,7 +217,7 @@ def test_the_overhead_of_a_part(data_bytes: int):
     part = w.Part(
         GREATEST, PARTS_MAXIMUM - 1, PARTS_MAXIMUM, MESSAGE_BYTES_MAXIMUM, bytes(data_bytes)
     )
-    assert len(encode_request(part)) - data_bytes <= PART_BYTES_OVERHEAD
+    assert len(encode_message(part)) - data_bytes <= PART_BYTES_OVERHEAD
 
 
 @pytest.mark.parametrize("keys", [KeyRing([os.urandom(32)]), None], ids=["sealed", "plain"])

@@ -5,7 +5,7 @@ from __future__ import annotations
 from raftudp.core.store.keys.commands import GetRange
 from raftudp.core.store.keys.intervals import range_after
 from raftudp.formats.wire.client_messages import Part, RangePages, Request
-from raftudp.formats.wire.codec import encode_request
+from raftudp.formats.wire.codec import encode_message
 from raftudp.formats.wire.part_sender import OutgoingParts
 from raftudp.formats.wire.parts import FIRST_TRANSFER
 
@@ -26,5 +26,5 @@ def list_of(
 
 def parts_of(request: Request, part_bytes: int) -> list[Part]:
     """All parts of a request, as the first transfer of its client."""
-    outgoing = OutgoingParts(FIRST_TRANSFER, encode_request(request), part_bytes)
+    outgoing = OutgoingParts(FIRST_TRANSFER, encode_message(request), part_bytes)
     return [outgoing.part(number) for number in range(outgoing.count)]

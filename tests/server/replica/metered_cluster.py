@@ -28,7 +28,7 @@ from raftudp.formats.encoding.records import encode_command
 from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
 from raftudp.formats.wire.batches import join_runs
-from raftudp.formats.wire.codec import decode_answer, decode_request, encode_request
+from raftudp.formats.wire.codec import decode_answer, decode_request, encode_message
 from raftudp.formats.wire.parts import FIRST_TRANSFER, PartReceiver
 from raftudp.limits import (
     DATAGRAM_BYTES_LOOPBACK,
@@ -311,7 +311,7 @@ class MeteredCluster:
         size = self._body_bytes - PART_BYTES_OVERHEAD
         for origin, request in requests:
             self.seen.update((type(request), type(getattr(request, "action", None))))
-            body = encode_request(request)
+            body = encode_message(request)
             datagrams = [decode_request(body)]  # it must be within the limits
             if len(body) > self._body_bytes:
                 transfer = FIRST_TRANSFER + next(self._numbers)

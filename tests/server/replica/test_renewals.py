@@ -10,7 +10,7 @@ from raftudp.core.store.keys.leases import lease_name
 from raftudp.errors import DecodeError
 from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
-from raftudp.formats.wire.codec import decode_request, encode_answer, encode_request
+from raftudp.formats.wire.codec import decode_request, encode_message
 from raftudp.limits import (
     BODY_BYTES_MINIMUM,
     INTEGER_MAXIMUM,
@@ -119,8 +119,8 @@ def test_the_largest_renewal_fits_into_a_datagram() -> None:
     most = INTEGER_MAXIMUM
     request = w.renewal_of(names)._replace(request=most)
     answer = w.RenewalAnswer(most, most, (LEASE_TTL_MS_MAXIMUM,) * w.RENEWALS_MAXIMUM)
-    assert decode_request(encode_request(request)) == request
-    assert max(len(encode_request(request)), len(encode_answer(answer))) <= BODY_BYTES_MINIMUM
+    assert decode_request(encode_message(request)) == request
+    assert max(len(encode_message(request)), len(encode_message(answer))) <= BODY_BYTES_MINIMUM
     for invalid in (names + lease_name(7), names[1:]):
         with pytest.raises(DecodeError):
-            decode_request(encode_request(w.renewal_of(invalid)))
+            decode_request(encode_message(w.renewal_of(invalid)))

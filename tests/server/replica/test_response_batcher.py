@@ -15,7 +15,7 @@ from raftudp.formats.wire.client_messages import (
     WriteRefused,
     WriteResult,
 )
-from raftudp.formats.wire.codec import encode_answer
+from raftudp.formats.wire.codec import encode_message
 from raftudp.limits import COMMANDS_PER_REQUEST_MAXIMUM, INTEGER_MAXIMUM
 from raftudp.server.replica.received import Origin
 from raftudp.server.replica.response_batcher import ResponseBatcher
@@ -37,7 +37,7 @@ def test_answers_fit_into_datagrams() -> None:
         responses.add_write_refused(ONE, CLIENT, INTEGER_MAXIMUM, RefusalReason.INVALID, number)
         responses.add_refused(ONE, RefusalReason.INVALID, number)
     answers = [answer for _, answer in responses.take_answers(LEADER)]
-    assert max(len(encode_answer(answer)) for answer in answers) <= BODY_BYTES
+    assert max(len(encode_message(answer)) for answer in answers) <= BODY_BYTES
     written = [r.sequence for one in answers if isinstance(one, WriteAnswer) for r in one.results]
     gotten = [r.request for one in answers if isinstance(one, ReadAnswer) for r in one.results]
     kept = [n for one in answers if isinstance(one, WriteRefused) for n in one.sequences]
@@ -53,7 +53,7 @@ def test_answers_with_long_get_results_fit_into_datagrams() -> None:
 
     answers = [answer for _, answer in responses.take_answers(LEADER)]
 
-    assert max(len(encode_answer(answer)) for answer in answers) <= BODY_BYTES
+    assert max(len(encode_message(answer)) for answer in answers) <= BODY_BYTES
     assert sum(len(one.results) for one in answers if isinstance(one, ReadAnswer)) == 50
 
 

@@ -26,7 +26,7 @@ from raftudp.feature_level import KEPT_LEASES, RESTORES
 from raftudp.formats.encoding.keyspace import encode_operation
 from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
-from raftudp.formats.wire.codec import decode_answer, encode_answer
+from raftudp.formats.wire.codec import decode_answer, encode_message
 from raftudp.limits import LOCK_PREFIX, TOKEN_RECORD_PREFIX
 from raftudp.server.replica.snapshots.compaction import Compaction
 from raftudp.server.runtime.log.restore_log import PLACEHOLDER_UPDATES, RestoreLog
@@ -280,5 +280,5 @@ def test_any_name_of_a_file_fits_into_a_diagnosis() -> None:
     told = admin_wire.DiagnosisAnswer(
         1, (), "", tuple(admin_wire.Figure(*one) for one in figures.items())
     )
-    report = restore_report(only([decode_answer(encode_answer(told))], admin_wire.DiagnosisAnswer))
+    report = restore_report(only([decode_answer(encode_message(told))], admin_wire.DiagnosisAnswer))
     assert report == ("..." + "ä" * 22 + "/mon?day", 7, True, False, False)

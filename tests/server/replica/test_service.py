@@ -41,7 +41,7 @@ from raftudp.formats.wire.client_messages import (
     WriteAnswer,
     WriteRefused,
 )
-from raftudp.formats.wire.codec import decode_answer, encode_answer
+from raftudp.formats.wire.codec import decode_answer, encode_message
 from raftudp.formats.wire.parts import ACKNOWLEDGEMENT_DELAY_US, FIRST_TRANSFER, PartReceiver
 from raftudp.limits import CHALLENGES_MAXIMUM, VALUE_BYTES_MAXIMUM
 from raftudp.server.replica.admin.admin_requests import CHALLENGE_VALID_US
@@ -139,7 +139,7 @@ def test_many_results_need_several_datagrams(client: InMemoryClient, leader: Nod
     many = {sequence: Delete(b"x") for sequence in range(1, 301)}
     answers = client.send(leader, client.write(leader, many))
     assert len(answers) > 1
-    assert all(len(encode_answer(answer)) <= BODY_BYTES for answer in answers)
+    assert all(len(encode_message(answer)) <= BODY_BYTES for answer in answers)
     assert written(answers).keys() == many.keys()
 
 

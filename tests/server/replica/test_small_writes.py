@@ -9,7 +9,7 @@ from raftudp.core.store.commands import CallStatus, CompareAndSet, Delete, Outco
 from raftudp.core.store.keys.commands import Compare, PutKey, Relation, Target, Txn
 from raftudp.formats.encoding.keyspace import decode_result
 from raftudp.formats.wire import client_messages as w
-from raftudp.formats.wire.codec import encode_answer
+from raftudp.formats.wire.codec import encode_message
 from raftudp.limits import BODY_BYTES_MINIMUM, INTEGER_MAXIMUM
 from raftudp.server.replica.guards.data_limit import FAR_BYTES
 from raftudp.server.replica.received import Origin
@@ -74,4 +74,4 @@ def test_each_batch_of_receipts_fits_into_a_datagram(size_bytes: int) -> None:
         responses.add_called(origin, called)
     batches = [answer for _, answer in responses.take_answers(w.LeaderHint("", ""))]
     assert sum(len(batch.answers) for batch in batches) == 100
-    assert max(len(encode_answer(batch)) for batch in batches) <= BODY_BYTES_MINIMUM
+    assert max(len(encode_message(batch)) for batch in batches) <= BODY_BYTES_MINIMUM

@@ -22,7 +22,7 @@ from raftudp.formats.wire.admin_messages import (
     CreateCluster,
 )
 from raftudp.formats.wire.client_messages import Answer, Request, Status, StatusAnswer
-from raftudp.formats.wire.codec import decode_answer, encode_request
+from raftudp.formats.wire.codec import decode_answer, encode_message
 from raftudp.formats.wire.envelope import (
     CLIENT_NAME,
     DatagramDecryptor,
@@ -141,7 +141,7 @@ class Running:
         return decode_answer(self._decryptor.decrypt(self.client.recv(65_535)).body)
 
     def send(self, request: Request, protocol: str = CLIENT_NAME) -> None:
-        body = encode_request(request)
+        body = encode_message(request)
         whom = ServerId("", ANY_INSTANCE)
         me = ServerId(protocol, self.process)
         self.client.sendto(

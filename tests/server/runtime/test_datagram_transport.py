@@ -40,7 +40,7 @@ from raftudp.formats.wire.client_messages import (
     Request,
     Status,
 )
-from raftudp.formats.wire.codec import decode_answer, encode_message, encode_request
+from raftudp.formats.wire.codec import decode_answer, encode_message
 from raftudp.formats.wire.envelope import (
     CLIENT_NAME,
     DatagramDecryptor,
@@ -91,7 +91,7 @@ def from_client(
     """The first request of a client process."""
     me = ServerId(CLIENT_NAME, b"client-process-1")
     encryptor = DatagramEncryptor(keys, me.instance_id)
-    body = encode_request(request)
+    body = encode_message(request)
     return [(encryptor.encrypt(Kind.REQUEST, me, receiver, cluster, body), CLIENT)]
 
 
@@ -323,7 +323,7 @@ def test_only_a_client_with_large_answers_gets_probes(me: Place) -> None:
     encryptor = DatagramEncryptor(KEYS, origin.process)
     encryptor.take_counters(1)
     sender = ServerId(CLIENT_NAME, origin.process)
-    body = encode_request(arrived)
+    body = encode_message(arrived)
     datagram = encryptor.encrypt(Kind.REQUEST, sender, ANYBODY, None, body)
     (passed_on,) = me.transport.open_batch([(datagram, origin.address)], 3).requests
     assert passed_on.request == arrived
@@ -337,7 +337,7 @@ def application_keys(keys: KeyRing) -> KeyRing:
 def application_hello(keys: KeyRing, process: bytes, counter: int = 0) -> list[Datagram]:
     encryptor = DatagramEncryptor(application_keys(keys), process)
     encryptor.take_counters(counter)
-    body = encode_request(Hello(1))
+    body = encode_message(Hello(1))
     return [
         (encryptor.encrypt(Kind.REQUEST, ServerId(CLIENT_NAME, process), ME, None, body), CLIENT)
     ]
@@ -383,7 +383,7 @@ def test_a_running_client_accepts_answers_after_each_change_of_its_key(me: Place
     for keys in (old, new, OTHER_KEYS, old):
         encryptor.replace_keys(keys)
         decryptor.replace_keys(keys)
-        hello = encryptor.encrypt(Kind.REQUEST, client, ME, None, encode_request(Hello(1)))
+        hello = encryptor.encrypt(Kind.REQUEST, client, ME, None, encode_message(Hello(1)))
         (request,) = me.transport.open_batch([(hello, CLIENT)], 1).requests
         me.transport.send_answers([AnswerTo(request.origin, AdminAnswer(1))])
         counters.append(decryptor.decrypt(me.wire.sent[-1][0]).counter)
@@ -451,7 +451,7 @@ def request_in(protocol: str, request: Request, process: bytes, counter: int) ->
     encryptor = DatagramEncryptor(KEYS, process)
     encryptor.take_counters(counter)
     sender = ServerId(protocol, process)
-    body = encode_request(request)
+    body = encode_message(request)
     return [(encryptor.encrypt(Kind.REQUEST, sender, ANYBODY, None, body), CLIENT)]
 
 

@@ -15,7 +15,7 @@ from raftudp.formats.encoding.changes import encode_page
 from raftudp.formats.encoding.records import encode_command
 from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
-from raftudp.formats.wire.codec import encode_answer, encode_request
+from raftudp.formats.wire.codec import encode_message
 from raftudp.formats.wire.parts import FIRST_TRANSFER
 from raftudp.limits import INTEGER_MAXIMUM, PARTS_MAXIMUM
 
@@ -59,7 +59,7 @@ class FalseRequests:
                 admin_wire.HistoryRequest(number(), number(), random.randrange(65), self._yes()),
                 admin_wire.ChallengeRequest(number()),
                 admin_wire.Admin(number(), self._id(), self._action()),
-                self._part(encode_request(w.Hello(number()))),
+                self._part(encode_message(w.Hello(number()))),
                 self._part(random.randbytes(6)),
             ]
         )
@@ -108,7 +108,7 @@ class FalseRequests:
                     (admin_wire.PastEvent(number(), "Follow", number(), "ss-1", ""),),
                 ),
                 w.AddressAnswer(asked(), random.choice(["", "10.0.0.1:6000", "nonsense:1"])),
-                self._part(encode_answer(admin_wire.AdminAnswer(asked()))),
+                self._part(encode_message(admin_wire.AdminAnswer(asked()))),
                 self._part(random.randbytes(6)),
             ]
         )

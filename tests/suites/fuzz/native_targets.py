@@ -73,7 +73,7 @@ def decrypt() -> Run:
     """Datagrams, without encryption so that most are authentic, and with it."""
     encryptors = [DatagramEncryptor(None, bytes([number]) * 16) for number in range(1, 4)]
     decryptors = DatagramDecryptor(None), DatagramDecryptor(None)
-    bodies = examples(message_cases.FAMILIES[Kind.REQUEST][2].map(codec.encode_request))
+    bodies = examples(message_cases.FAMILIES[Kind.REQUEST][2].map(codec.encode_message))
 
     def run(chance: random.Random, change: Change) -> None:
         batch = []

@@ -49,12 +49,12 @@ def read_message(data: bytes) -> None:
 
 def read_request(data: bytes) -> None:
     """Requests of clients."""
-    decode_or_refuse(codec.decode_request, codec.encode_request, data)
+    decode_or_refuse(codec.decode_request, codec.encode_message, data)
 
 
 def read_answer(data: bytes) -> None:
     """Answers of replicas."""
-    decode_or_refuse(codec.decode_answer, codec.encode_answer, data)
+    decode_or_refuse(codec.decode_answer, codec.encode_message, data)
 
 
 def read_command(data: bytes) -> None:
@@ -124,8 +124,8 @@ def plain_datagrams() -> st.SearchStrategy[bytes]:
 TARGETS: dict[str, tuple[Callable[[bytes], None], st.SearchStrategy[bytes]]] = {
     "envelope": (read_datagram, plain_datagrams()),
     "message": (read_message, strategies.messages.map(codec.encode_message)),
-    "request": (read_request, strategies.requests.map(codec.encode_request)),
-    "answer": (read_answer, strategies.answers.map(codec.encode_answer)),
+    "request": (read_request, strategies.requests.map(codec.encode_message)),
+    "answer": (read_answer, strategies.answers.map(codec.encode_message)),
     "command": (read_command, strategies.commands.map(records.encode_command)),
     "snapshot": (read_snapshot, streams.snapshots().map(streams.stream_of)),
     "http2": (http2.check_frames, http2.CONNECTIONS),

@@ -13,7 +13,7 @@ from raftudp.core.consensus.vocabulary import Cluster, ServerId
 from raftudp.core.store.commands import Put
 from raftudp.errors import DecodeError
 from raftudp.formats.wire.admin_messages import OpenCluster, Transfer
-from raftudp.formats.wire.codec import encode_answer
+from raftudp.formats.wire.codec import encode_message
 from tests.client.world import CLUSTER, MS, SECOND, SessionWorld
 from tests.suites.fuzz.false_requests import FalseRequests
 
@@ -58,7 +58,7 @@ def test_every_operation_ends_once_whatever_is_answered(seed: int) -> None:
             )
         if random.random() < 0.1:
             source = AnswerSource("", ServerId("stranger", b"s" * 16), b"x" * 16, CLUSTER)
-        body = encode_answer(false_requests.answer())
+        body = encode_message(false_requests.answer())
         if random.random() < 0.1:
             body = body[:-1]
         try:

@@ -18,7 +18,7 @@ from raftudp.core.consensus.vocabulary import ANY_INSTANCE, ServerId
 from raftudp.core.store.commands import Put
 from raftudp.formats.wire.admin_messages import ChallengeAnswer, ChallengeRequest
 from raftudp.formats.wire.client_messages import WriteAnswer
-from raftudp.formats.wire.codec import decode_answer, encode_message, encode_request
+from raftudp.formats.wire.codec import decode_answer, encode_message
 from raftudp.formats.wire.envelope import (
     CLIENT_NAME,
     DatagramDecryptor,
@@ -110,11 +110,11 @@ class ReplicaAccess:
 
     def request(self) -> bytes:
         """Any request."""
-        return self._seal_request(encode_request(self.false_requests.request()))
+        return self._seal_request(encode_message(self.false_requests.request()))
 
     def garbage(self) -> bytes:
         """A valid message with changed bytes. It may be authentic or not."""
-        body = bytearray(encode_request(self.false_requests.request()))
+        body = bytearray(encode_message(self.false_requests.request()))
         for _ in range(self._random.randint(1, 4)):
             body[self._random.randrange(len(body))] = self._random.randrange(256)
         datagram = bytearray(self._seal_request(bytes(body)))

@@ -20,7 +20,7 @@ from raftudp.core.consensus.messages import RequestVote
 from raftudp.core.consensus.replication_messages import AppendEntries
 from raftudp.core.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
 from raftudp.formats.wire.client_messages import Hello, StatusAnswer
-from raftudp.formats.wire.codec import encode_message, encode_request
+from raftudp.formats.wire.codec import encode_message
 from raftudp.formats.wire.envelope import (
     CLIENT_NAME,
     DatagramDecryptor,
@@ -122,7 +122,7 @@ class Attacker:
         overflows. Returns the request.
         """
         self._number += 1
-        question = self._request(encode_request(Hello(self._number)))
+        question = self._request(encode_message(Hello(self._number)))
         self._asking.sendto(question, self._address)
         self._decryptor.decrypt(self._asking.recv(UDP_BYTES_MAXIMUM))
         return question
@@ -194,7 +194,7 @@ class Attacker:
     def _malformed(self) -> Iterator[Refused]:
         """Authentic messages with invalid content."""
         sender = self._random.choice(self._others)
-        for body in (GARBAGE, encode_request(Hello(1))):
+        for body in (GARBAGE, encode_message(Hello(1))):
             sealed = self._encryptor.encrypt(Kind.SERVER, sender, self._victim, self._cluster, body)
             yield Refused(sealed, "malformed")
         yield Refused(self._request(GARBAGE), "malformed")

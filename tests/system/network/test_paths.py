@@ -10,7 +10,7 @@ import pytest
 
 from raftudp.core.congestion.path import NEVER
 from raftudp.formats.wire.client_messages import ArrivedParts, Part, PartsArrived
-from raftudp.formats.wire.codec import decode_request, encode_request
+from raftudp.formats.wire.codec import decode_request, encode_message
 from raftudp.limits import BODY_BYTES_MINIMUM, DATAGRAM_BYTES_MINIMUM, PATHS_MAXIMUM
 from raftudp.system.network.paths import RAISE_INTERVAL_US, ROUNDS_PER_CALL_MAXIMUM, Paths
 from raftudp.system.network.udp import Datagram, SocketAddress, UdpSocket
@@ -39,7 +39,7 @@ class Network:
         self._answers: list[tuple[int, int, int]] = []
 
     def _encrypt(self, receiver: int, probe: Part) -> Datagram:
-        return encode_request(probe), ("host", receiver)
+        return encode_message(probe), ("host", receiver)
 
     def route_bytes(self, _address: SocketAddress) -> int:
         return self.interface_bytes

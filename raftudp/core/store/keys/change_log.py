@@ -162,9 +162,7 @@ class ChangeLog:
 
     def _begin_block(self, first: int) -> None:
         self.keys: list[bytes] = []
-        """The keys of the latest changes, which are not in `blocks` yet. Python code must use
-        `add`; the native module appends directly.
-        """
+        """The keys of the latest changes, which are not in `blocks` yet."""
         self.records: list[bytes] = []
         self.previous: list[bytes] = []
         self.open_bytes = 0

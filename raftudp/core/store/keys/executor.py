@@ -1,4 +1,4 @@
-"""Executes the commands that change keys. Only the native module changes keys without it.
+"""Executes the commands that change keys.
 
 The commands are those of `keys.commands`; `core.store.short_commands` translates the other commands
 for the executor. A command depends only on the replicated state. The reads in a transaction are not
@@ -235,10 +235,10 @@ class KeyspaceExecutor:
             failure, number = yield from self._execute_other(operation, index)
             receipt = Receipt(failure, before, self.store.revision, numbers=(number,))
 
-        self.keep_receipt(index, receipt)
+        self._keep_receipt(index, receipt)
 
-    def keep_receipt(self, index: int, receipt: Receipt) -> None:
-        """Keep the receipt of the command at this log index. The native module calls this too."""
+    def _keep_receipt(self, index: int, receipt: Receipt) -> None:
+        """Keep the receipt of the command at this log index."""
         if self._numbers_kept > RECEIPT_NUMBERS_KEPT:
             self._older_receipts = self._receipts
             self._receipts = {}

@@ -46,9 +46,7 @@ class KeyValueStore:
     ) -> None:
         self.clock: Final = clock or LogClock()
         self.records: Final = OrderedRecords()
-        """The record of each key (`keys.records`). Only this class and the native module change
-        them.
-        """
+        """The record of each key (`keys.records`). Only this class changes them."""
         self.history = ChangeHistory(history_limits)
         """The latest changes. Each change of a key is recorded there, in order."""
         self.ttls = TimesToLive(self.clock)
@@ -151,7 +149,7 @@ class KeyValueStore:
         the store counts versions, that record is stored instead of a newly built one. The key's own
         time to live ends, unless `keeps_ttl`.
 
-        Like the native module, this looks for the key's block only once, and makes few calls.
+        This looks for the key's block only once, and makes few calls.
         """
         if self._frozen is not None:
             self._frozen.save_before_change(key)

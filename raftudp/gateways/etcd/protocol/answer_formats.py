@@ -10,7 +10,6 @@ from __future__ import annotations
 from binascii import b2a_base64
 from typing import Final, NamedTuple, Protocol, TypeAlias
 
-from raftudp import native
 from raftudp.core.store.keys.records import KeyValue, key_value_of
 from raftudp.gateways.etcd.protocol.json_messages import compact_json, fields_of
 from raftudp.gateways.etcd.protocol.messages import Proto, pb
@@ -68,9 +67,7 @@ class Format(Protocol):
 
 
 def encode_key_values(number: int, keys: tuple[bytes, ...], records: tuple[bytes, ...]) -> bytes:
-    """Encode keys and their records as protobuf KeyValue messages with the field number `number`.
-    The native module has an equivalent function.
-    """
+    """Encode keys and their records as protobuf KeyValue messages in the field `number`."""
     parts: Parts = []
     message = pb.KeyValue()
     for item in map(key_value_of, keys, records):
@@ -95,7 +92,7 @@ class _Protobuf(Format):
     # Fields may come in any order.
 
     def items(self, field: Field, keys: tuple[bytes, ...], records: tuple[bytes, ...]) -> bytes:
-        return (native.encode_key_values or encode_key_values)(field.number, keys, records)
+        return encode_key_values(field.number, keys, records)
 
     def elements(self, _field: Field, message: Proto, /) -> bytes:
         encoded: bytes = message.SerializeToString()

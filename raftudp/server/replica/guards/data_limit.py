@@ -24,7 +24,6 @@ from raftudp.limits import (
     KEY_MEMORY_BYTES,
     PENDING_WRITES_MAXIMUM,
     REQUEST_RECORD_PREFIX,
-    SMALL_WRITE_PARTS_MAXIMUM,
     SYSTEM_RESERVE_BYTES,
     TOKEN_MARK_PREFIX,
     TOKEN_RECORD_PREFIX,
@@ -32,17 +31,10 @@ from raftudp.limits import (
 )
 
 UNLIMITED: Final = 2**62
-UNCHECKED_TRANSACTIONS_MAXIMUM: Final = 2_048
-"""The number of pending writes above which small transactions are checked against the data limit
-too.
-"""
-_UNCHECKED_KEYS: Final = (
-    PENDING_WRITES_MAXIMUM + SMALL_WRITE_PARTS_MAXIMUM * UNCHECKED_TRANSACTIONS_MAXIMUM
-)
-FAR_BYTES: Final = 2 * (UNCOMMITTED_BYTES_MAXIMUM + KEY_MEMORY_BYTES * _UNCHECKED_KEYS)
+FAR_BYTES: Final = 2 * (UNCOMMITTED_BYTES_MAXIMUM + KEY_MEMORY_BYTES * PENDING_WRITES_MAXIMUM)
 """The distance from the data limit at which all writes begin to be checked. While there is more
-room, writes of one key and small transactions are not checked. Unchecked writes that are not
-applied yet take at most half of this distance.
+room, writes of one key are not checked. Unchecked writes that are not applied yet take at most half
+of this distance.
 """
 _WITH_RESERVE: Final = (
     TOKEN_RECORD_PREFIX,
@@ -88,7 +80,7 @@ class DataLimit:
         """The sum of the sizes in `pending`."""
         self.is_near = False
         """Whether this replica leads and its data is within `FAR_BYTES` of the limit, or above it.
-        Then every write of this iteration must be checked, not only large transactions.
+        Then every write of this iteration must be checked, not only transactions.
         """
         self.refused = 0
         """The number of writes that `admits` has refused because of the data limit, not counting

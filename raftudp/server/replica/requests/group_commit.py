@@ -12,7 +12,6 @@ has not arrived yet, so no safety rule depends on this file.
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Sequence
 from typing import Final
 
@@ -37,6 +36,8 @@ FULL_WRITES: Final = 32
 waiting. A larger group saves little, and would leave the followers idle.
 """
 WAIT_US_MAXIMUM: Final = 3_000
+FORGET_US: Final = 1_000_000
+"""The interval at which the clients that are not busy are forgotten."""
 
 
 class GroupCommit:
@@ -48,10 +49,10 @@ class GroupCommit:
         """The time at which `admit` must be called to release the waiting writes; `NEVER` if none
         wait.
         """
-        self._recent: deque[tuple[int, set[bytes]]] = deque()
-        """The start time and the writers' process IDs of each replication round within `BUSY_US` of
-        the latest one, oldest first.
-        """
+        self._latest_round_us: dict[bytes, int] = {}
+        """The start time of the latest round of each recent writer, by its process ID."""
+        self._forget_us = 0
+        """When to remove the writers from `_latest_round_us` that are not busy."""
         self._awaited: set[bytes] = set()
 
     def admit(self, requests: Sequence[ReceivedRequest], now_us: int) -> Sequence[ReceivedRequest]:
@@ -81,11 +82,18 @@ class GroupCommit:
         return [*earlier, *requests]
 
     def _note_round(self, clients: set[bytes], now_us: int) -> None:
-        recent = self._recent
-        while recent and now_us - recent[0][0] > BUSY_US:
-            recent.popleft()
-        self._awaited = clients & set().union(*[earlier for _, earlier in recent])
-        recent.append((now_us, clients))
+        since_us = now_us - BUSY_US
+        if now_us >= self._forget_us:
+            self._forget_us = now_us + FORGET_US
+            known = self._latest_round_us.items()
+            self._latest_round_us = {client: at_us for client, at_us in known if at_us >= since_us}
+
+        latest_us = self._latest_round_us
+        self._awaited = set()
+        for client in clients:
+            if latest_us.get(client, -NEVER) >= since_us:
+                self._awaited.add(client)
+            latest_us[client] = now_us
 
 
 def _may_wait(received: ReceivedRequest) -> bool:

@@ -57,25 +57,13 @@ class Handler(Protocol):
         """
 
 
-class Acceptor(Protocol):
-    """Accepts many small writes together: `Dispatcher._accept_small_writes`."""
-
-    def __call__(
-        self, requests: Sequence[ReceivedRequest], allowance: int, now_us: int, /
-    ) -> tuple[Sequence[ReceivedRequest], int]:
-        """Accept the small writes. Returns the other requests, and the units of work used."""
-
-
 class Intake:
     """The requests that have arrived and were not handled yet. To their clients, they are still on
     the network: neither accepted nor refused.
     """
 
-    def __init__(
-        self, budget: WorkBudget, log_work: LogWork, handle: Handler, accept: Acceptor
-    ) -> None:
+    def __init__(self, budget: WorkBudget, log_work: LogWork, handle: Handler) -> None:
         self._group = GroupCommit()
-        self._accept_small_writes = accept
         self._budget = budget
         self._log_work = log_work
         self._handle = handle
@@ -146,11 +134,7 @@ class Intake:
 
     def _admit(self, requests: Sequence[ReceivedRequest], now_us: int) -> None:
         """Handle new requests, or let them wait."""
-        requests = self._group.admit(requests, now_us)
-        if not self._has_backlog:  # otherwise new writes would overtake those that wait
-            requests, work = self._accept_small_writes(requests, self._left, now_us)
-            self._left -= work
-        for origin, request, cluster in requests:
+        for origin, request, cluster in self._group.admit(requests, now_us):
             is_busy = self._left <= 0 or self._has_backlog
             if is_busy and _is_large(request, is_overdrawn=self._left <= -self._budget.share):
                 self.postpone(origin, request, cluster, now_us, is_long=False)

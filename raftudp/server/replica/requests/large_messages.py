@@ -16,7 +16,7 @@ from raftudp.core.congestion.shared_uplink import SharedUplink
 from raftudp.core.store.work import BYTES_PER_KEY, work_of
 from raftudp.errors import EncodeError
 from raftudp.formats.wire.client_messages import Part, PartsArrived
-from raftudp.formats.wire.codec import encode_answer
+from raftudp.formats.wire.codec import encode_message
 from raftudp.formats.wire.part_sender import PartSender
 from raftudp.formats.wire.parts import FIRST_TRANSFER, PartReceiver, Unacknowledged, first_part
 from raftudp.limits import (
@@ -316,7 +316,7 @@ class LargeMessages:
         for step in pages:
             if not isinstance(step, int):
                 try:
-                    self._add(client, (request,), encode_answer(step), now_us)
+                    self._add(client, (request,), encode_message(step), now_us)
                 except EncodeError as error:
                     self._responses.add_failure(client.origin, step, error)
                     return work

@@ -20,6 +20,7 @@ from dataclasses import dataclass, field
 from typing import Final, TypeAlias, assert_never
 
 from raftudp.common.histogram import Durations
+from raftudp.common.tuples import make
 from raftudp.core.consensus.inputs import ReadRequested
 from raftudp.core.consensus.outputs import ReadGrant, Refusal
 from raftudp.core.consensus.reading import ROUND_WAIT_US
@@ -562,11 +563,11 @@ class Reads:
         modified = self._state_machine.store.revisions.of_record(record)
         result: GetResult | LongGetResult
         if not record[0] & LONG_FLAG:
-            result = GetResult(request, record[REVISION_BYTES:], modified)
+            result = make(GetResult, (request, record[REVISION_BYTES:], modified))
         else:
             value = record[LONG_HEAD_BYTES:]
             numbers = record[NUMBERS_AT:LONG_HEAD_BYTES]
-            result = LongGetResult(request, value, modified, numbers)
+            result = make(LongGetResult, (request, value, modified, numbers))
 
         self._responses.add_value(origin, revision, result)
         return GET_WORK + len(record) // BYTES_PER_KEY

@@ -1,14 +1,11 @@
 """Handles the writes of clients, from their arrival to their result. A write is proposed once. If
 it was sent several times, the latest request is answered.
 
-1. `receive` checks each command. `accept_small_writes` is its fast path.
+1. `receive` checks each command.
 2. `core_inputs` proposes the commands of an iteration. `handle_core_answer` learns whether the core
    has appended them.
-3. When a command is committed and applied, `Applier` calls `applied`, which makes the answer.
-   `small_writes_applied` is its fast path.
+3. When commands are committed and applied, `Applier` calls `applied`, which makes the answers.
 
-The fast paths need the native module. A *small write* is a put, delete, compare-and-set or short
-transaction that it can read. An `operation` of None is a put that it has checked without decoding.
 A `key` in this file identifies a command (`CommandKey`). It is not a key of the store.
 """
 
@@ -20,15 +17,16 @@ from typing import Final, NamedTuple
 from unicodedata import ucd_3_2_0
 
 from raftudp.common.histogram import Durations
+from raftudp.common.tuples import make
 from raftudp.core.consensus.inputs import CommandsProposed
 from raftudp.core.consensus.outputs import Refusal
-from raftudp.core.consensus.vocabulary import FIRST_EPOCH, Cluster
 from raftudp.core.store.commands import (
-    BRANCH_PART_WORK,
     OF_LEADERS,
     CallStatus,
     Command,
     CommandKey,
+    CompareAndSet,
+    Delete,
     OpenSession,
     Operation,
     Outcome,
@@ -46,13 +44,14 @@ from raftudp.core.store.keys.commands import (
     GrantLease,
     Increment,
     KeepLease,
+    KeyspaceOperation,
     PlainPut,
     Txn,
     is_keyspace_operation,
 )
 from raftudp.core.store.keys.revisions import revision_by_clock
 from raftudp.core.store.restores.commands import BeginRestore, RestoreBlock, SwitchRestore
-from raftudp.core.store.state_machine import AppliedWrite, ReplicatedState
+from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.core.store.work import (
     CHANGE_WORK,
     COMMAND_WORK,
@@ -64,7 +63,7 @@ from raftudp.core.store.work import (
 from raftudp.errors import DecodeError, EncodeError
 from raftudp.feature_level import SERVING_LEVEL
 from raftudp.formats.encoding.keyspace import encode_result
-from raftudp.formats.encoding.records import decode_command, encode_command
+from raftudp.formats.encoding.records import with_operation
 from raftudp.formats.wire.client_messages import (
     NO_PROCESS,
     Called,
@@ -85,9 +84,9 @@ from raftudp.limits import (
 from raftudp.server.replica.expiry.switch_lookahead import EarlyResult
 from raftudp.server.replica.expiry.ttl_expiry import TtlExpiry
 from raftudp.server.replica.guards.application_rights import may_run
-from raftudp.server.replica.guards.data_limit import UNCHECKED_TRANSACTIONS_MAXIMUM, DataLimit
+from raftudp.server.replica.guards.data_limit import DataLimit
 from raftudp.server.replica.guards.token_audit import TokenAudit
-from raftudp.server.replica.received import Origin, ReceivedRequest, RequestReport
+from raftudp.server.replica.received import Origin, RequestReport
 from raftudp.server.replica.requests.keyspace_requests import KeyspaceRequests
 from raftudp.server.replica.requests.lock_queues import LockQueues
 from raftudp.server.replica.response_batcher import ResponseBatcher, encoding_work
@@ -116,14 +115,20 @@ RENEWALS_RESERVE: Final = 4_096
 """The number of renewals of locks and leases that may be pending beyond the limit at which other
 requests are refused as OVERLOADED. The reads of tokens and rights may use this reserve too.
 """
-_RENEWALS: Final = (RenewTtl, KeepLease)
-_WITH_TTL: Final = (PutWithTtl, Increment, GrantLease)
-_PUTS: Final = (Put, PlainPut)
+_RENEWALS: Final = frozenset({RenewTtl, KeepLease})
+_WITH_TTL: Final = frozenset({PutWithTtl, Increment, GrantLease})
+_PUTS: Final = frozenset({Put, PlainPut})
+_WITH_PLAIN_RESULT: Final = frozenset({Put, PlainPut, Delete, CompareAndSet})
+"""The operations that are always answered with a `WriteResult`."""
+_PREPARED: Final = frozenset({Transaction, PutWithTtl, SwitchRestore, AdvanceRevision})
+"""The operations that `_prepare` must see."""
+_ALWAYS_AUDITED: Final = frozenset({DeletePrefix, SwitchRestore})
+_MAY_BE_INVALID: Final = frozenset({*OF_LEADERS, RestoreMachine})
 _BYTES_PER_WORK: Final = 384
 """The number of bytes of a command that count as one unit of work. They cost more than other bytes,
 because they go to each follower and to the disk.
 """
-_OF_MANY_KEYS: Final = (Transaction, Txn, BeginRestore, RestoreBlock)
+_OF_MANY_KEYS: Final = frozenset({Transaction, Txn, BeginRestore, RestoreBlock})
 """The operations for which `receive` checks the data limit even while the limit is not near."""
 PROPOSAL: Final = "writes"
 """The token of the `CommandsProposed` with the clients' writes of one iteration. The core returns
@@ -196,6 +201,9 @@ class WriteRequests:
         core has accepted or refused that proposal.
         """
 
+        self._refusal_of_new: RefusalReason | None = None
+        """The reason for which this iteration refuses all new commands but `OpenSession`."""
+
         self._log_work = log_work
         self._turns = turns
         self._budget = budget
@@ -216,72 +224,10 @@ class WriteRequests:
     def __len__(self) -> int:
         return len(self.pending)
 
-    def accept_small_writes(
-        self, requests: Sequence[ReceivedRequest], cluster: Cluster, allowance: int, now_us: int
-    ) -> tuple[Sequence[ReceivedRequest], int]:
-        """The fast path of `receive`: accept Writes whose commands are all new and small, without a
-        decision for each command. Returns the remaining requests, and the units of work used.
-
-        This path is not used near a limit such as the data limit, during a restore, or for clients
-        with an application key.
-        """
-        is_restoring = self._state_machine.restore is not None
-        if is_restoring or self.data_limit.is_near or self._keyspace.refusal_of_all():
-            return requests, 0
-
-        others = []
-        work = 0
-        # A client's requests keep their order: after one goes to `others`, its later ones follow.
-        behind: set[Origin] = set()
-
-        for received in requests:
-            origin, write, named_cluster = received
-            must_wait = bool(behind) and origin in behind  # the usual case hashes no `origin`
-
-            if type(write) is Write and work < allowance and not must_wait:
-                is_for_this_process = named_cluster == cluster and write.process == self._process
-                if is_for_this_process and not origin.is_application:
-                    needed = self._accept_if_small(origin, write, allowance - work, now_us)
-                    if needed:
-                        work += needed
-                        continue
-                    work += len(write.commands) // 2  # the failed check was work too
-
-            others.append(received)
-            behind.add(origin)
-        return others, work
-
-    def _accept_if_small(self, origin: Origin, write: Write, allowance: int, now_us: int) -> int:
-        """Add all commands of `write` to the proposal, if they are new small writes and no limit is
-        near. Returns the units of work used, or 0 if nothing was added.
-        """
-        commands = write.commands
-        pending = self.pending
-        work = CHANGE_WORK * (1 + len(commands)) + sum(map(len, commands)) // _BYTES_PER_WORK
-        if work > allowance or not (small := self._state_machine.new_small_writes(commands)):
-            return 0
-
-        keys, parts = small
-        # Python may have to apply the transactions, and the log must not grow faster than it is
-        # applied.
-        work += COMMAND_WORK * len(parts) + (BRANCH_PART_WORK + CHANGE_WORK) * sum(parts)
-
-        # The last room goes to all kinds of writes, in the order of their arrival.
-        room = UNCHECKED_TRANSACTIONS_MAXIMUM if parts else PENDING_WRITES_MAXIMUM // 2
-        if (
-            work > allowance
-            or len(pending) + len(keys) > room
-            or not pending.keys().isdisjoint(keys)
-            or b"".join(commands).find(TOKEN_RECORD_PREFIX) >= 0
-        ):
-            return 0
-
-        proposed = ProposedWrite(origin, write.attempt, now_us, self._proposal, keys)
-        for key in keys:
-            pending[key] = proposed
-        self._proposed.append(proposed)
-        self._gathered += commands
-        return work
+    def begin_iteration(self, *, leads: bool) -> None:
+        """Update what holds for all writes of an iteration, before its first `receive`."""
+        self.data_limit.begin_iteration(leads=leads)
+        self._refusal_of_new = self._keyspace.refusal_of_all()
 
     def receive(
         self,
@@ -302,22 +248,21 @@ class WriteRequests:
         """
         state_machine = self._state_machine
         pending = self.pending
-        proposed = ProposedWrite(origin, write.attempt, now_us, self._proposal, [])
+        process, attempt, encoded = write
+        keys: list[CommandKey] = []
+        proposed = ProposedWrite(origin, attempt, now_us, self._proposal, keys)
         is_application = origin.is_application
-        keys = proposed.keys
-        may_refuse = refusal is not None or is_application
-        is_level_too_low = state_machine.level < SERVING_LEVEL
-        may_refuse_all = is_level_too_low or self._keyspace.epoch > FIRST_EPOCH
-        refusal_of_new = self._keyspace.refusal_of_all() if may_refuse_all else None
 
-        commands, work = self._read_commands(write)
-        rest = write.commands[len(commands) :]
-        postponed = [Postponed(write._replace(commands=rest), is_long=False)] if rest else []
+        commands, work = self._read_commands(encoded)
         work += CHANGE_WORK * len(commands) if is_application else 0
+        postponed = [_rest_of(write, len(commands))] if len(commands) < len(encoded) else []
 
-        for (key, operation), data in zip(commands, write.commands, strict=False):
-            if may_refuse and (reason := _forbidden(origin, data, operation) or refusal):
-                self._refuse(origin, key, write.attempt, reason, 0)
+        for data, (client_id, opened_at, sequence, _, operation) in commands:
+            key = (client_id, opened_at, sequence)
+            if is_application and not may_run(operation):
+                self._refuse(origin, key, attempt, RefusalReason.FORBIDDEN, 0)
+            elif refusal:
+                self._refuse(origin, key, attempt, refusal, 0)
             # The order of these checks matters. A write that is pending or has a result must never
             # be refused as new: its client would report "not done" for a write that was executed.
             elif key in pending:
@@ -325,29 +270,25 @@ class WriteRequests:
                 # A command that arrives twice in one iteration is refused twice.
                 if pending[key].proposal == self._proposal:
                     keys.append(key)
-            elif (result := state_machine.result_of(*key)) is not None:
+            elif (result := state_machine.result_of(client_id, opened_at, sequence)) is not None:
                 # Below `SERVING_LEVEL`, the revision of the result is not known yet. The client
                 # asks again.
-                if not is_level_too_low or type(operation) is OpenSession:
+                if state_machine.level >= SERVING_LEVEL or type(operation) is OpenSession:
                     work += self._answer(origin, key, result, now_us, operation)
             elif key in self.early_results:
                 self._tell_early(origin, key, now_us)
-            elif write.process == NO_PROCESS:
-                self._answer_probe(origin, key, write.attempt, operation, data)
-            elif write.process != self._process:
-                # The earlier process may have refused this write, so that its client reported "not
-                # done". A late copy of the datagram must not execute it now.
-                self._refuse(origin, key, write.attempt, RefusalReason.OTHER_PROCESS, 0)
-            elif refusal_of_new and type(operation) is not OpenSession:
-                self._refuse(origin, key, write.attempt, refusal_of_new, 0)
+            elif process != self._process:
+                self._answer_for_other_process(origin, write, key, operation)
+            elif self._refusal_of_new and type(operation) is not OpenSession:
+                self._refuse(origin, key, attempt, self._refusal_of_new, 0)
             else:
-                apply_work = 0 if operation is None else state_machine.work_of(operation)
+                apply_work = state_machine.work_of(operation)
                 if type(operation) in _WITH_TTL and self._adds_to_late_expiry(operation, now_us):
                     apply_work = ITERATION_SHARE_WORK  # so only a few enter the log at a time
                 if apply_work > SMALL_WORK and not (may_be_long and self._log_work.has_room):
                     postponed.append(Postponed(write._replace(commands=(data,)), is_long=True))
-                elif reason := self._refusal_of(key, operation, data):
-                    self._refuse(origin, key, write.attempt, reason, 0)
+                elif reason := self._refusal_of(key, operation):
+                    self._refuse(origin, key, attempt, reason, 0)
                 else:
                     pending[key] = proposed
                     keys.append(key)
@@ -357,7 +298,7 @@ class WriteRequests:
             self._proposed.append(proposed)
         return postponed, work
 
-    def _adds_to_late_expiry(self, operation: Operation | None, now_us: int) -> bool:
+    def _adds_to_late_expiry(self, operation: Operation, now_us: int) -> bool:
         """Whether the expiry of keys or leases has a backlog, and this command would create another
         key or lease that must expire.
         """
@@ -369,22 +310,23 @@ class WriteRequests:
             case _:
                 return True
 
-    def _read_commands(self, write: Write) -> tuple[list[tuple[CommandKey, Operation | None]], int]:
-        """Validate and decode the commands of a Write, until the work reaches `STEP_WORK`. Returns
-        these commands and the units of work used.
+    def _read_commands(self, encoded: Sequence[bytes]) -> tuple[list[tuple[bytes, Command]], int]:
+        """Decode the commands of a Write, until the work reaches `STEP_WORK`. Returns these
+        commands, each after its encoding, and the units of work used.
         """
-        read_command = self._state_machine.read_command
         commands = []
         work = 0
-        for data in write.commands:
+        for data in encoded:
+            command = self._state_machine.read_command(data)
+            commands.append((data, command))
+
+            work += CHANGE_WORK + len(data) // _BYTES_PER_WORK
+            if type(command.operation) not in _PUTS:
+                work += COMMAND_WORK + 2 * decoding_work(command.operation)  # it is checked too
             if work >= STEP_WORK:
                 break
-            command = read_command(data)
-            commands.append(command)
-            work += CHANGE_WORK + len(data) // _BYTES_PER_WORK
-            if (operation := command[1]) is not None and type(operation) not in _PUTS:
-                work += COMMAND_WORK + 2 * decoding_work(operation)  # it is checked too
-        if len(commands) != 1 and len({key[0] for key, _ in commands}) != 1:
+
+        if len(commands) != 1 and len({command.client_id for _, command in commands}) != 1:
             raise DecodeError("a Write must have commands of one client only")
         return commands, work
 
@@ -393,7 +335,7 @@ class WriteRequests:
         origin: Origin,
         key: CommandKey,
         data: bytes,
-        operation: Operation | None,
+        operation: Operation,
         apply_work: int,
         *,
         now_us: int,
@@ -402,44 +344,41 @@ class WriteRequests:
         command is charged its `apply_work`, so that the log does not grow faster than it is
         applied. An expensive command is charged 0, and counted in `LogWork` instead.
         """
-        # Searching is cheaper than decoding each command.
-        if data.find(TOKEN_RECORD_PREFIX) >= 0 or type(operation) in (DeletePrefix, SwitchRestore):
-            self._audit.begin(origin, key, operation or decode_command(data).operation)
-        if type(operation) is PutWithTtl:
-            self._lock_queues.early.confirm(origin, operation.key, now_us)
-        self._gathered.append(data if operation is None else self._prepare(data, operation, now_us))
+        # Searching is cheaper than listing the keys of each command.
+        if data.find(TOKEN_RECORD_PREFIX) >= 0 or type(operation) in _ALWAYS_AUDITED:
+            self._audit.begin(origin, key, operation)
+        if type(operation) in _PREPARED:
+            data = self._prepare(origin, data, operation, now_us)
+        self._gathered.append(data)
+
         if apply_work <= SMALL_WORK:
             return apply_work
         self._log_work.add(apply_work)
         return 0
 
-    def _refusal_of(
-        self, key: CommandKey, operation: Operation | None, data: bytes
-    ) -> RefusalReason | None:
+    def _refusal_of(self, key: CommandKey, operation: Operation) -> RefusalReason | None:
         """Return the reason to refuse a new command, or None if it may be proposed."""
-        reserve = RENEWALS_RESERVE if type(operation) in _RENEWALS else 0
-        if len(self.pending) >= PENDING_WRITES_MAXIMUM + reserve:
+        kind = type(operation)
+        excess = len(self.pending) - PENDING_WRITES_MAXIMUM
+        if excess >= 0 and (kind not in _RENEWALS or excess >= RENEWALS_RESERVE):
             self._budget.dropped += 1
             return RefusalReason.OVERLOADED
 
-        if type(operation) in OF_LEADERS or (
-            type(operation) is RestoreMachine and not self._is_portable(operation.name)
-        ):
-            return RefusalReason.INVALID
+        if kind in _MAY_BE_INVALID:
+            if type(operation) is not RestoreMachine or not self._is_portable(operation.name):
+                return RefusalReason.INVALID
 
         # The store would refuse the command too. But in the log it would delay the restore.
         if self._state_machine.restore is not None and self._keyspace.is_current_leader:
-            if self._state_machine.refuses(operation or decode_command(data).operation):
+            if self._state_machine.refuses(operation):
                 return RefusalReason.RESTORING
 
-        data_limit = self.data_limit
-        if (data_limit.is_near or type(operation) in _OF_MANY_KEYS) and not data_limit.admits(
-            key, operation or decode_command(data).operation
-        ):
-            return RefusalReason.STORE_FULL
+        if self.data_limit.is_near or kind in _OF_MANY_KEYS:
+            if not self.data_limit.admits(key, operation):
+                return RefusalReason.STORE_FULL
         return None
 
-    def _prepare(self, data: bytes, operation: Operation, now_us: int) -> bytes:
+    def _prepare(self, origin: Origin, data: bytes, operation: Operation, now_us: int) -> bytes:
         """Return the encoded command to propose, with the leader's adjustments.
 
         Fencing tokens and revision advances get a minimum from the time of day. An attempt to take
@@ -449,20 +388,21 @@ class WriteRequests:
         if type(operation) is Transaction:
             self._lock_queues.expect_releases(operation.deletes, now_us)
         elif type(operation) is PutWithTtl:
+            self._lock_queues.early.confirm(origin, operation.key, now_us)
             is_attempt = operation.expected == 0 and operation.key.startswith(LOCK_PREFIX)
             if is_attempt and self._lock_queues.is_reserved(operation.key, now_us):
                 # No key has this revision. So the attempt fails, and its client joins the queue.
                 failing = operation._replace(expected=INTEGER_MAXIMUM)
-                return encode_command(decode_command(data)._replace(operation=failing))
+                return with_operation(data, failing)
             return self._with_time(data, operation)
         elif type(operation) is SwitchRestore:
             switch = operation._replace(clock_revision=revision_by_clock(self._time_of_day_us()))
-            return encode_command(decode_command(data)._replace(operation=switch))
+            return with_operation(data, switch)
         elif type(operation) is AdvanceRevision:
             timed = AdvanceRevision(
                 max(operation.minimum, revision_by_clock(self._time_of_day_us()))
             )
-            return encode_command(decode_command(data)._replace(operation=timed))
+            return with_operation(data, timed)
         return data
 
     def _is_portable(self, name: str) -> bool:
@@ -477,17 +417,17 @@ class WriteRequests:
         is_own = own is not None and own.name == name
         return is_own or all(ucd_3_2_0.category(character) != "Cn" for character in name)
 
-    def _with_time(self, data: bytes, operation: Operation | None) -> bytes:
+    def _with_time(self, data: bytes, operation: PutWithTtl) -> bytes:
         """Return the encoded command, with the minimum of its fencing token raised to the time of
         day if it asks for a token. Tokens thus keep rising even after a loss of data, or in a new
         cluster.
         """
-        if not isinstance(operation, PutWithTtl) or operation.token_minimum is None:
+        if operation.token_minimum is None:
             return data
         minimum = max(operation.token_minimum, self._time_of_day_us())
         minimum = min(minimum, TOKEN_MINIMUM_MAXIMUM)
         operation = operation._replace(token_minimum=minimum)
-        return encode_command(decode_command(data)._replace(operation=operation))
+        return with_operation(data, operation)
 
     def core_inputs(self) -> list[CommandsProposed]:
         """The input for the core: a proposal with the commands of this iteration."""
@@ -495,7 +435,7 @@ class WriteRequests:
             return []
         gathered = self._gathered
         self._gathered = []
-        return [CommandsProposed(PROPOSAL, gathered)]
+        return [make(CommandsProposed, (PROPOSAL, gathered))]
 
     def handle_core_answer(self, refusal: Refusal | None) -> None:
         """Handle the core's answer to this iteration's proposal. If the core has refused the
@@ -516,27 +456,31 @@ class WriteRequests:
                 self.data_limit.forget(key)
                 self._refuse(write.origin, key, write.attempt, RefusalReason(refusal), 0)
 
-    def applied(self, command: Command, result: Result, now_us: int) -> int:
-        """A command was applied: answer it if this process has its request. Returns the units of
-        work used."""
-        key = command[:3]
-        pending = self.pending.pop(key, None)
-        if pending is None:
-            return 0
+    def applied(self, results: Sequence[tuple[Command, Result]], now_us: int) -> int:
+        """Answer those of the applied commands whose requests this process has. Returns the units
+        of work used."""
+        work = 0
+        for (client_id, opened_at, sequence, _, operation), result in results:
+            key = (client_id, opened_at, sequence)
+            pending = self.pending.pop(key, None)
+            if pending is None:
+                continue
 
-        self.data_limit.forget(key)
-        if self._audit.pending:
-            self._audit.end(key, "done" if result.outcome is Outcome.DONE else "not done")
-        if result.outcome is Outcome.DIFFERENT and type(command.operation) is PutWithTtl:
-            self._lock_queues.note_failed_attempt(command.operation.key, now_us)
+            outcome = result.outcome
+            if self.data_limit.pending:
+                self.data_limit.forget(key)
+            if self._audit.pending:
+                self._audit.end(key, "done" if outcome is Outcome.DONE else "not done")
+            if outcome is Outcome.DIFFERENT and type(operation) is PutWithTtl:
+                self._lock_queues.note_failed_attempt(operation.key, now_us)
 
-        work = self._answer(pending.origin, key, result, now_us, command.operation)
+            work += self._answer(pending.origin, key, result, now_us, operation)
 
-        duration_us = now_us - pending.received_us
-        self.durations.note(duration_us)
-        is_slow = duration_us > SLOW_US and type(command.operation) not in _ALWAYS_SLOW
-        if is_slow or result.outcome in FAILURES:
-            self._report(pending.origin, key, result.outcome.name, duration_us)
+            duration_us = now_us - pending.received_us
+            self.durations.note(duration_us)
+            is_slow = duration_us > SLOW_US and type(operation) not in _ALWAYS_SLOW
+            if is_slow or outcome in FAILURES:
+                self._report(pending.origin, key, outcome.name, duration_us)
         return work
 
     def answer_early(self, results: dict[CommandKey, EarlyResult], now_us: int) -> None:
@@ -559,50 +503,13 @@ class WriteRequests:
         self.served += 1
         if receipt is None:
             written = WriteResult(sequence, Outcome.DONE, revision)
-            self._responses.add_written([(origin, client_id, written)])
+            self._responses.add_written(origin, client_id, written)
         else:
             called = Called(client_id, sequence, revision, CallStatus.DONE, b"")
             try:
                 self._responses.add(origin, called._replace(data=encode_result(receipt, ())))
             except EncodeError as error:
                 self._responses.add_failure(origin, called, error)
-
-    def small_writes_applied(self, applied: list[AppliedWrite], now_us: int) -> None:
-        """Answer those commands in a batch of applied small writes whose clients wait at this
-        replica.
-        """
-        if self.data_limit.pending:
-            for key, _, _ in applied:
-                self.data_limit.forget(key)
-        if self._audit.pending:
-            for key, _, _ in applied:
-                self._audit.end(key, "done")
-
-        written: list[tuple[Origin, bytes, WriteResult]] = []
-        by_duration: dict[int, int] = {}
-        done = Outcome.DONE
-        for key, revision, receipt in applied:
-            pending = self.pending.pop(key, None)
-            if pending is None:
-                continue
-
-            client_id, _, sequence = key
-            if receipt is None:
-                written.append((pending.origin, client_id, WriteResult(sequence, done, revision)))
-            else:
-                data = encode_result(receipt, ())
-                called = Called(client_id, sequence, revision, CallStatus.DONE, data)
-                self._responses.add_called(pending.origin, called)
-
-            duration_us = now_us - pending.received_us
-            by_duration[duration_us] = by_duration.get(duration_us, 0) + 1
-            if duration_us > SLOW_US:
-                self._report(pending.origin, key, done.name, duration_us)
-
-        self.served += sum(by_duration.values())
-        self._responses.add_written(written)
-        for duration_us, count in by_duration.items():
-            self.durations.note(duration_us, count)
 
     def refuse_pending(self, now_us: int) -> None:
         """Leadership is lost, so the outcome of pending writes is unknown: refuse them."""
@@ -635,37 +542,45 @@ class WriteRequests:
             return self._answer_call(origin, key, index)
 
         machine = self._state_machine
-        is_done = outcome is Outcome.DONE
-        if is_done and not sequence:
-            used = machine.own_machine.in_use
-            version = used.version if used and used == machine.own_machine.latest else None
-            self._responses.add(origin, SessionOpened(client_id, index, machine.level, version))
-            return 0
-
         revision = machine.revision_at(index)
-        if is_done and type(operation) is not PlainPut and is_keyspace_operation(operation):
-            try:
-                data = self._keyspace.result_of(operation, index)
-            except EncodeError as error:
-                called = Called(client_id, sequence, revision, CallStatus.DONE, b"")
-                self._responses.add_failure(origin, called, error)
+        if outcome is Outcome.DONE and type(operation) not in _WITH_PLAIN_RESULT:
+            if not sequence:
+                self._answer_opening(origin, client_id, index)
                 return 0
-            if isinstance(data, bytes):
-                self._responses.add_called(
-                    origin, Called(client_id, sequence, revision, CallStatus.DONE, data)
-                )
-            else:  # if the queues have no room for the job, the client repeats the command
-                called = Called(client_id, sequence, revision, CallStatus.DONE, b"")
-                steps = self._answer_later(origin, called, data)
-                self._turns.add((origin.process, Called), (origin, key), steps, now_us)
-        elif is_done and (receipt := self._lock_receipt(operation, revision, now_us)) is not None:
-            self._responses.add_called(
-                origin, Called(client_id, sequence, revision, CallStatus.DONE, receipt)
-            )
-        else:
-            written = WriteResult(sequence, outcome, revision)
-            self._responses.add_written([(origin, client_id, written)])
+            if is_keyspace_operation(operation):
+                self._answer_with_receipt(origin, key, operation, index, now_us)
+                return 0
+            if (receipt := self._lock_receipt(operation, revision, now_us)) is not None:
+                called = Called(client_id, sequence, revision, CallStatus.DONE, receipt)
+                self._responses.add_called(origin, called)
+                return 0
+
+        written = make(WriteResult, (sequence, outcome, revision))
+        self._responses.add_written(origin, client_id, written)
         return 0
+
+    def _answer_opening(self, origin: Origin, client_id: bytes, opened_at: int) -> None:
+        machine = self._state_machine
+        used = machine.own_machine.in_use
+        version = used.version if used and used == machine.own_machine.latest else None
+        self._responses.add(origin, SessionOpened(client_id, opened_at, machine.level, version))
+
+    def _answer_with_receipt(
+        self, origin: Origin, key: CommandKey, operation: KeyspaceOperation, index: int, now_us: int
+    ) -> None:
+        client_id, _, sequence = key
+        head = (client_id, sequence, self._state_machine.revision_at(index), CallStatus.DONE)
+        try:
+            data = self._keyspace.result_of(operation, index)
+        except EncodeError as error:
+            self._responses.add_failure(origin, Called(*head, b""), error)
+            return
+
+        if isinstance(data, bytes):
+            self._responses.add_called(origin, make(Called, (*head, data)))
+        else:  # if the queues have no room for the job, the client repeats the command
+            steps = self._answer_later(origin, Called(*head, b""), data)
+            self._turns.add((origin.process, Called), (origin, key), steps, now_us)
 
     def _lock_receipt(self, done: Operation | None, revision: int, now_us: int) -> bytes | None:
         """Return the extra data for the answer to a lock's write, which saves the client a request.
@@ -711,13 +626,19 @@ class WriteRequests:
         if reason not in _NOT_REPORTED:
             self._report(origin, key, reason.label, duration_us)
 
+    def _answer_for_other_process(
+        self, origin: Origin, write: Write, key: CommandKey, operation: Operation
+    ) -> None:
+        """Answer a new command of a Write that is not addressed to this process."""
+        if write.process == NO_PROCESS:
+            self._answer_probe(origin, key, write.attempt, operation)
+        else:
+            # The earlier process may have refused this write, so that its client reported "not
+            # done". A late copy of the datagram must not execute it now.
+            self._refuse(origin, key, write.attempt, RefusalReason.OTHER_PROCESS, 0)
+
     def _answer_probe(
-        self,
-        origin: Origin,
-        key: CommandKey,
-        attempt: int,
-        operation: Operation | None,
-        data: bytes,
+        self, origin: Origin, key: CommandKey, attempt: int, operation: Operation
     ) -> None:
         """Answer a client that asks about a command which this replica does not have.
 
@@ -729,7 +650,7 @@ class WriteRequests:
         if sequence and (
             not self._state_machine.has_session(client_id, opened_at)
             or self._keyspace.refusal_of_all()
-            or self._refusal_of(key, operation, data)
+            or self._refusal_of(key, operation)
         ):
             return
         self.data_limit.forget(key)
@@ -743,9 +664,6 @@ class WriteRequests:
         )
 
 
-def _forbidden(origin: Origin, data: bytes, operation: Operation | None) -> RefusalReason | None:
-    if origin.is_application and not may_run(
-        decode_command(data).operation if operation is None else operation
-    ):
-        return RefusalReason.FORBIDDEN
-    return None
+def _rest_of(write: Write, count: int) -> Postponed:
+    """The commands of `write` after the first `count`."""
+    return Postponed(write._replace(commands=write.commands[count:]), is_long=False)

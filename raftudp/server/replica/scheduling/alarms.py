@@ -28,8 +28,8 @@ class Alarm:
         """A function that computes from the component's state when it must next be called."""
         self.due_us = NEVER
         self.armed: set[Alarm] = set()
-        """The alarms that have a due time, in one set that all alarms of a `Schedule` share.
-        Usually there are few.
+        """The alarms that have a due time, in one set that all alarms of a `WorkStage` share.
+        Usually there are none.
         """
 
     def set(self, due_us: int = NOW) -> None:
@@ -52,18 +52,20 @@ class Alarm:
 class WorkStage:
     """The components that work at one point of an iteration, in the order of `add`."""
 
-    def __init__(self, register: Callable[[Alarm], None]) -> None:
-        self._register = register
+    def __init__(self) -> None:
         self.tasks: Final[list[tuple[Alarm, Work]]] = []
+        self.armed: Final[set[Alarm]] = set()
+        """The alarms of `tasks` that have a due time. Without any, `run` does nothing."""
 
     def add(self, alarm: Alarm, work: Work) -> None:
         """Add a component to this stage, so that `work` is called whenever `alarm` is due."""
         self.tasks.append((alarm, work))
-        self._register(alarm)
+        self.armed.update(alarm.armed)
+        alarm.armed = self.armed
 
     def is_due(self, now_us: int) -> bool:
         """Whether any alarm is due."""
-        return any(now_us >= alarm.due_us for alarm, _ in self.tasks)
+        return any(now_us >= alarm.due_us for alarm in self.armed)
 
     def run(self, allowance: int, now_us: int) -> int:
         """Call each component that is due with this allowance. Returns the units of work used."""
@@ -81,36 +83,42 @@ class Schedule:
     """
 
     def __init__(self) -> None:
-        self.alarms: Final[list[Alarm]] = []
-        self._armed: Final[set[Alarm]] = set()
-        self.loading: Final = WorkStage(self._register)
+        self.loading: Final = WorkStage()
         """The stage that loads the snapshot that a leader sends."""
-        self.requests: Final = WorkStage(self._register)
+        self.requests: Final = WorkStage()
         """The stage that turns requests into inputs for the core. The core's step follows."""
-        self.expiry: Final = WorkStage(self._register)
+        self.expiry: Final = WorkStage()
         """The stage that proposes the expiry of keys and leases, and the `Tick` commands that
         advance the log's clock.
         """
-        self.housekeeping: Final = WorkStage(self._register)
+        self.housekeeping: Final = WorkStage()
         """The stage that makes snapshots, and frees memory."""
-        self.answers: Final = WorkStage(self._register)
+        self.answers: Final = WorkStage()
         """The stage that makes short answers."""
-        self.reads: Final = WorkStage(self._register)
+        self.reads: Final = WorkStage()
         """The stage that reads ranges and changes from the store."""
-        self.sending: Final = WorkStage(self._register)
+        self.sending: Final = WorkStage()
         """The stage that sends and acknowledges the parts of large messages."""
 
-    def _register(self, alarm: Alarm) -> None:
-        self.alarms.append(alarm)
-        self._armed.update(alarm.armed)
-        alarm.armed = self._armed
+        self._stages: Final = (
+            self.loading,
+            self.requests,
+            self.expiry,
+            self.housekeeping,
+            self.answers,
+            self.reads,
+            self.sending,
+        )
+        self._armed: Final = [stage.armed for stage in self._stages]
 
-    def is_due(self, now_us: int) -> bool:
-        """Whether any component of any stage has work now."""
-        return bool(self._armed) and self.earliest_us(NEVER) <= now_us
+    @property
+    def alarms(self) -> list[Alarm]:
+        """The alarms of all stages."""
+        return [alarm for stage in self._stages for alarm, _ in stage.tasks]
 
     def earliest_us(self, latest_us: int) -> int:
         """The time of the earliest alarm, but not later than `latest_us`."""
-        for alarm in self._armed:
-            latest_us = min(latest_us, alarm.due_us)
+        for armed in filter(None, self._armed):
+            for alarm in armed:
+                latest_us = min(latest_us, alarm.due_us)
         return latest_us

@@ -92,12 +92,15 @@ class WorkBudget:
         share = self.share
         self._peak = max(self._peak, self.work)
         self.requests = self.commands = self.answers = share
-        if self.expiry:
+        self._granted = 3 * share
+        self.loading = 0
+
+        if self.expiry or self.reads or self.housekeeping:
             self.requests -= min(self.expiry, share // 2)
-        self.loading = self.expiry = 0
-        self.reads = 0 if self.reads >= 0 else max(self.reads, -share)
-        self.housekeeping = 0 if self.housekeeping >= 0 else max(self.housekeeping, -share)
-        self._granted = 2 * share + self.requests + self.reads + self.housekeeping
+            self.expiry = 0
+            self.reads = 0 if self.reads >= 0 else max(self.reads, -share)
+            self.housekeeping = 0 if self.housekeeping >= 0 else max(self.housekeeping, -share)
+            self._granted += self.requests - share + self.reads + self.housekeeping
 
     def end_commands(self) -> None:
         """Give up the remaining budget for commands, so that this iteration applies no more of
@@ -108,7 +111,7 @@ class WorkBudget:
 
     def grant_background(self, *, is_idle: bool) -> None:
         """Add this iteration's budget for background work (`reads` and `housekeeping`). Call this
-        after requests and commands were handled.
+        after requests and commands were handled, if there is such work or a negative balance.
 
         The amount grows with the work that requests and commands have used. Under light load it is
         small, because a write takes several iterations and waits for the background work of each.

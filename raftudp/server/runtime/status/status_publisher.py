@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Final
 
 from raftudp.common.clock import time_of_day_us
@@ -445,7 +445,7 @@ class StatusPublisher:
             self._telemetry.handle_old_sender(sender)
 
 
-def _by_name(counts: Counter[type]) -> dict[str, int]:
+def _by_name(counts: Mapping[type, int]) -> dict[str, int]:
     named: Counter[str] = Counter()
     for kind, count in counts.items():
         named[message_label(kind)] += count  # classes may share a label

@@ -8,22 +8,23 @@ replica's replay window, and its real messages would be dropped.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Any
 
+from raftudp.common.tuples import make
 from raftudp.core.congestion.runs import datagram_count
 from raftudp.core.consensus.vocabulary import Cluster, ServerId
-from raftudp.formats.wire.batches import decrypt_batch, encrypt_answers
+from raftudp.formats.wire.batches import decrypt_batch, encrypt_batch
 from raftudp.formats.wire.client_messages import Answer
 from raftudp.formats.wire.envelope import (
-    KEY_ID,
     DatagramDecryptor,
     DatagramEncryptor,
-    DecryptedDatagram,
+    Header,
     KeyRing,
     Kind,
 )
 from raftudp.limits import IDENTIFIER_BYTES
 from raftudp.server.replica.received import AnswerTo
-from raftudp.system.network.udp import Datagrams, SocketAddress
+from raftudp.system.network.udp import Datagram, SocketAddress
 
 
 class ApplicationDatagrams:
@@ -52,38 +53,26 @@ class ApplicationDatagrams:
             key_id: self._cluster_encryptor.with_keys(ring) for key_id, ring in rings.items()
         }
 
-    def split(self, datagrams: Sequence[Datagrams]) -> tuple[list[Datagrams], list[Datagrams]]:
-        """Returns the datagrams that name an application key, and the others. Datagrams that were
-        received together as segments are classified by the first of them.
-        """
-        own: list[Datagrams] = []
-        others: list[Datagrams] = []
-        for one in datagrams:
-            content = one[0]
-            key_id = (content if isinstance(content, bytes) else content.data)[KEY_ID]
-            (own if key_id in self.key_ids else others).append(one)
-        return own, others
-
     def decrypt(
-        self, datagrams: Sequence[Datagrams]
-    ) -> list[tuple[DecryptedDatagram | str, SocketAddress]]:
+        self, datagrams: Sequence[Datagram]
+    ) -> tuple[list[tuple[Header, Any, SocketAddress]], list[str]]:
         """Like `decrypt_batch`, but only for requests. The ID of the key is added to each process
         ID, as `Origin.process` describes.
         """
-        results: list[tuple[DecryptedDatagram | str, SocketAddress]] = []
-        for opened, address in decrypt_batch(self._decryptor, datagrams):
-            if isinstance(opened, str):
-                results.append((opened, address))
-            elif opened.kind is Kind.REQUEST:
-                process = opened.process + opened.key_id
-                results.append((opened._replace(process=process), address))
+        opened, reasons = decrypt_batch(self._decryptor, datagrams)
+        requests = []
+        for header, message, address in opened:
+            kind, sender, receiver, cluster, process, key_id = header
+            if kind is Kind.REQUEST:
+                marked = make(Header, (kind, sender, receiver, cluster, process + key_id, key_id))
+                requests.append((marked, message, address))
             else:
-                results += [("unauthenticated", address)] * datagram_count(opened.message)[1]
-        return results
+                reasons += ["unauthenticated"] * datagram_count(message)[1]
+        return requests, reasons
 
     def encrypt(
         self, sender: ServerId, cluster: Cluster | None, answers: Sequence[AnswerTo]
-    ) -> list[Datagrams]:
+    ) -> list[Datagram]:
         """Encrypt each answer with the key of its request. An answer is dropped if that key is no
         longer valid.
         """
@@ -91,8 +80,10 @@ class ApplicationDatagrams:
         for (address, process), answer in answers:
             receiver = (address, process[:IDENTIFIER_BYTES])
             by_key.setdefault(process[IDENTIFIER_BYTES:], []).append((receiver, answer))
-        datagrams: list[Datagrams] = []
+        datagrams: list[Datagram] = []
         for key_id, some in by_key.items():
             if key_id in self.key_ids:
-                datagrams += encrypt_answers(self._encryptors[key_id], sender, cluster, some)
+                encryptor = self._encryptors[key_id]
+                prefixes = encryptor.prefixes_of_answers(sender, cluster)
+                datagrams += encrypt_batch(encryptor, prefixes, some)
         return datagrams

@@ -4,19 +4,21 @@ what is sent, and counts both.
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
-from operator import attrgetter
-from typing import Final, NamedTuple
+from itertools import groupby, repeat
+from operator import attrgetter, itemgetter
+from typing import Any, Final
 
+from raftudp.common.tuples import make
 from raftudp.core.congestion.path import NEVER
-from raftudp.core.congestion.runs import count_by_class, datagram_count, split_segments
-from raftudp.core.consensus.messages import AddressedMessage, DiscoveryMessage, Message
+from raftudp.core.congestion.runs import datagram_count
+from raftudp.core.consensus.messages import AddressedMessage, DiscoveryMessage
 from raftudp.core.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
 from raftudp.diagnosis.path_figures import DATAGRAM_BYTES
 from raftudp.errors import EncodeError
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer, DiagnosisRequest, Figure, Heard
-from raftudp.formats.wire.batches import decrypt_batch, encrypt_answers, encrypt_messages
+from raftudp.formats.wire.batches import decrypt_batch, encrypt_batch
 from raftudp.formats.wire.client_messages import (
     PROBE,
     AddressAnswer,
@@ -28,17 +30,18 @@ from raftudp.formats.wire.client_messages import (
     probe_arrived,
 )
 from raftudp.formats.wire.codec import (
-    encode_request,
+    encode_message,
+    encode_pieces,
 )
 from raftudp.formats.wire.envelope import (
     ANY_SERVER,
     CLIENT_NAME,
+    KEY_ID,
     DatagramDecryptor,
     DatagramEncryptor,
-    DecryptedDatagram,
+    Header,
     KeyRing,
     Kind,
-    Route,
 )
 from raftudp.limits import (
     DATAGRAM_BYTES_LOOPBACK,
@@ -54,7 +57,7 @@ from raftudp.server.runtime.transport.duplicate_process import DuplicateProcessW
 from raftudp.server.runtime.transport.old_senders import OLD_PROTOCOLS, OldSenders
 from raftudp.system.network.addresses import NAMES_MET_MAXIMUM, AddressBook
 from raftudp.system.network.paths import WORTHWHILE_BYTES, PathChange, Paths
-from raftudp.system.network.udp import Datagram, Datagrams, SocketAddress, UdpSocket
+from raftudp.system.network.udp import Datagram, SocketAddress, UdpSocket
 
 HEARD_WITHIN_US: Final = 5_000_000
 """The maximum time since a peer's last message for that peer to be considered when a diagnosis
@@ -67,13 +70,6 @@ update it.
 """
 _RECEIVER_NAME: Final = attrgetter("receiver.name")
 _ABOUT_TRANSPORT: Final = frozenset({AddressRequest, DiagnosisRequest, Part, PartsArrived})
-
-
-class Arrivals(NamedTuple):
-    """The content of a batch of datagrams."""
-
-    addressed_messages: list[AddressedMessage]
-    requests: list[ReceivedRequest]
 
 
 class DatagramTransport:
@@ -97,8 +93,8 @@ class DatagramTransport:
         )
         self.old_senders: Final = OldSenders()
         self._noted: dict[str, object] = {}
-        """The latest recorded contact with each peer, by name: its identity, process ID, address
-        and cluster, and the time in units of `NOTE_INTERVAL_US`."""
+        """The latest recorded contact with each peer, by name: the header and address of its
+        datagram, and the time in units of `NOTE_INTERVAL_US`."""
         self.paths_deadline_us = NEVER
         """When `measure_paths` must be called."""
         self._logged_bytes: dict[str, int] = {}
@@ -113,11 +109,11 @@ class DatagramTransport:
 
         self.cluster: Cluster | None = None
         """The cluster that is named in answers to clients. The event loop keeps it current."""
-        self.received: Counter[type] = Counter()
+        self.received: defaultdict[type, int] = defaultdict(int)
         """The number of messages received since the start, by class. Each datagram of a `Run`
         counts.
         """
-        self.sent: Counter[type] = Counter()
+        self.sent: defaultdict[type, int] = defaultdict(int)
         """The number of messages sent since the start, by class. Each datagram of a `Run` counts.
         """
         self.refused: Counter[str] = Counter()
@@ -158,47 +154,52 @@ class DatagramTransport:
 
     # ---- receiving
 
-    def open_batch(self, datagrams: Sequence[Datagrams], now_us: int) -> Arrivals:
-        """Decrypt and decode datagrams. Invalid ones are counted and get no answer."""
-        messages: list[AddressedMessage] = []
-        of_applications, datagrams = self._applications.split(datagrams)
-        decrypted = decrypt_batch(self._decryptor, datagrams)
+    def open_batch(
+        self, datagrams: Sequence[Datagram], now_us: int
+    ) -> tuple[list[AddressedMessage], list[ReceivedRequest]]:
+        """Decrypt and decode datagrams. Returns the messages for the core and the requests for the
+        replica. Invalid ones are counted and get no answer.
+        """
+        key_ids = self._applications.key_ids
+        of_applications = [one for one in datagrams if one[0][KEY_ID] in key_ids]
         if of_applications:
-            decrypted += self._applications.decrypt(of_applications)
+            datagrams = [one for one in datagrams if one[0][KEY_ID] not in key_ids]
 
+        opened, reasons = decrypt_batch(self._decryptor, datagrams)
+        if of_applications:
+            more_opened, more_reasons = self._applications.decrypt(of_applications)
+            opened += more_opened
+            reasons += more_reasons
+        if reasons:
+            self.refused.update(reasons)
+            if "unknown-key" in reasons:
+                self._unknown_key_us = now_us
+
+        messages = []
         requests = []
-        for opened, address in decrypted:
-            if isinstance(opened, str):  # a string says why the datagram was refused
-                self.refused[opened] += 1
-                if opened == "unknown-key":
-                    self._unknown_key_us = now_us
-            elif opened.kind is Kind.SERVER:
-                if addressed := self._take_message(opened, address, now_us):
+        for header, message, address in opened:
+            kind = header.kind
+            if kind is Kind.REQUEST:
+                if received := self._take_request(header, message, address, now_us):
+                    requests.append(received)
+            elif kind is Kind.SERVER:
+                if addressed := self._take_message(header, message, address, now_us):
                     messages.append(addressed)
-            elif opened.kind is Kind.REQUEST:
-                requests.append((opened, address))
-            elif opened.receiver.instance_id == self._process:
-                # The remaining kind is an answer, to a request that this process has sent.
-                self._take_answer(opened, now_us)
             else:
-                _, count = datagram_count(opened.message)
-                self.refused["misaddressed"] += count
-
-        if not requests:
-            return Arrivals(messages, [])
-        return Arrivals(messages, self._take_requests(requests, now_us))
+                self._take_answer(header, message, now_us)
+        return messages, requests
 
     def _take_message(
-        self, opened: DecryptedDatagram, address: SocketAddress, now_us: int
+        self, header: Header, message: Any, address: SocketAddress, now_us: int
     ) -> AddressedMessage | None:
         """Check a message from another server, and return it for the core. Returns None if it is
         misaddressed or malformed, or if its sender is ignored as too old.
         """
-        _, sender, receiver, cluster, process, _, _, _, message = opened
+        _, sender, receiver, cluster, process, _ = header
         message_class, count = datagram_count(message)
         me = self._identity
 
-        if receiver not in (me, (me.name, ANY_INSTANCE)):
+        if receiver != me and receiver != (me.name, ANY_INSTANCE):  # noqa: PLR1714  # it is faster
             self.refused["misaddressed"] += count
             if receiver.name == me.name:
                 self.for_earlier_instances += count
@@ -209,23 +210,24 @@ class DatagramTransport:
 
         self.received[message_class] += count
 
-        source = (sender, process, address, cluster, now_us // NOTE_INTERVAL_US)
-        if source != self._noted.get(sender.name) or type(message) is DiscoveryMessage:
+        contact = (header, address, now_us // NOTE_INTERVAL_US)
+        if contact != self._noted.get(sender.name) or message_class is DiscoveryMessage:
             if len(self._noted) >= NAMES_MET_MAXIMUM:
                 self._noted.clear()
-            self._noted[sender.name] = source
-            self._note_heard(opened, address, now_us)
+            self._noted[sender.name] = contact
+            self._note_heard(header, message, address, now_us)
 
         old_senders = self.old_senders
-        if process in old_senders.names and not old_senders.admits_message(opened, address):
+        if process in old_senders.names and not old_senders.admits_message(header, address):
             return None
-        return AddressedMessage(sender, receiver, cluster, message)
+        return make(AddressedMessage, (sender, receiver, cluster, message))
 
-    def _note_heard(self, opened: DecryptedDatagram, address: SocketAddress, now_us: int) -> None:
-        sender = opened.sender
-        message = opened.message
-        self.duplicate_processes.observe(sender, opened.process, now_us)
-        if self.cluster is None or opened.cluster in (None, self.cluster):
+    def _note_heard(
+        self, header: Header, message: object, address: SocketAddress, now_us: int
+    ) -> None:
+        sender = header.sender
+        self.duplicate_processes.observe(sender, header.process, now_us)
+        if self.cluster is None or header.cluster in (None, self.cluster):
             if isinstance(message, DiscoveryMessage):
                 self._addresses.add_if_unknown(sender.name, message.address, now_us)
             self._addresses.heard(sender, address, now_us)
@@ -233,35 +235,32 @@ class DatagramTransport:
             # lead.
             self._peer_paths.note_sent(sender.name, WORTHWHILE_BYTES)
 
-    def _take_requests(
-        self, requests: list[tuple[DecryptedDatagram, SocketAddress]], now_us: int
-    ) -> list[ReceivedRequest]:
-        valid = []
-        for_replica = []
-        for opened, address in requests:
-            _, sender, receiver, cluster, process, _, _, _, message = opened
-            is_old = sender.name in OLD_PROTOCOLS
-            if (receiver != ANY_SERVER or cluster != self.cluster) and not self._is_for_me(opened):
-                self.refused["misaddressed"] += datagram_count(message)[1]
-            elif is_old and not self._admits_old_request(opened, address, now_us):
-                continue
-            elif message is None:
-                self.refused["malformed"] += 1
-            else:
-                valid.append(message)
-                origin = Origin(address, process)
-                is_for_transport = type(message) in _ABOUT_TRANSPORT
-                if not (is_for_transport and self._handle_here(origin, message, now_us)):
-                    for_replica.append(ReceivedRequest(origin, message, cluster))
+    def _take_request(
+        self, header: Header, request: Any, address: SocketAddress, now_us: int
+    ) -> ReceivedRequest | None:
+        """Check a client's request, and return it for the replica. Returns None if it is refused,
+        or was answered here.
+        """
+        _, sender, receiver, cluster, process, _ = header
+        request_class, count = datagram_count(request)
 
-        count_by_class(valid, self.received)
-        return for_replica
+        if (receiver != ANY_SERVER or cluster != self.cluster) and not self._is_for_me(header):
+            self.refused["misaddressed"] += count
+            return None
+        if sender.name in OLD_PROTOCOLS:
+            peer = self._addresses.name_at(address)
+            if not self.old_senders.admits_request(header, request, address, peer, now_us):
+                return None
+        if request is None:
+            self.refused["malformed"] += 1
+            return None
 
-    def _admits_old_request(
-        self, opened: DecryptedDatagram, address: SocketAddress, now_us: int
-    ) -> bool:
-        peer = self._addresses.name_at(address)
-        return self.old_senders.admits_request(opened, address, peer, now_us)
+        self.received[request_class] += count
+
+        origin = make(Origin, (address, process))
+        if type(request) in _ABOUT_TRANSPORT and self._handle_here(origin, request, now_us):
+            return None
+        return make(ReceivedRequest, (origin, request, cluster))
 
     def _handle_here(self, origin: Origin, request: Request, now_us: int) -> bool:
         """Answer a request that is for the transport. Returns False if the request is for the
@@ -309,20 +308,20 @@ class DatagramTransport:
             tuple(Figure(name, value) for name, value in figures.items())[:FIGURES_MAXIMUM],
         )
 
-    def _is_for_me(self, opened: DecryptedDatagram) -> bool:
+    def _is_for_me(self, header: Header) -> bool:
         """Whether a request is addressed to this instance or to any server, and not to another
         cluster. The recovery epoch is not checked here: `ClientService` answers a wrong epoch with
         a refusal.
         """
-        name, instance_id = opened.receiver
+        name, instance_id = header.receiver
         return (
             name in ("", self._identity.name)
             and instance_id in (self._identity.instance_id, ANY_INSTANCE)
-            and self._is_of_my_cluster(opened)
+            and self._is_of_my_cluster(header)
         )
 
-    def _is_of_my_cluster(self, opened: DecryptedDatagram) -> bool:
-        named = opened.cluster
+    def _is_of_my_cluster(self, header: Header) -> bool:
+        named = header.cluster
         mine = self.cluster
         return named is None or mine is None or named.cluster_id == mine.cluster_id
 
@@ -332,34 +331,33 @@ class DatagramTransport:
         """Send messages to servers, grouped by receiver. A message to an unknown address is
         dropped.
         """
-        messages: list[tuple[tuple[SocketAddress, Route], Message]] = []
         if len(addressed_messages) > 1:
             addressed_messages = sorted(addressed_messages, key=_RECEIVER_NAME)
 
+        prefixes = self._encryptor.prefixes
+        encoded: dict[int, list[bytes]] = {}  # by the message's ID, because followers share them
+        bodies: list[tuple[bytes, bytes, SocketAddress]] = []
         for sender, receiver, cluster, message in addressed_messages:
             message_class, count = datagram_count(message)
             address = self._addresses.address_of(receiver)
             if address is None:
                 self.without_address += count
                 continue
-            self.sent[message_class] += count
-            messages.append(((address, (Kind.SERVER, sender, receiver, cluster)), message))
 
-        try:
-            self._socket.send_batch(encrypt_messages(self._encryptor, messages))
-        except EncodeError:
-            self._send_singly(messages)
-
-    def _send_singly(self, messages: list[tuple[tuple[SocketAddress, Route], Message]]) -> None:
-        """Send messages one by one, and drop those that can't be encoded. Raft tolerates the loss
-        of any message.
-        """
-        for route, message in messages:
             try:
-                self._socket.send_batch(encrypt_messages(self._encryptor, [(route, message)]))
+                pieces = encoded.get(id(message)) or encode_pieces(message)
             except EncodeError as error:
-                name = type(message).__name__
+                # Raft tolerates the loss of any message.
+                name = message_class.__name__
                 self._fault = FormatFault(f"The message {name} can't be encoded.", error)
+                continue
+            encoded[id(message)] = pieces
+
+            self.sent[message_class] += count
+            prefix = prefixes[Kind.SERVER, sender, receiver, cluster]
+            bodies += zip(repeat(prefix), pieces, repeat(address))
+
+        self._socket.send_batch(self._encryptor.encrypt_all(bodies))
 
     def take_fault(self) -> FormatFault | None:
         """The latest failure to encode since the last call, for the log."""
@@ -370,18 +368,25 @@ class DatagramTransport:
     def send_answers(self, answers: Sequence[AnswerTo]) -> None:
         datagrams = self._encrypt_answers(answers)
         self._socket.send_batch(datagrams)
-        count_by_class([answer for _, answer in answers], self.sent)
-        self._note_large_answers(answers, datagrams)
 
-    def _encrypt_answers(self, answers: Sequence[AnswerTo]) -> list[Datagrams]:
-        datagrams: list[Datagrams] = []
+        for _, answer in answers:
+            answer_class, count = datagram_count(answer)
+            self.sent[answer_class] += count
+        for data, _ in datagrams:
+            if len(data) > LARGE_DATAGRAM_BYTES:
+                self._note_large_answers(answers, datagrams)
+                break
+
+    def _encrypt_answers(self, answers: Sequence[AnswerTo]) -> list[Datagram]:
+        datagrams: list[Datagram] = []
         if to_applications := [
             one for one in answers if len(one.origin.process) > IDENTIFIER_BYTES
         ]:
             answers = [one for one in answers if not one.origin.is_application]
             datagrams = self._applications.encrypt(self._identity, self.cluster, to_applications)
-        datagrams += encrypt_answers(self._encryptor, self._identity, self.cluster, answers)
-        return datagrams
+
+        prefixes = self._encryptor.prefixes_of_answers(self._identity, self.cluster)
+        return datagrams + encrypt_batch(self._encryptor, prefixes, answers)
 
     # ---- the size of datagrams
 
@@ -422,16 +427,15 @@ class DatagramTransport:
         self._logged_bytes.update(changes)
         return changes
 
-    def _note_large_answers(self, answers: Sequence[AnswerTo], datagrams: list[Datagrams]) -> None:
-        origins: dict[SocketAddress, Origin] = {}
-        for content, address in datagrams:
-            size_bytes = len(content if isinstance(content, bytes) else content.data)
-            if size_bytes > LARGE_DATAGRAM_BYTES:
-                origins = origins or {origin.address: origin for origin, _ in answers}
-                self._client_paths.note_sent(origins[address], size_bytes)
+    def _note_large_answers(self, answers: Sequence[AnswerTo], datagrams: list[Datagram]) -> None:
+        origins = {origin.address: origin for origin, _ in answers}
+        for address, group in groupby(datagrams, itemgetter(1)):
+            sizes = [len(data) for data, _ in group]
+            if max(sizes) > LARGE_DATAGRAM_BYTES:
+                self._client_paths.note_sent(origins[address], sum(sizes))
 
     def _probe_for_client(self, origin: Origin, probe: Part) -> Datagram | None:
-        return next(iter(split_segments(self._encrypt_answers([AnswerTo(origin, probe)]))), None)
+        return next(iter(self._encrypt_answers([AnswerTo(origin, probe)])), None)
 
     def _probe_for_peer(self, name: str, probe: Part) -> Datagram | None:
         """Build the datagram that tests the maximum datagram size on the path to the replica
@@ -444,14 +448,15 @@ class DatagramTransport:
         # The probe is a client's request, so the peer acknowledges it as it does for a client.
         me = ServerId(CLIENT_NAME, self._process)
         receiver = ServerId(name, ANY_INSTANCE)
-        body = encode_request(probe)
+        body = encode_message(probe)
         return self._encryptor.encrypt(Kind.REQUEST, me, receiver, None, body), address
 
-    def _take_answer(self, opened: DecryptedDatagram, now_us: int) -> None:
-        """Handle a peer's answer to a probe."""
-        answer = opened.message
-        if answer is None:
+    def _take_answer(self, header: Header, answer: object, now_us: int) -> None:
+        """Handle a peer's answer to a probe, which is the only request that a replica sends."""
+        if header.receiver.instance_id != self._process:
+            self.refused["misaddressed"] += datagram_count(answer)[1]
+        elif answer is None:
             self.refused["malformed"] += 1
         elif isinstance(answer, PartsArrived):
-            self._peer_paths.acknowledge(opened.sender.name, answer, now_us)
+            self._peer_paths.acknowledge(header.sender.name, answer, now_us)
             self.paths_deadline_us = 0  # the path's datagram size may have changed

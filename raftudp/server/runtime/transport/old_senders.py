@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from raftudp.feature_level import FLOOR
 from raftudp.formats.wire.client_messages import Status
-from raftudp.formats.wire.envelope import DecryptedDatagram
+from raftudp.formats.wire.envelope import Header
 from raftudp.system.network.udp import SocketAddress
 
 OLD_PROTOCOLS: Final = frozenset({"", "p1", "p2", "p3", "p4"})
@@ -49,7 +49,7 @@ class OldSenders:
         """The time of the latest request of each old replica, by its name."""
 
     def admits_request(
-        self, opened: DecryptedDatagram, address: SocketAddress, peer: str, now_us: int
+        self, header: Header, request: object, address: SocketAddress, peer: str, now_us: int
     ) -> bool:
         """Whether to handle a request in one of the `OLD_PROTOCOLS`. `peer` is the name of the
         server at `address`, if there is one.
@@ -59,31 +59,31 @@ class OldSenders:
         """
         if len(self.names) >= PROCESSES_MAXIMUM:
             self.names.clear()
-        self.names.setdefault(opened.process, "")
+        self.names.setdefault(header.process, "")
         if peer:
-            self.names[opened.process] = peer
+            self.names[header.process] = peer
             self._asked_us[peer] = now_us
 
-        if type(opened.message) is Status and self.feature_level >= FLOOR:
+        if type(request) is Status and self.feature_level >= FLOOR:
             return True
 
         # At the floor, the leader logs an old member by its level.
-        if self.feature_level < FLOOR or not self.names[opened.process]:
-            self._note_dropped(opened.process, address)
+        if self.feature_level < FLOOR or not self.names[header.process]:
+            self._note_dropped(header.process, address)
         return False
 
-    def admits_message(self, opened: DecryptedDatagram, address: SocketAddress) -> bool:
+    def admits_message(self, header: Header, address: SocketAddress) -> bool:
         """Whether the core gets a message from a process in `names`.
 
         Below the floor, this replica must not lead with an old replica's vote, because it would
         raise the level. Nor must it follow an old leader, because it would be ready, and a rollout
         would go on.
         """
-        self.names[opened.process] = opened.sender.name
+        self.names[header.process] = header.sender.name
         if self.feature_level >= FLOOR:
             return True
 
-        self._note_dropped(opened.process, address)
+        self._note_dropped(header.process, address)
         return False
 
     def obstacle(self, now_us: int) -> str:
