@@ -16,11 +16,10 @@ from raftudp import NoAnswer
 from raftudp.client.connection import link
 from raftudp.client.requests import ClientOperation, Get, Question
 from raftudp.client.results import Written
-from raftudp.core.congestion.runs import split_segments
 from raftudp.core.store.commands import Put
 from raftudp.diagnosis.places import NOWHERE
 from raftudp.formats.wire.client_messages import Status
-from raftudp.system.network.udp import Datagram, Datagrams, SocketAddress
+from raftudp.system.network.udp import Datagram, SocketAddress
 from tests.suites.integration import scripted_servers
 
 LEADER = "ss-2.example:6000"
@@ -43,8 +42,8 @@ class MemorySocket:
     def use_gro(self) -> None:
         pass
 
-    def send_batch(self, batch: Sequence[Datagrams]) -> None:
-        for data, address in split_segments(batch):
+    def send_batch(self, batch: Sequence[Datagram]) -> None:
+        for data, address in batch:
             self.destinations.add(address)
             if address in self._network:
                 self._network[address].arrived.append((data, self.local_address))
@@ -53,8 +52,6 @@ class MemorySocket:
         arrived = self.arrived
         self.arrived = []
         return arrived
-
-    receive_segments = receive_batch
 
 
 class NamedLeader:

@@ -5,13 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import cast
 
-from raftudp.core.congestion.runs import split_segments
 from raftudp.core.consensus.messages import AddressedMessage, TimeoutNow
 from raftudp.core.consensus.vocabulary import Cluster, ServerId
 from raftudp.formats.wire.envelope import KeyRing
 from raftudp.server.runtime.transport.datagram_transport import DatagramTransport
 from raftudp.system.network.addresses import AddressBook
-from raftudp.system.network.udp import Datagram, Datagrams, SocketAddress, UdpSocket
+from raftudp.system.network.udp import Datagram, SocketAddress, UdpSocket
 from tests.in_memory_cluster import CLUSTER
 
 ME = ServerId("me", b"m" * 16)
@@ -31,8 +30,8 @@ class Wire:
         self.whole: list[Datagram] = []
         """The datagrams that must not be split into fragments."""
 
-    def send_batch(self, datagrams: Sequence[Datagrams]) -> None:
-        self.sent += split_segments(datagrams)
+    def send_batch(self, datagrams: Sequence[Datagram]) -> None:
+        self.sent += datagrams
 
     def route_bytes(self, _address: SocketAddress) -> int:
         return 8_900

@@ -12,7 +12,6 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from raftudp.core.congestion.runs import split_segments
 from raftudp.core.consensus.messages import DiscoveryMessage
 from raftudp.core.consensus.vocabulary import ANY_INSTANCE, ServerId
 from raftudp.core.store.commands import Put
@@ -29,7 +28,7 @@ from raftudp.formats.wire.envelope import (
 from raftudp.limits import DATAGRAM_BYTES_MAXIMUM
 from raftudp.server.runtime.transport.datagram_transport import DatagramTransport
 from raftudp.system.network.addresses import AddressBook
-from raftudp.system.network.udp import Datagram, Datagrams, UdpSocket
+from raftudp.system.network.udp import Datagram, UdpSocket
 from tests.in_memory_cluster import CLUSTER, InMemoryClient, InMemoryCluster, Node
 from tests.marks import thorough
 from tests.suites.fuzz.false_messages import FalseMessages
@@ -67,9 +66,9 @@ class ReplicaAccess:
         )
         self.false_requests.membership = cluster.membership
 
-    def send_batch(self, datagrams: Sequence[Datagrams]) -> None:
+    def send_batch(self, datagrams: Sequence[Datagram]) -> None:
         """Takes the place of the socket."""
-        self.sent += split_segments(datagrams)
+        self.sent += datagrams
 
     def take(self, datagrams: Sequence[bytes]) -> None:
         """Run one iteration as the event loop does, and decode everything that the replica
