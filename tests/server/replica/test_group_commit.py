@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 
 import pytest
 
@@ -10,12 +10,21 @@ from raftudp.core.consensus.state import NEVER
 from raftudp.core.store.commands import Command, Operation, Put, PutWithTtl, Transaction
 from raftudp.core.store.keys.commands import DeleteRange, PutKey, RevokeLease, Txn
 from raftudp.formats.encoding.records import encode_command
-from raftudp.formats.wire.client_messages import Hello, Write, WriteAnswer, WriteRefused
+from raftudp.formats.wire.client_messages import (
+    Part,
+    Request,
+    Write,
+    WriteAnswer,
+    WriteRefused,
+)
+from raftudp.formats.wire.codec import encode_message
+from raftudp.formats.wire.parts import FIRST_TRANSFER
 from raftudp.server.replica.received import Origin, ReceivedRequest
 from raftudp.server.replica.requests.group_commit import (
     BUSY_US,
     FULL_WRITES,
     WAIT_US_MAXIMUM,
+    WAITING_BYTES_MAXIMUM,
     GroupCommit,
 )
 from tests.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
@@ -46,7 +55,7 @@ class Leader:
 def test_a_round_waits_for_all_but_two_busy_clients_and_keeps_their_order() -> None:
     leader = Leader(range(8), range(8))
     writes = [write_of(n) for n in (99, 5, 4, 3, 2, 1, 0)]
-    assert [leader.arrive(write) for write in writes] == [[]] * 6 + [writes]
+    assert [list(leader.arrive(write)) for write in writes] == [[]] * 6 + [writes]
     assert leader.group.due_us == NEVER
     assert leader.arrive(*writes) == writes  # the earlier group does not come again
 
@@ -76,7 +85,7 @@ def test_the_handover_of_a_lock_begins_the_round(operation: Operation) -> None:
     plain = write_of(1, Txn((), (PutKey(b"k", b"v"),)))
     leader = Leader(range(8), range(8))
     writes = [plain, write_of(2, operation)]
-    assert [leader.arrive(write) for write in writes] == [[], writes]
+    assert [list(leader.arrive(write)) for write in writes] == [[], writes]
 
 
 @pytest.mark.parametrize("cut", [0, 20, -1])
@@ -109,33 +118,47 @@ def test_a_full_group_begins_the_round() -> None:
     assert len(leader.arrive(write_of(0))) == FULL_WRITES
 
 
-def test_other_requests_do_not_wait() -> None:
+def test_a_very_large_write_begins_the_round() -> None:
     leader = Leader(range(8), range(8))
-    hello = write_of(1)._replace(request=Hello(1))
-    assert leader.arrive(write_of(1), hello) == [hello]
-    assert list(leader.arrive(hello)) == [hello]
-    assert leader.arrive(hello, after_us=WAIT_US_MAXIMUM) == [write_of(1), hello]
+    writes = [write_of(1), write_of(2, Put(b"k", bytes(WAITING_BYTES_MAXIMUM)))]
+    assert [list(leader.arrive(write)) for write in writes] == [[], writes]
 
 
-def test_other_requests_do_not_count_as_a_round() -> None:
-    leader = Leader(range(4), range(4))
-    assert leader.arrive(write_of(1)._replace(request=Hello(1)))
-    assert not leader.arrive(write_of(4))
+def in_one_part(write: Write) -> Part:
+    body = encode_message(write)
+    return Part(FIRST_TRANSFER + write.attempt, 0, 1, len(body), body)
 
 
-def with_waiting_writes() -> tuple[InMemoryCluster, Node, list[InMemoryClient]]:
+def with_waiting_writes(
+    as_request: Callable[[Write], Request] = lambda write: write,
+) -> tuple[InMemoryCluster, Node, list[InMemoryClient]]:
     cluster = InMemoryCluster(3).create_cluster()
     crowd = [cluster.connect() for _ in range(6)]
     leader = cluster.leader()
+
+    def put(client: InMemoryClient, value: bytes) -> Request:
+        return as_request(client.write(leader, {next(client.sequences): Put(b"k", value)}))
+
     for _ in range(2):
-        writes = [(one, one.write(leader, {next(one.sequences): Put(b"k", b"v")})) for one in crowd]
-        received = [ReceivedRequest(one.origin, write, one.cluster) for one, write in writes]
+        received = [ReceivedRequest(one.origin, put(one, b"v"), one.cluster) for one in crowd]
         leader.iterate([], received, cluster.now_us)
         cluster.deliver()
-        assert all(one.take(leader) for one in crowd)
+        assert all(WriteAnswer in map(type, one.take(leader)) for one in crowd)
     for client in crowd[:2]:
-        assert not client.execute(Put(b"k", b"new"))
+        assert WriteAnswer not in map(type, client.send(leader, put(client, b"new")))
     return cluster, leader, crowd[:2]
+
+
+def test_other_requests_neither_wait_nor_begin_the_round() -> None:
+    _, leader, clients = with_waiting_writes()
+    assert clients[0].get(leader, b"k") == b"v"
+    assert not clients[1].take(leader)
+
+
+def test_writes_in_parts_wait_for_each_other_too() -> None:
+    cluster, leader, clients = with_waiting_writes(in_one_part)
+    cluster.run(WAIT_US_MAXIMUM)
+    assert all(only(one.take(leader), WriteAnswer) for one in clients)
 
 
 def test_a_replica_wakes_up_for_the_round() -> None:

@@ -18,6 +18,7 @@ from typing import Final
 from raftudp.core.consensus.state import NEVER
 from raftudp.formats.encoding.records import is_plain_write
 from raftudp.formats.wire.client_messages import Write
+from raftudp.limits import KIB
 from raftudp.server.replica.received import ReceivedRequest
 
 BUSY_US: Final = 12_000
@@ -36,6 +37,8 @@ FULL_WRITES: Final = 32
 waiting. A larger group saves little, and would leave the followers idle.
 """
 WAIT_US_MAXIMUM: Final = 3_000
+WAITING_BYTES_MAXIMUM: Final = 64 * KIB
+"""The size of the largest write that waits. A larger one costs more than a round."""
 FORGET_US: Final = 1_000_000
 """The interval at which the clients that are not busy are forgotten."""
 
@@ -55,31 +58,26 @@ class GroupCommit:
         """When to remove the writers from `_latest_round_us` that are not busy."""
         self._awaited: set[bytes] = set()
 
-    def admit(self, requests: Sequence[ReceivedRequest], now_us: int) -> Sequence[ReceivedRequest]:
-        """Add new writes to the waiting group. Returns the requests to handle now: all requests
-        that are not writes, and all collected writes if their replication round begins.
+    def admit(self, writes: Sequence[ReceivedRequest], now_us: int) -> Sequence[ReceivedRequest]:
+        """Add new writes to the waiting group. Returns the whole group if its replication round
+        begins now, and otherwise nothing.
         """
-        writes = [one for one in requests if type(one.request) is Write]
-        if not writes and now_us < self.due_us:
-            return requests
-
-        earlier = self._group
-        group = self._group + writes
+        group = self._group
+        group += writes
         clients = {one.origin.process for one in group}
         if (
             len(self._awaited - clients) > MISSING_CLIENTS
             and len(group) < FULL_WRITES
             and now_us < self.due_us
-            and all(map(_may_wait, requests))
+            and all(map(_may_wait, writes))
         ):
-            self._group = group
             self.due_us = min(self.due_us, now_us + WAIT_US_MAXIMUM)
-            return [one for one in requests if type(one.request) is not Write]
+            return ()
 
         self._note_round(clients, now_us)
         self._group = []
         self.due_us = NEVER
-        return [*earlier, *requests]
+        return group
 
     def _note_round(self, clients: set[bytes], now_us: int) -> None:
         since_us = now_us - BUSY_US
@@ -97,8 +95,10 @@ class GroupCommit:
 
 
 def _may_wait(received: ReceivedRequest) -> bool:
-    """Whether a request may wait for the next round. A write that may hand over a lock must not,
-    because the next holder would wait too.
+    """Whether a write may wait for the next round. One that may hand over a lock must not, because
+    the next holder would wait too.
     """
-    request = received.request
-    return type(request) is not Write or all(map(is_plain_write, request.commands))
+    write = received.request
+    assert type(write) is Write
+    is_large = sum(map(len, write.commands)) > WAITING_BYTES_MAXIMUM
+    return not is_large and all(map(is_plain_write, write.commands))

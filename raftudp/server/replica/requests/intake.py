@@ -78,6 +78,8 @@ class Intake:
         """
         self._new: Sequence[ReceivedRequest] = ()
         """The requests that have arrived in this iteration, until `take_in` handles them."""
+        self._writes: list[ReceivedRequest] = []
+        """The new writes that have yet to join the group, during `take_in`."""
         self._has_backlog = False
         """Whether any postponed request could be handled now."""
         self._left = 0
@@ -114,6 +116,8 @@ class Intake:
         self._left = allowance
         have_waited = self._has_backlog
         self._admit(requests, now_us)
+        self._admit_writes(now_us)
+
         # If none had waited, a large request may have been handled already. One is enough.
         if self._has_backlog and (have_waited or self._left > 0):
             self._take_turns(now_us)
@@ -133,14 +137,31 @@ class Intake:
         self._admit([ReceivedRequest(origin, request, cluster)], now_us)
 
     def _admit(self, requests: Sequence[ReceivedRequest], now_us: int) -> None:
-        """Handle new requests, or let them wait."""
-        for origin, request, cluster in self._group.admit(requests, now_us):
-            is_busy = self._left <= 0 or self._has_backlog
-            if is_busy and _is_large(request, is_overdrawn=self._left <= -self._budget.share):
-                self.postpone(origin, request, cluster, now_us, is_long=False)
+        """Handle or queue new requests. Writes are only collected, so that those which arrive in
+        parts join the group together with all others.
+        """
+        for received in requests:
+            if type(received.request) is Write:
+                self._writes.append(received)
             else:
-                work = self._handle(origin, request, cluster, now_us, not self._long_commands.jobs)
-                self._left -= work
+                self._handle_or_queue(received, now_us)
+
+    def _admit_writes(self, now_us: int) -> None:
+        """Pass the collected writes to the group, and handle them if their round begins."""
+        if self._writes or now_us >= self._group.due_us:
+            writes = self._writes
+            self._writes = []
+            for received in self._group.admit(writes, now_us):
+                self._handle_or_queue(received, now_us)
+
+    def _handle_or_queue(self, received: ReceivedRequest, now_us: int) -> None:
+        origin, request, cluster = received
+        is_busy = self._left <= 0 or self._has_backlog
+        if is_busy and _is_large(request, is_overdrawn=self._left <= -self._budget.share):
+            self.postpone(origin, request, cluster, now_us, is_long=False)
+        else:
+            work = self._handle(origin, request, cluster, now_us, not self._long_commands.jobs)
+            self._left -= work
 
     def _take_turns(self, now_us: int) -> None:
         """Handle queued requests. They get at least half a share of the budget, even if new
@@ -153,6 +174,7 @@ class Intake:
             else:
                 work = self._arrived.run(min(self._left - end, SMALL_WORK), now_us)
             self._left -= work
+            self._admit_writes(now_us)
             self.update_backlog()
 
     def postpone(
