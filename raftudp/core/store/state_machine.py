@@ -84,10 +84,10 @@ from raftudp.limits import (
 
 _FOR_MACHINES: Final = (Call, RestoreMachine)
 assert level_of(PlainPut(b"", b"")) <= SERVING_LEVEL, "so `apply_puts` checks only that level"
-DECODED_MAXIMUM: Final = 2_048
-"""The number of commands that are kept decoded until they are applied."""
 DECODED_BYTES_MAXIMUM: Final = 4_096
-"""The size of the largest command that is kept decoded."""
+"""The size of the largest command that is kept decoded until it is applied."""
+DECODED_TOTAL_BYTES_MAXIMUM: Final = 2**20
+"""The total size of the commands that are kept decoded. They take up to 20 times as much memory."""
 
 
 class ReplicatedState:
@@ -121,6 +121,8 @@ class ReplicatedState:
         """The commands from `read_command`, by their encoding, so that they are not decoded again
         when they are applied.
         """
+        self._decoded_bytes = 0
+        """The size of all commands that were added to `_decoded` since it was cleared."""
         self.store = KeyValueStore(history_limits)
         """The key-value store, which callers must only read. `swap` and a restore replace the
         object.
@@ -176,8 +178,8 @@ class ReplicatedState:
         applied: list[tuple[Command, Result]] | None,
     ) -> tuple[int, int]:
         """Apply the puts from `entries[position]` on, as `command_steps` would, but without its
-        steps. Stops at any other entry, or when the work reaches `allowance`. Returns the number of
-        entries applied and the units of work used.
+        steps. Stops at any other entry, at a command above `DECODED_BYTES_MAXIMUM`, or when the
+        work reaches `allowance`. Returns the number of entries applied and the units of work used.
 
         Each entry is a tuple (term, kind, data), and `command_kind` is the kind of commands. The
         puts and their results are appended to `applied`.
@@ -195,8 +197,10 @@ class ReplicatedState:
             _, kind, data = entries[place]
             if kind != command_kind or work >= allowance:
                 break
+            if len(data) > DECODED_BYTES_MAXIMUM:  # unless it is a put, it would be decoded twice
+                break
             try:
-                command = (decoded and self._take_decoded(data)) or self._decode(data)
+                command = (decoded and decoded.pop(data, None)) or self._decode(data)
             except DecodeError:
                 break
             _, _, sequence, _, operation = command
@@ -334,8 +338,10 @@ class ReplicatedState:
 
     def _keep_decoded(self, data: bytes, command: Command) -> None:
         if len(data) <= DECODED_BYTES_MAXIMUM:
-            if len(self._decoded) >= DECODED_MAXIMUM:
+            self._decoded_bytes += len(data)
+            if self._decoded_bytes > DECODED_TOTAL_BYTES_MAXIMUM:
                 self._decoded.clear()  # refused commands are never taken
+                self._decoded_bytes = len(data)
             self._decoded[data] = command
 
     def _take_decoded(self, data: bytes) -> Command | None:

@@ -8,7 +8,6 @@ from unittest import mock
 import pytest
 
 from raftudp.core.store import sessions as sessions_module
-from raftudp.core.store import state_machine as state_machine_module
 from tests.core.store.random_logs import OUTSTANDING, SESSIONS
 
 
@@ -18,6 +17,5 @@ def few_sessions() -> Iterator[None]:
     with (
         mock.patch.object(sessions_module, "SESSIONS_MAXIMUM", SESSIONS),
         mock.patch.object(sessions_module, "SESSION_OUTSTANDING_MAXIMUM", OUTSTANDING),
-        mock.patch.object(state_machine_module, "SESSION_OUTSTANDING_MAXIMUM", OUTSTANDING),
     ):
         yield

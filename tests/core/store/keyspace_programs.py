@@ -17,6 +17,7 @@ from raftudp.core.store.keys.records import KeyValue, key_value_of
 from raftudp.core.store.old_data.commands import first_level_of
 from raftudp.core.store.slices import Slice
 from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.work import STEP_WORK
 from raftudp.formats.encoding.records import encode_command
 from raftudp.formats.encoding.snapshots import SnapshotDecoder
 from raftudp.limits import LOCK_PREFIX
@@ -82,12 +83,12 @@ def log_of(before_level: list[Operation], after_level: list[Operation]) -> list[
 
 
 def apply_up_to(machine: ReplicatedState, log: list[Entry], last: int) -> None:
-    """As a replica does: by the native module, where that is possible."""
+    """As a replica does: in batches of puts, where that is possible."""
     while (index := machine.last_applied + 1) <= last:
         _, kind, data = log[index - 1]
         if kind is EntryKind.LEVEL:
             machine.apply_level(index, data)
-        elif not machine.apply_small_writes(log[:last], index - 1, EntryKind.COMMAND)[0]:
+        elif not machine.apply_puts(log[:last], index - 1, EntryKind.COMMAND, STEP_WORK, None)[0]:
             machine.apply_command(index, 1, data)
 
 

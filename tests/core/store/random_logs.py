@@ -177,31 +177,3 @@ class Log:
             renewal = self.model.renewals.get(key)
             assert self.machine.ttls.get(key) == (renewal and TimeToLive(*renewal))
         assert self.machine.ttls.latest_token == self.model.latest_token
-
-
-def apply_plainly(machine: ReplicatedState, entry: tuple[int, int, bytes]) -> None:
-    """Apply an entry without the native module."""
-    term, kind, data = entry
-    if kind == COMMAND:
-        machine.apply_command(machine.last_applied + 1, term, data)
-    else:
-        machine.apply_other(machine.last_applied + 1, term)
-
-
-def entries_of(wanted: list[tuple[int, int, bytes, bytes] | None]) -> list[tuple[int, int, bytes]]:
-    """Two clients open a session. Then each put has its client, the number of earlier results that
-    this client still waits for, a key and a value. None is another entry.
-    """
-    opened = [encode_command(Command(client, 0, 0, 0, OpenSession())) for client in CLIENTS[:2]]
-    entries = [(1, COMMAND, data) for data in opened]
-    sequences = [0] * len(CLIENTS)
-    for put in wanted:
-        if put is None:
-            entries.append((1, COMMAND + 1, b""))
-            continue
-        client, unanswered, key, value = put
-        sequence = sequences[client] = sequences[client] + 1
-        first_incomplete = max(1, sequence - unanswered)
-        command = Command(CLIENTS[client], client + 1, sequence, first_incomplete, Put(key, value))
-        entries.append((1, COMMAND, encode_command(command)))
-    return entries

@@ -94,10 +94,10 @@ def test_a_new_restore_replaces_the_pending_one() -> None:
     ],
 )
 def test_a_write_of_data_is_refused_for_good(operation: Operation) -> None:
-    """Also by the native module, and also a copy that arrives after the restore."""
+    """Also in a batch of puts, and also a copy that arrives after the restore."""
     state = state_with(c.Put(b"old", b""), BEGIN, machine=Words)
     command = write(50, operation)
-    assert not state.apply_small_writes([(1, 0, encode_command(command))], 0, 0)[0]
+    assert not state.apply_puts([(1, 0, encode_command(command))], 0, 0, 1, None)[0]
     refused = apply(state, command)
     apply(state, command._replace(sequence=51, operation=CancelRestore()))
     assert refused.outcome is Outcome.RESTORING and apply(state, command) == refused
@@ -202,13 +202,14 @@ def test_a_snapshot_has_the_restore_that_was_pending_at_the_freeze(end: Operatio
     digest = state.digest()
     frozen = state.freeze()
     run(state, end)
-    assert not state.apply_small_writes(
-        [(1, 0, encode_command(write(50, c.Put(b"a", b""))))], 0, 0
-    )[0]
+    put = encode_command(write(50, c.Put(b"a", b"")))
+    applied, _ = state.apply_puts([(1, 0, put)], 0, 0, 1, None)
+    assert applied == (end != BEGIN)
     sum(iter(state.dropped.free_some, 0))
     loaded = through_stream(read_all(frozen), frozen.index, RESTORES)
     assert loaded.digest() == digest
     run(loaded, end)
+    loaded.apply_puts([(1, 0, put)], 0, 0, 1, None)
     frozen.release()
     sum(iter(state.dropped.free_some, 0))
     assert loaded.digest() == state.digest() and not state.dropped.parts

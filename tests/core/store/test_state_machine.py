@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
-from unittest import mock
 
 import pytest
 from hypothesis import given
@@ -26,23 +25,17 @@ from raftudp.core.store.commands import (
     Result,
     Transaction,
 )
-from raftudp.core.store.keys import ordered_records
-from raftudp.core.store.keys.commands import PlainPut
-from raftudp.core.store.keys.history import HistoryLimits
 from raftudp.core.store.keys.items import Item
-from raftudp.core.store.state_machine import APPLIER, AppliedWrite, ReplicatedState
+from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.errors import DecodeError
 from raftudp.formats.encoding.records import decode_command, encode_command
 from raftudp.limits import COMMAND_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
 from tests.core.store.applying import apply, changes_of, machine_with_session, write
 from tests.core.store.random_logs import (
     CLIENTS,
-    COMMAND,
     Log,
     Step,
-    apply_plainly,
     commands,
-    entries_of,
     steps,
 )
 
@@ -57,32 +50,6 @@ def test_results_equal_those_of_the_model(log: list[Step]):
     both.compare()
 
 
-class PutsFirst(ReplicatedState):
-    """Applies each command as an ordinary put, if it is one."""
-
-    def apply_command(self, index: int, term: int, data: bytes) -> tuple[Command | None, Result]:
-        applied: list[AppliedWrite] = []
-        if not self.apply_small_writes([(term, COMMAND, data)], 0, COMMAND, applied)[0]:
-            return super().apply_command(index, term, data)
-        command = decode_command(data)
-        assert [key for key, _, _ in applied] == [command[:3]]
-        return command, Result(Outcome.DONE, index)
-
-
-@pytest.mark.skipif(APPLIER is None, reason="the native module is not active")
-@given(steps)
-def test_the_native_module_gives_the_same_state(log: list[Step]):
-    """State and result are the same, whether the native module applies an entry or not."""
-    native = Log()
-    plain = Log()
-    native.machine = PutsFirst(decode_command)
-    for step in log:
-        native.take(step)
-        plain.take(step)
-        assert native.machine.digest() == plain.machine.digest()
-        assert native.machine.size_bytes == plain.machine.size_bytes
-
-
 @given(commands, st.integers(0, 60), st.binary(max_size=2))
 def test_a_command_is_read_as_it_is_decoded(command: Command, place: int, damage: bytes):
     """Damaged commands are refused as by the decoder."""
@@ -94,50 +61,7 @@ def test_a_command_is_read_as_it_is_decoded(command: Command, place: int, damage
         with pytest.raises(DecodeError):
             ReplicatedState(decode_command).read_command(data)
         return
-    key, operation = ReplicatedState(decode_command).read_command(data)
-    assert key == expected[:3]
-    assert operation == expected.operation or (
-        operation is None and isinstance(expected.operation, Put | PlainPut)
-    )
-
-
-some_puts = st.lists(
-    st.none()
-    | st.tuples(st.integers(0, 2), st.integers(0, 2), st.binary(max_size=3), st.binary(max_size=9)),
-    max_size=40,
-)
-
-
-@pytest.mark.skipif(APPLIER is None, reason="the native module is not active")
-@given(some_puts, st.integers(1, 5))
-def test_the_native_module_applies_batches(
-    wanted: list[tuple[int, int, bytes, bytes] | None], block_changes: int
-):
-    """It applies the puts up to the next other entry, and adds them to the history. Blocks of keys
-    and of the history end within a batch.
-    """
-    limits = HistoryLimits(5_000, block_changes)
-    batched, plain = (ReplicatedState(decode_command, limits) for _ in range(2))
-    entries = entries_of(wanted)
-    position = 0
-    with mock.patch.multiple(ordered_records, BLOCK_KEYS_MAXIMUM=2):
-        while position < len(entries):
-            applied: list[AppliedWrite] = []
-            end = position + batched.apply_small_writes(entries, position, COMMAND, applied)[0]
-            assert [key for key, _, _ in applied] == [
-                decode_command(data)[:3] for _, _, data in entries[position:end]
-            ]
-            if end < len(entries):
-                apply_plainly(batched, entries[end])
-            position = end + 1
-        for entry in entries:
-            apply_plainly(plain, entry)
-    assert batched.digest() == plain.digest()
-    assert batched.size_bytes == plain.size_bytes
-    after = plain.history.begins_after
-    assert batched.history.begins_after == after
-    assert batched.history.changes.open_bytes == plain.history.changes.open_bytes
-    assert changes_of(batched, b"", after) == changes_of(plain, b"", after)
+    assert ReplicatedState(decode_command).read_command(data) == expected
 
 
 @given(steps)

@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from itertools import cycle
 from typing import Any
 
 import pytest
 
 from raftudp.common.old_data.levels import KEYSPACE
 from raftudp.core.consensus.vocabulary import Entry, EntryKind, Role
-from raftudp.core.store.commands import Put
+from raftudp.core.store.commands import Delete, Put
 from raftudp.core.store.keys import commands as k
 from raftudp.core.store.keys.changes import Place
 from raftudp.core.store.keys.leases import lease_name
 from raftudp.core.store.state_machine import ReplicatedState
-from raftudp.core.store.work import work_of
+from raftudp.core.store.work import COMMAND_WORK, PUT_WORK, work_of
 from raftudp.formats.encoding.changes import decode_page
 from raftudp.formats.encoding.keyspace import decode_result, encode_operation
 from raftudp.formats.encoding.records import decode_command
@@ -261,9 +262,9 @@ def test_a_digest_that_is_requested_just_before_a_command_ends(
     client.execute(Put(b"other", b""))
     apply_batch = Applier._apply_batch
 
-    def never_in_vain(applier: Applier, first: int, entries: list[Entry], *rest: Any) -> None:
+    def never_in_vain(applier: Applier, entries: Sequence[Entry], *rest: Any) -> None:
         assert entries, "the replica would be in an endless loop"
-        apply_batch(applier, first, entries, *rest)
+        apply_batch(applier, entries, *rest)
 
     monkeypatch.setattr(Applier, "_apply_batch", never_in_vain)
     administrator = InMemoryClient(cluster)
@@ -274,15 +275,16 @@ def test_a_digest_that_is_requested_just_before_a_command_ends(
     assert not administrator.ask(leader, request, admin_wire.DigestAnswer).is_expected
 
 
-def test_the_bytes_of_puts_count_when_they_are_applied() -> None:
-    """Also in the native module. A follower gets more of them at once than a share has room for."""
+@pytest.mark.parametrize("value_bytes", [4_000, 8_000], ids=["in a batch", "in steps"])
+def test_the_bytes_of_puts_count_when_they_are_applied(value_bytes: int) -> None:
+    """A follower gets more of them at once than a share has room for."""
     cluster = InMemoryCluster(3, body_bytes=60_000).create_cluster()
     client = cluster.connect()
     follower = cluster.follower()
     cluster.run(ELECTION_US)
     first = follower.replica.last_applied
-    count = 1_000
-    value = bytes(8_000)
+    count = 2_000
+    value = bytes(value_bytes)
     entries = [
         Entry(1, EntryKind.COMMAND, client.encoded(number, Put(b"key", value)))
         for number in range(1, count + 1)
@@ -292,6 +294,28 @@ def test_the_bytes_of_puts_count_when_they_are_applied() -> None:
     )
     applied = follower.replica.last_applied - first
     assert 0 < work_of(0, applied * len(value)) < 1.5 * follower.replica.budget.share
+
+
+@pytest.mark.parametrize("puts_per_delete", [1, 1_000])
+def test_a_backlog_of_puts_is_applied_one_share_at_a_time(puts_per_delete: int) -> None:
+    """Other commands between the batches of puts do not renew the allowance."""
+    cluster = InMemoryCluster(3).create_cluster()
+    client = cluster.connect()
+    replica = cluster.follower().replica
+    cluster.run(ELECTION_US)
+    operations = cycle([*[Put(b"key", b"")] * puts_per_delete, Delete(b"key")])
+    entries = [
+        Entry(1, EntryKind.COMMAND, client.encoded(number, operation))
+        for number, operation in zip(range(1, 200), operations, strict=False)
+    ]
+    applier = replica._committed._applier
+    first = replica.last_applied
+
+    while (applied := replica.last_applied - first) < len(entries):
+        applier.apply(entries[applied:], SHARE, cluster.now_us)
+
+        assert replica.last_applied - first - applied <= SHARE // PUT_WORK
+        assert 0 < applier.work < SHARE + 2 * COMMAND_WORK
 
 
 # ---- snapshots

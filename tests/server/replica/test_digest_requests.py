@@ -66,6 +66,18 @@ def test_replicas_have_the_same_digest_at_one_index(scene: Scene, ahead: int) ->
     assert digest != scene.leader.state.digest()
 
 
+@pytest.mark.parametrize("ahead", [1, 7, 19])
+def test_a_batch_of_puts_stops_exactly_at_the_index_of_a_digest(scene: Scene, ahead: int) -> None:
+    """Each put adds a key, so the digest's number of keys shows where it began."""
+    index = scene.leader.replica.last_applied + ahead
+    scene.ask_all(index)
+
+    scene.client.execute(*(Put(b"new-%02d" % number, b"") for number in range(20)))
+
+    ((_, keys),) = scene.digests(index)
+    assert keys == 20 + ahead
+
+
 def test_a_replica_that_differs_has_another_digest(scene: Scene) -> None:
     """One of its keys has another value."""
     node = scene.replicas.follower()

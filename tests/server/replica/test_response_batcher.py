@@ -32,7 +32,7 @@ def test_answers_fit_into_datagrams() -> None:
     numbers = range(INTEGER_MAXIMUM - 200, INTEGER_MAXIMUM)
     for number in numbers:
         result = WriteResult(number, Outcome.INVALID, INTEGER_MAXIMUM)
-        responses.add_written([(ONE, CLIENT, result)])
+        responses.add_written(ONE, CLIENT, result)
         responses.add_value(ONE, INTEGER_MAXIMUM, GetResult(number, b"v" * 20, INTEGER_MAXIMUM))
         responses.add_write_refused(ONE, CLIENT, INTEGER_MAXIMUM, RefusalReason.INVALID, number)
         responses.add_refused(ONE, RefusalReason.INVALID, number)
@@ -61,7 +61,7 @@ def test_answers_have_a_limited_number_of_results() -> None:
     """Decoders have this limit for datagrams of any size."""
     responses = ResponseBatcher(lambda _: 60_000)
     for number in range(COMMANDS_PER_REQUEST_MAXIMUM + 1):
-        responses.add_written([(ONE, CLIENT, WriteResult(number, Outcome.DONE, 1))])
+        responses.add_written(ONE, CLIENT, WriteResult(number, Outcome.DONE, 1))
     sizes = [
         len(one.results)
         for _, one in responses.take_answers(LEADER)
@@ -73,8 +73,8 @@ def test_answers_have_a_limited_number_of_results() -> None:
 def test_each_origin_has_its_own_answer() -> None:
     """Results never go to another client, and are returned once."""
     responses = ResponseBatcher(lambda _: BODY_BYTES)
-    responses.add_written([(ONE, CLIENT, WriteResult(1, Outcome.DONE, 1))])
-    responses.add_written([(OTHER, CLIENT, WriteResult(2, Outcome.DONE, 2))])
+    responses.add_written(ONE, CLIENT, WriteResult(1, Outcome.DONE, 1))
+    responses.add_written(OTHER, CLIENT, WriteResult(2, Outcome.DONE, 2))
     assert {origin for origin, _ in responses.take_answers(LEADER)} == {ONE, OTHER}
     assert responses.take_answers(LEADER) == []
 

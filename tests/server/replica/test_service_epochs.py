@@ -108,9 +108,9 @@ def test_a_total_loss_is_reported_to_all_clients() -> None:
     service = node.replica.service
 
     def answers(request: Request) -> list[Answer]:
-        service.receive([ReceivedRequest(client.origin, request, None)])
+        service.intake.add([ReceivedRequest(client.origin, request, None)])
         service._take_requests(1, cluster.now_us)
-        service.send_answers(0, cluster.now_us)
+        service.sender.send(0, cluster.now_us)
         return client.take(node)
 
     service.availability.is_total_loss = True

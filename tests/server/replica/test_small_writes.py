@@ -4,18 +4,24 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp import native
-from raftudp.core.store.commands import CallStatus, CompareAndSet, Delete, Outcome, Put, Transaction
+from raftudp.core.store.commands import (
+    CallStatus,
+    CompareAndSet,
+    Delete,
+    Operation,
+    Outcome,
+    Put,
+    Transaction,
+)
 from raftudp.core.store.keys.commands import Compare, PutKey, Relation, Target, Txn
 from raftudp.formats.encoding.keyspace import decode_result
 from raftudp.formats.wire import client_messages as w
 from raftudp.formats.wire.codec import encode_message
-from raftudp.limits import BODY_BYTES_MINIMUM, INTEGER_MAXIMUM
+from raftudp.limits import BODY_BYTES_MINIMUM, INTEGER_MAXIMUM, KEY_MEMORY_BYTES
 from raftudp.server.replica.guards.data_limit import FAR_BYTES
 from raftudp.server.replica.received import Origin
-from raftudp.server.replica.requests.write_requests import WriteRequests
 from raftudp.server.replica.response_batcher import ResponseBatcher
-from tests.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
+from tests.in_memory_cluster import ELECTION_US, InMemoryClient, InMemoryCluster, Node, only
 
 CREATE = Txn((Compare(b"k", b"", Target.MOD, Relation.EQUAL, 0),), (PutKey(b"k", b"v"),))
 
@@ -24,11 +30,8 @@ def succeeded(batch: w.CalledBatch) -> list[bool]:
     return [decode_result(one.data)[0].succeeded[0] for one in batch.answers]
 
 
-@pytest.mark.skipif(not native.IS_ACTIVE, reason="the native module is not active")
-def test_all_kinds_share_a_batch(client: InMemoryClient, monkeypatch: pytest.MonkeyPatch) -> None:
-    """None of them needs the methods for single commands."""
-    monkeypatch.delattr(WriteRequests, "receive")
-    monkeypatch.delattr(WriteRequests, "applied")
+def test_all_kinds_share_a_batch(client: InMemoryClient) -> None:
+    """One answer has the plain results, and one has the receipts."""
     moved = Transaction(((b"a", b"2"),), ((b"b", b"2"),), (b"a",))
     written, called = client.execute(
         Put(b"a", b"1"), CREATE, CompareAndSet(b"a", b"1", b"2"), CREATE, moved, Delete(b"b")
@@ -60,6 +63,26 @@ def test_pending_writes_bring_the_data_limit_near() -> None:
     assert not limit.is_near and limit.admits((bytes(16), 1, 1), CREATE)
     limit.begin_iteration(leads=True)
     assert limit.is_near
+
+
+@pytest.mark.parametrize("operation", [CREATE, Transaction((), ((b"k", b"v"),), ())])
+def test_a_transaction_counts_while_the_data_limit_is_far(
+    cluster: InMemoryCluster, client: InMemoryClient, leader: Node, operation: Operation
+) -> None:
+    """`FAR_BYTES` has room for only one key of each unchecked write."""
+    limit = leader.replica.service.writes.data_limit
+    followers = set(cluster.nodes) - {leader.name}
+    cluster.cut_off |= followers
+
+    client.execute(Put(b"unchecked", b""), operation)
+
+    assert not limit.is_near
+    assert [size_bytes > KEY_MEMORY_BYTES for size_bytes in limit.pending.values()] == [True]
+
+    cluster.cut_off -= followers
+    cluster.run(ELECTION_US)
+
+    assert leader.state.get(b"k") and not limit.pending
 
 
 @pytest.mark.parametrize("size_bytes", [0, 30, BODY_BYTES_MINIMUM // 2])

@@ -118,7 +118,6 @@ def test_a_leader_that_steps_down_logs_an_unknown_outcome(
 def test_a_change_among_other_writes_has_its_line(
     cluster: InMemoryCluster, client: InMemoryClient, leader: Node
 ) -> None:
-    """Small writes are accepted together, and are not decoded."""
     other = Put(b"other", b"")
     client.send(leader, client.write(leader, {1: other, 2: Put(KEY, b"hash"), 3: other}))
     assert [line["keys"] for line in audit_lines(cluster)] == [[KEY.decode()]]

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Any, Final
+from unittest import mock
 
 from raftudp.client.session import writes as client_writes
 from raftudp.client.session.administrative_requests import PendingAction, _FinalRefusal
@@ -39,14 +41,14 @@ _handle_core_answers = ClientService.handle_core_answers
 _admit = Sessions.admit
 _result_of = Sessions.result_of
 _apply = ReplicatedState._apply
+_apply_puts = ReplicatedState.apply_puts
 _execute = short_commands.execute
+_NOT_ONCE: Final = ("exactly once", "lost write", "result", "store")
+"""The names of the checks that notice a command which is applied twice."""
+_REPETITIONS: Final = SHORT._replace(faults=("delay", "loss", "pauses", "transfers"))
 
 
-@bug(
-    "session-forgotten",
-    ["exactly once", "lost write", "result", "store"],
-    settings=SHORT._replace(faults=("delay", "loss", "pauses", "transfers")),
-)
+@bug("session-forgotten", _NOT_ONCE, settings=_REPETITIONS)
 @also(Patch(Sessions, "result_of", do_nothing))
 @replaces(Sessions, "admit")
 def _admit_again(self: Sessions, command: Command, index: int) -> StoredSession | Result:
@@ -54,6 +56,29 @@ def _admit_again(self: Sessions, command: Command, index: int) -> StoredSession 
     answered = _admit(self, command, index)
     known = _result_of(self, command.client_id, command.opened_at, command.sequence)
     return self.by_client[command.client_id] if answered == known else answered
+
+
+def _admit_put_again(self: Sessions, command: Command, index: int) -> StoredSession | Result:
+    if _result_of(self, command.client_id, command.opened_at, command.sequence):
+        return self.by_client[command.client_id]
+    return _admit(self, command, index)
+
+
+@bug("batch-repeats-a-put", _NOT_ONCE, settings=_REPETITIONS)
+@also(Patch(Sessions, "result_of", do_nothing))
+@replaces(ReplicatedState, "apply_puts")
+def _apply_puts_again(*arguments: Any) -> tuple[int, int]:
+    """A batch applies a put that was applied before. Other commands are applied only once."""
+    with mock.patch.object(Sessions, "admit", _admit_put_again):
+        return _apply_puts(*arguments)
+
+
+@bug("batch-keeps-no-result", _NOT_ONCE, settings=_REPETITIONS)
+@replaces(ReplicatedState, "apply_puts")
+def _apply_puts_unrecorded(*arguments: Any) -> tuple[int, int]:
+    """A batch does not store the results of its puts, so a repeated put is taken for a new one."""
+    with mock.patch.object(Sessions, "record", do_nothing):
+        return _apply_puts(*arguments)
 
 
 @bug("transaction-in-part", ["store", "stale read", "result"])
@@ -156,7 +181,6 @@ def _execute_unconditionally(
 
 
 @bug("replica-differs", ["equal states"])
-@also(Patch(ReplicatedState, "apply_small_writes", lambda *_: (0, 0)))
 @replaces(ReplicatedState, "_apply")
 def _apply_here(self: ReplicatedState, command: Command, index: int) -> Stepwise[Result]:
     """One replica executes a command differently from the others."""

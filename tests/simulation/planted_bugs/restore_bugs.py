@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from typing import Any, Final
+from unittest import mock
 
 from raftudp.core.consensus import administration, replication
 from raftudp.core.consensus.inputs import OpenRequested
@@ -32,6 +33,7 @@ from raftudp.operations.administration.restore_steps import RestoreSteps, SavePr
 from raftudp.server.replica.expiry.ttl_expiry import TtlExpiry
 from raftudp.server.replica.guards.availability import Availability
 from raftudp.server.replica.requests import read_requests
+from raftudp.server.replica.requests.write_requests import WriteRequests
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.planted_bugs.planting import (
     STUCK,
@@ -39,6 +41,7 @@ from raftudp.simulation.planted_bugs.planting import (
     PlantedBug,
     also,
     bug,
+    do_nothing,
     replaces,
 )
 from tests.simulation.schedules import restore_schedules as schedules
@@ -53,6 +56,7 @@ _begin = RestoreSteps._begin
 _new_switch = Switch.__init__
 _open = administration._open
 _refuses = ReplicatedState.refuses
+_apply_puts = ReplicatedState.apply_puts
 _restore_slices = ReplicatedState._restore_slices
 _successor = KeyValueStore.successor
 _wait_us = TtlExpiry._wait_us
@@ -126,6 +130,19 @@ def _refuse_nothing(*_: object) -> bool:
     saved for replacement.
     """
     return False
+
+
+@bug(
+    "batch-during-restore", ["lost write", "watch", *WRONG_DATA], script=schedules.cancelled_restore
+)
+@also(Patch(WriteRequests, "_refusal_of", do_nothing))
+@replaces(ReplicatedState, "apply_puts")
+def _apply_puts_anyway(self: ReplicatedState, *arguments: Any) -> tuple[int, int]:
+    """A batch applies its puts although a restore is pending. The leader's own refusal is disabled,
+    so that such puts reach the log more often.
+    """
+    with mock.patch.object(self, "restore", None):
+        return _apply_puts(self, *arguments)
 
 
 @bug("restore-refuses-sign-out", ["restore refusal"], script=schedules.overtaken_restore)

@@ -21,15 +21,16 @@ def apply(machine: ReplicatedState, entry: int | str, *, as_batch: bool = False)
         return [machine.digest().hex()[:8]]
     data = bytes.fromhex(entry)
     growth = None
-    result = [0, index]
     with suppress(DecodeError):
         operation = decode_command(data).operation
         # For etcd's transaction it is only an upper limit, and for an expiry nobody asks.
         if not {"compares", "renewed_at"} & set(operation._fields):
             growth = machine.growth_of(operation)
     kind = EntryKind.COMMAND
-    if not (as_batch and machine.apply_small_writes([(1, kind, data)], 0, kind)[0]):
-        result = list(map(int, machine.apply_command(index, 1, data)[1]))
+    applied: list[Any] = []
+    if not (as_batch and machine.apply_puts([(1, kind, data)], 0, kind, 1, applied)[0]):
+        applied.append(machine.apply_command(index, 1, data))
+    result = list(map(int, applied[0][1]))
     while machine.store.needs_clean_up:
         machine.store.clean_up()
     receipt = machine.keyspace.receipt_at(index)
