@@ -20,8 +20,8 @@ OLD_DATA = [
 ]
 REPLICA = sorted((ROOT / "raftudp/server/replica").rglob("*.py"))
 HELPERS = [
-    ROOT / "raftudp" / f"{name}.py"
-    for name in ("common/histogram", "common/recent_maximum", "errors", "feature_level", "limits")
+    *(ROOT / "raftudp/common" / f"{name}.py" for name in ("histogram", "recent_maximum", "tuples")),
+    *(ROOT / "raftudp" / f"{name}.py" for name in ("errors", "feature_level", "limits")),
 ]
 assert CORE and STORE and CONGESTION and REPLICA, "a folder was moved, and would not be checked"
 PURE = [*OLD_DATA, *CORE, *CONGESTION, *STORE, *MACHINES, *REPLICA, *HELPERS]
@@ -39,6 +39,7 @@ ALLOWED_MODULES = {
     "heapq",
     "itertools",
     "json",
+    "msgspec",
     "operator",
     "struct",
     "traceback",
@@ -51,7 +52,7 @@ ALLOWED_MODULES = {
 
 `array` holds the positions in the history. `json` reads the records of logins. `zlib`
 has a checksum. `struct` packs the records of keys. `traceback` frees what a failed command has
-allocated. Only type checkers import `typing_extensions`.
+allocated. `msgspec` has the base class of `Outputs`. Only type checkers import `typing_extensions`.
 """
 ALLOWED_PARTS = (
     "raftudp.formats.encoding.",

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftudp.common.old_data.levels import KEYSPACE, MACHINES, ONE_REVISION
+from raftudp.core.consensus.vocabulary import FIRST_EPOCH
 from raftudp.core.store.commands import Delete, Outcome, Put, PutWithTtl, RenewTtl, Transaction
 from raftudp.core.store.keys import commands as k
 from raftudp.core.store.keys.changes import Loss, Place
@@ -15,6 +16,7 @@ from raftudp.formats.encoding.changes import decode_page
 from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
 from raftudp.limits import ADVANCES_KEPT
+from raftudp.server.replica.requests.write_requests import WriteRequests
 from tests.in_memory_cluster import ELECTION_US, InMemoryClient, InMemoryCluster, Node, only
 from tests.server.replica.client_requests import list_of
 from tests.server.replica.upgraded_cluster import recover, recover_without_advance, upgraded
@@ -25,6 +27,14 @@ HIGH = 10**12
 @pytest.fixture
 def earlier_writes(monkeypatch: pytest.MonkeyPatch) -> None:
     """Leaders accept writes below the floor, as those of earlier releases did."""
+    begin_iteration = WriteRequests.begin_iteration
+
+    def begin_without_floor(writes: WriteRequests, *, leads: bool) -> None:
+        begin_iteration(writes, leads=leads)
+        if writes._keyspace.epoch == FIRST_EPOCH:
+            writes._refusal_of_new = None
+
+    monkeypatch.setattr(WriteRequests, "begin_iteration", begin_without_floor)
     monkeypatch.setattr("raftudp.server.replica.requests.write_requests.SERVING_LEVEL", 0)
 
 

@@ -88,7 +88,7 @@ class GroupCommit:
 
         latest_us = self._latest_round_us
         self._awaited = set()
-        for client in clients:
+        for client in sorted(clients):
             if latest_us.get(client, -NEVER) >= since_us:
                 self._awaited.add(client)
             latest_us[client] = now_us

@@ -65,7 +65,7 @@ class WorkStage:
 
     def is_due(self, now_us: int) -> bool:
         """Whether any alarm is due."""
-        return any(now_us >= alarm.due_us for alarm in self.armed)
+        return any(now_us >= alarm.due_us for alarm, _ in self.tasks)
 
     def run(self, allowance: int, now_us: int) -> int:
         """Call each component that is due with this allowance. Returns the units of work used."""
