@@ -39,9 +39,6 @@ class MemorySocket:
         self._network = network
         network[self.local_address] = self
 
-    def use_gro(self) -> None:
-        pass
-
     def send_batch(self, batch: Sequence[Datagram]) -> None:
         for data, address in batch:
             self.destinations.add(address)

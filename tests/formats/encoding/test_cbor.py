@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import tracemalloc
+from itertools import accumulate, pairwise, product
 
 import cbor2
 import pytest
@@ -127,3 +128,47 @@ def test_the_end_mark_cannot_be_imitated():
     for end in (b"\x50", b"\x50" + bytes(16), b"\x50" * 17, b"\x81\x50"):
         with pytest.raises(DecodeError):
             cbor.decode(b"\x01" + end)
+
+
+shallow_values = plain_values.filter(lambda value: depth_of(value) <= CBOR_DEPTH_MAXIMUM)
+
+
+@given(st.lists(shallow_values, max_size=5))
+def test_each_item_gives_its_value(values: list[object]):
+    assert cbor.decode_each(list(map(cbor2.dumps, values))) == tuple(values)
+
+
+@given(st.lists(shallow_values, min_size=2, max_size=4), st.data())
+def test_items_that_are_valid_only_together_are_refused(values: list[object], data: st.DataObject):
+    """The bytes of valid items are cut at other places."""
+    items = list(map(cbor2.dumps, values))
+    whole = b"".join(items)
+    ends = list(accumulate(map(len, items)))
+    other_ends = (
+        st.lists(st.integers(0, len(whole)), min_size=len(items) - 1, max_size=len(items) - 1)
+        .map(lambda cuts: [*sorted(cuts), len(whole)])
+        .filter(lambda cuts: cuts != ends)
+    )
+
+    with pytest.raises(DecodeError):
+        cbor.decode_each([whole[at:end] for at, end in pairwise([0, *data.draw(other_ends)])])
+
+
+def test_an_item_cannot_borrow_from_its_neighbours():
+    """One item takes in the mark of 17 bytes, or the next item too. Another has values to spare, so
+    that the number of values is right.
+    """
+    too_short = [b"", b"\x81", b"\x82", b"\x83", b"\x51", b"\x52", b"\x58\x23", b"\x18", b"\x41"]
+    too_long = [b"\1" * count for count in (2, 3, 4)]
+    valid = b"\1"
+
+    for items in product([valid, *too_short, *too_long], repeat=3):
+        if items != (valid,) * 3:
+            with pytest.raises(DecodeError):
+                cbor.decode_each(items)
+
+
+@pytest.mark.parametrize("data", REFUSED.values(), ids=REFUSED.keys())
+def test_unsupported_cbor_is_refused_between_other_items(data: bytes):
+    with pytest.raises(DecodeError):
+        cbor.decode_each([b"\1", data, b"\1"])

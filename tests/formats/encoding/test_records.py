@@ -32,7 +32,6 @@ from raftudp.formats.encoding.records import (
     encode_command,
     encode_put,
     entries_from,
-    entry_from,
 )
 from raftudp.limits import (
     DIGEST_BYTES,
@@ -63,7 +62,6 @@ def test_entries_come_back_equal(entries: tuple[Entry, ...]):
     assert entries_from(cbor.decode(cbor.encode(entries))) == entries
     for entry in entries:
         assert len(cbor.encode(entry)) <= entry_bytes(entry)
-        assert entry_from(cbor.decode(cbor.encode(entry))) == entry
 
 
 @given(strategies.commands, st.data())
@@ -196,11 +194,29 @@ def test_sequences_count_from_one_except_in_an_open_session():
             decode_command(encode_command(Command(ID, 1, sequence, 1, operation)))
 
 
+@pytest.mark.parametrize(
+    "entry",
+    [
+        *((term, 1, b"") for term in (-1, 2**63, True, 1.0, "1", None)),
+        *((1, kind, b"") for kind in (-1, len(EntryKind), True, 1.0, "COMMAND", None)),
+        *((1, 1, data) for data in ("", "YQ==", 0, (), None)),
+        *((1, int(kind), b"") for kind in (EntryKind.MEMBERSHIP, EntryKind.OPEN, EntryKind.LEVEL)),
+        (1, int(EntryKind.NOOP), b"x"),
+        (1, 1),
+        (1, 1, b"", 0),
+        b"\1\1\1",
+    ],
+)
+def test_an_entry_with_a_wrong_field_is_refused(entry: object):
+    with pytest.raises(DecodeError):
+        entries_from(((1, 1, b"valid"), entry))
+
+
 @given(st.lists(strategies.entries, min_size=1, max_size=4).map(tuple), st.data())
 def test_entries_are_taken_together_as_they_are_one_by_one(
     entries: tuple[Entry, ...], data: st.DataObject
 ):
-    """Checking entries together gives the same result as checking each with `entry_from`."""
+    """Checking entries together gives the same result as checking each alone."""
     value: list[object] = [tuple(entry) for entry in cbor.decode(cbor.encode(entries))]
     place = data.draw(st.integers(0, len(entries) - 1))
     term, kind, content = value[place]
@@ -208,7 +224,7 @@ def test_entries_are_taken_together_as_they_are_one_by_one(
     changes = [(wrong, kind, content), (term, wrong, content), (term, kind, wrong), wrong]
     value[place] = data.draw(st.sampled_from([value[place], *changes, (term, kind)]))
     try:
-        one_by_one = tuple([entry_from(each) for each in value])
+        one_by_one = tuple([entries_from((each,))[0] for each in value])
     except DecodeError:
         with pytest.raises(DecodeError):
             entries_from(tuple(value))

@@ -56,7 +56,7 @@ if {has_same_id}:
 encryptor = DatagramEncryptor(KeyRing([bytes(range(32))]), bytes(16))
 if child := {module}.fork():
     os.waitpid(child, 0)
-encryptor.encrypt_after(b"prefix", b"body")
+encryptor.encrypt_all([(b"prefix", b"body", None)])
 print("parent" if child else "child")
 """
 
@@ -235,6 +235,69 @@ def test_the_counter_goes_on_across_keys():
     assert counters == [0, 1, 2]
 
 
+def test_batches_never_use_a_counter_twice():
+    """Not with a further key of the process, and not after a batch that failed halfway."""
+    encryptor = DatagramEncryptor(KEYS, PROCESS)
+    further = encryptor.with_keys(KeyRing([OTHER_KEY]))
+    route = (Kind.SERVER, SENDER, RECEIVER, CLUSTER)
+
+    sent = []
+    for count in (3, 0, 1, 300):
+        for one in (encryptor, further):
+            sent += one.encrypt_all([(one.prefixes[route], b"body", None)] * count)
+    prefix = encryptor.prefixes[route]
+    with pytest.raises(TypeError):
+        encryptor.encrypt_all([(prefix, b"body", None), (prefix, "text", None)])
+    sent += encryptor.encrypt_all([(prefix, b"body", None)])
+
+    decryptor = DatagramDecryptor(KeyRing([KEY, OTHER_KEY]))
+    counters = [decryptor.decrypt(datagram).counter for datagram, _ in sent]
+    assert counters == [*range(608), 610]
+
+
+def test_the_nonce_is_the_counter():
+    """The cipher alone decrypts each datagram of a batch, as the format describes."""
+    encryptor = DatagramEncryptor(KEYS, PROCESS)
+    first = 2**32 - 1
+    encryptor.take_counters(first)
+    prefix = encryptor.prefixes[Kind.SERVER, SENDER, RECEIVER, CLUSTER]
+    cipher = KEYS.cipher(KEYS.encryption_key_id(), PROCESS)
+
+    sent = encryptor.encrypt_all([(prefix, b"body", None)] * 3)
+    for counter, (datagram, _) in enumerate(sent, first):
+        header = prefix + counter.to_bytes(8)
+        assert cipher.decrypt(counter.to_bytes(12), datagram[len(header) :], header) == b"body"
+
+
+def test_cached_prefixes_follow_the_cluster_and_the_keys():
+    encryptor = DatagramEncryptor(KEYS, PROCESS)
+    decryptor = DatagramDecryptor(KeyRing([KEY, OTHER_KEY]))
+
+    for keys in (KEYS, KeyRing([OTHER_KEY])):
+        encryptor.replace_keys(keys)
+        for cluster in (CLUSTER, None, CLUSTER._replace(epoch=4), CLUSTER):
+            answer = encryptor.prefixes_of_answers(SENDER, cluster)[CLIENT.instance_id]
+            request = encryptor.prefixes_of_requests(CLIENT)[cluster]
+            sent = encryptor.encrypt_all([(answer, b"", None), (request, b"", None)])
+
+            sources, _, _ = decryptor.decrypt_all(sent)
+            rest = (cluster, PROCESS, keys.encryption_key_id())
+            assert [header for header, _ in sources] == [
+                (Kind.ANSWER, SENDER, CLIENT, *rest),
+                (Kind.REQUEST, CLIENT, envelope.ANY_SERVER, *rest),
+            ]
+
+
+def test_a_known_sender_is_refused_with_a_removed_key():
+    """Its prefix was cached with the cipher of that key."""
+    encryptor = DatagramEncryptor(KEYS, PROCESS)
+    decryptor = DatagramDecryptor(KEYS)
+    decryptor.decrypt(encrypt(encryptor))
+
+    decryptor.replace_keys(KeyRing([OTHER_KEY]))
+    assert reason_of(decryptor, encrypt(encryptor)) == "unknown-key"
+
+
 def test_each_process_has_a_key_of_its_own():
     """Two processes with equal counters never use the same key and nonce."""
     first, second = (encrypt(DatagramEncryptor(KEYS, process)) for process in (PROCESS, b"q" * 16))
@@ -290,6 +353,44 @@ def test_the_number_of_cached_prefixes_is_limited(monkeypatch: pytest.MonkeyPatc
         receiver = ServerId("", number.to_bytes(16))
         datagram = encryptor.encrypt(Kind.ANSWER, SENDER, receiver, CLUSTER, b"")
         assert decryptor.decrypt(datagram).receiver == receiver
+        assert len(encryptor.prefixes) <= 2
+
+
+def test_a_replay_is_refused_after_its_prefix_was_dropped():
+    """The window belongs to the process, which outlives its cached prefixes."""
+    encryptor = DatagramEncryptor(KEYS, PROCESS)
+    decryptor = DatagramDecryptor(KEYS)
+    prefixes = encryptor.prefixes_of_answers(SENDER, CLUSTER)
+    sent = encryptor.encrypt_all([(prefixes[n.to_bytes(16)], b"", None) for n in range(200)])
+
+    assert decryptor.decrypt_all(sent)[1:] == ([b""] * 200, [])
+    assert decryptor.decrypt_all(sent) == ([], [], ["replayed"] * 200)
+
+
+@given(st.lists(st.tuples(st.integers(0, 4), st.sampled_from(Kind) | st.none()), max_size=40))
+def test_senders_are_kept_as_in_a_list_of_the_latest(events: list[tuple[int, Kind | None]]):
+    """In each event, a process sends its first datagram of a kind, or the keys are set again."""
+    encryptors = [DatagramEncryptor(KEYS, number.to_bytes(16)) for number in range(5)]
+    datagrams = [
+        {kind: encryptor.encrypt(kind, SENDER, RECEIVER, CLUSTER, b"") for kind in Kind}
+        for encryptor in encryptors
+    ]
+    decryptor = DatagramDecryptor(KEYS)
+    latest: dict[int, set[Kind]] = {}
+
+    with pytest.MonkeyPatch.context() as patched:
+        limit_processes(patched, 3)
+        for process, kind in events:
+            if kind is None:
+                decryptor.replace_keys(KEYS)
+                continue
+
+            seen = latest.pop(process, set())
+            _, _, reasons = decryptor.decrypt_all([(datagrams[process][kind], None)])
+            assert reasons == ["replayed"] * (kind in seen)
+
+            latest = dict([*latest.items(), (process, seen | {kind})][-3:])
+            assert len(decryptor) == len(latest)
 
 
 MALFORMED = {

@@ -2,15 +2,24 @@
 
 from __future__ import annotations
 
+from random import Random
+
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from raftudp.formats.wire import replay_window
 from raftudp.formats.wire.replay_window import ReplayWindow
 from raftudp.limits import REPLAY_WINDOW_BITS
-from tests.formats.wire.counter_steps import steps
+
+steps = st.one_of(
+    st.integers(-3, 12),
+    st.integers(-REPLAY_WINDOW_BITS - 10, REPLAY_WINDOW_BITS + 10),
+    st.integers(0, 2**40),
+)
 
 
-@given(st.integers(0, 20_000), st.lists(steps, max_size=60))
+@given(st.integers(0, 20_000) | st.integers(0, 2**64 - 1), st.lists(steps, max_size=60))
 def test_it_behaves_like_a_set_with_a_lower_end(first: int, moves: list[int]):
     """It behaves like a set of all counters that ignores those below the window."""
     window = ReplayWindow()
@@ -21,6 +30,32 @@ def test_it_behaves_like_a_set_with_a_lower_end(first: int, moves: list[int]):
         fresh = counter not in seen and counter > max(seen, default=0) - REPLAY_WINDOW_BITS
         assert window.accept(counter) == fresh
         seen.add(counter)
+
+
+@pytest.mark.parametrize("bits", [8, REPLAY_WINDOW_BITS])
+def test_stretches_and_gaps_of_the_size_of_the_window(bits: int, monkeypatch: pytest.MonkeyPatch):
+    """The window stores the latest stretch of consecutive counters apart from older ones. After
+    each, late counters arrive at the edges of the window and of earlier gaps.
+    """
+    monkeypatch.setattr(replay_window, "REPLAY_WINDOW_BITS", bits)
+    chance = Random(1)
+    lengths = [1, 1, 2, 3, bits // 2, bits - 2, bits - 1, bits, bits + 1]
+    window = ReplayWindow()
+    seen: set[int] = set()
+    edges = [0]
+
+    for _ in range(400_000 // (bits + 200)):
+        first = edges[-1] + chance.choice([0, *lengths])
+        end = first + chance.choice(lengths)
+        assert all(map(window.accept, range(first, end)))
+        seen.update(range(first, end))
+        edges += [first, end]
+
+        for edge in [end - bits, *edges[-6:]]:
+            counter = min(max(0, edge + chance.randint(-2, 1)), end - 1)
+            is_new = counter not in seen and counter >= end - bits
+            assert window.accept(counter) == is_new
+            seen.add(counter)
 
 
 def test_the_window_at_its_end_and_one_past_it():

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from raftudp.core.congestion.runs import Run, Segments, cut_runs, split_segments
+from raftudp.core.congestion.runs import Run
 from raftudp.core.consensus.messages import (
     AddressedMessage,
     DiscoveryMessage,
@@ -26,7 +26,7 @@ from raftudp.formats.wire.admin_messages import (
     Figure,
     Heard,
 )
-from raftudp.formats.wire.batches import decrypt_batch, encrypt_requests
+from raftudp.formats.wire.batches import decrypt_batch, encrypt_batch
 from raftudp.formats.wire.client_messages import (
     PROBE,
     AddressAnswer,
@@ -95,6 +95,16 @@ def from_client(
     return [(encryptor.encrypt(Kind.REQUEST, me, receiver, cluster, body), CLIENT)]
 
 
+def messages_in(place: Place, datagrams: list[Datagram], now_us: int) -> list[AddressedMessage]:
+    messages, _ = place.transport.open_batch(datagrams, now_us)
+    return messages
+
+
+def requests_in(place: Place, datagrams: list[Datagram], now_us: int) -> list[ReceivedRequest]:
+    _, requests = place.transport.open_batch(datagrams, now_us)
+    return requests
+
+
 def discovery(sender: ServerId, address: str) -> AddressedMessage:
     """The discovery message of an empty server."""
     message = DiscoveryMessage(address, MembershipPosition(False, 0, 0))
@@ -110,7 +120,7 @@ def test_messages_arrive_unchanged(me: Place, peer: Place) -> None:
     peer.transport.send_messages([addressed])
     ((data, address),) = peer.wire.sent
     assert address == HOME
-    assert me.transport.open_batch([(data, MOVED)], 1).addressed_messages == [addressed]
+    assert messages_in(me, [(data, MOVED)], 1) == [addressed]
     assert me.transport.received == peer.transport.sent == {RequestVote: 1}
 
 
@@ -154,7 +164,7 @@ def test_datagrams_that_are_not_authentic_change_no_address(me: Place) -> None:
 def test_a_repeated_datagram_is_refused(me: Place, peer: Place) -> None:
     """The reason is `replayed`."""
     twice = [peer.send(ME)] * 2
-    assert len(me.transport.open_batch(twice, 1).addressed_messages) == 1
+    assert len(messages_in(me, twice, 1)) == 1
     assert me.transport.refused == {"replayed": 1}
 
 
@@ -193,7 +203,7 @@ def test_a_client_need_not_name_the_server(
     me: Place, receiver: ServerId, cluster: Cluster | None, taken: bool
 ) -> None:
     """But if it names one, it must be this one."""
-    requests = me.transport.open_batch(from_client(Hello(1), receiver, cluster), 1).requests
+    _, requests = me.transport.open_batch(from_client(Hello(1), receiver, cluster), 1)
     origin = Origin(CLIENT, b"client-process-1")
     assert requests == ([ReceivedRequest(origin, Hello(1), cluster)] if taken else [])
 
@@ -201,7 +211,7 @@ def test_a_client_need_not_name_the_server(
 def test_an_empty_replica_answers_clients_of_any_cluster(me: Place) -> None:
     """Clients must learn that the replica is empty."""
     me.transport.cluster = None
-    assert me.transport.open_batch(from_client(Hello(1), ANYBODY, OTHER_CLUSTER), 1).requests
+    assert requests_in(me, from_client(Hello(1), ANYBODY, OTHER_CLUSTER), 1)
 
 
 def test_an_answer_is_for_its_client(me: Place) -> None:
@@ -245,7 +255,7 @@ def test_keys_are_replaced_without_a_stop(me: Place, peer: Place) -> None:
     peer.transport.send_messages([discovery_message])
     peer.transport.replace_keys(OTHER_KEYS)
     peer.transport.send_messages([discovery_message])
-    assert len(me.transport.open_batch(peer.wire.sent, 1).addressed_messages) == 2
+    assert len(messages_in(me, peer.wire.sent, 1)) == 2
 
 
 @pytest.mark.parametrize(("asked", "told"), [("10.0.0.1:6000", "10.0.0.2:6000"), ("x:1", "")])
@@ -307,7 +317,7 @@ def test_a_probe_of_a_client_stays_in_the_transport(me: Place) -> None:
 
 def test_only_a_client_with_large_answers_gets_probes(me: Place) -> None:
     """The client may acknowledge a probe together with other parts."""
-    (request,) = me.transport.open_batch(from_client(Hello(1)), 1).requests
+    _, (request,) = me.transport.open_batch(from_client(Hello(1)), 1)
     origin = request.origin
     first_bytes = me.transport.client_body_bytes(origin)
     for value_bytes in (64, 900):
@@ -325,7 +335,7 @@ def test_only_a_client_with_large_answers_gets_probes(me: Place) -> None:
     sender = ServerId(CLIENT_NAME, origin.process)
     body = encode_message(arrived)
     datagram = encryptor.encrypt(Kind.REQUEST, sender, ANYBODY, None, body)
-    (passed_on,) = me.transport.open_batch([(datagram, origin.address)], 3).requests
+    _, (passed_on,) = me.transport.open_batch([(datagram, origin.address)], 3)
     assert passed_on.request == arrived
     assert me.transport.client_body_bytes(origin) == first_bytes + 8_900 - 1_200
 
@@ -353,22 +363,22 @@ def test_an_application_is_no_replica(me: Place, peer: Place) -> None:
         )
         assert me.transport.open_batch([(forged, CLIENT)], 1) == ([], [])
     peer.transport.send_messages([addressed])
-    arrivals = me.transport.open_batch(application_hello(KEYS, peer.process, 2**40), 1)
-    assert arrivals.requests[0].origin.is_application
-    assert me.transport.open_batch(peer.wire.sent, 1).addressed_messages == [addressed]
+    _, requests = me.transport.open_batch(application_hello(KEYS, peer.process, 2**40), 1)
+    assert requests[0].origin.is_application
+    assert messages_in(me, peer.wire.sent, 1) == [addressed]
 
 
 def test_an_application_gets_answers_with_its_key_while_that_is_valid(me: Place) -> None:
     """The application keys follow the cluster keys. No nonce is used twice if a key returns."""
     decryptor = DatagramDecryptor(application_keys(KEYS))
-    (request,) = me.transport.open_batch(application_hello(KEYS, b"a" * 16), 1).requests
+    _, (request,) = me.transport.open_batch(application_hello(KEYS, b"a" * 16), 1)
     for keys in (KEYS, KeyRing([b"o" * 32, b"k" * 32]), OTHER_KEYS, KEYS):
         me.transport.replace_keys(keys)
         me.transport.send_answers([AnswerTo(request.origin, AdminAnswer(1))])
     assert [decryptor.decrypt(data).counter for data, _ in me.wire.sent] == [0, 1, 2]
     me.transport.replace_keys(OTHER_KEYS)
-    assert not me.transport.open_batch(application_hello(KEYS, b"b" * 16), 1).requests
-    assert me.transport.open_batch(application_hello(OTHER_KEYS, b"c" * 16), 1).requests
+    assert not requests_in(me, application_hello(KEYS, b"b" * 16), 1)
+    assert requests_in(me, application_hello(OTHER_KEYS, b"c" * 16), 1)
 
 
 def test_a_running_client_accepts_answers_after_each_change_of_its_key(me: Place) -> None:
@@ -384,7 +394,7 @@ def test_a_running_client_accepts_answers_after_each_change_of_its_key(me: Place
         encryptor.replace_keys(keys)
         decryptor.replace_keys(keys)
         hello = encryptor.encrypt(Kind.REQUEST, client, ME, None, encode_message(Hello(1)))
-        (request,) = me.transport.open_batch([(hello, CLIENT)], 1).requests
+        _, (request,) = me.transport.open_batch([(hello, CLIENT)], 1)
         me.transport.send_answers([AnswerTo(request.origin, AdminAnswer(1))])
         counters.append(decryptor.decrypt(me.wire.sent[-1][0]).counter)
     assert counters == [0, 1, 2, 3]
@@ -395,14 +405,14 @@ def test_a_replayed_or_changed_request_of_an_application_is_refused(me: Place) -
     ((data, address),) = hello = application_hello(KEYS, b"a" * 16)
     changed = (data[:-1] + bytes([data[-1] ^ 1]), address)
     batch = [changed, *hello, *hello, *application_hello(KEYS, b"b" * 16)]
-    requests = me.transport.open_batch(batch, 1).requests
+    _, requests = me.transport.open_batch(batch, 1)
     assert [request.origin.process[:16] for request in requests] == [b"a" * 16, b"b" * 16]
 
 
 def test_an_application_gets_no_diagnosis(me: Place) -> None:
     """The transport passes the request on to the replica, which refuses it."""
     asked = from_client(DiagnosisRequest(1), ME, keys=application_keys(KEYS))
-    (received,) = me.transport.open_batch(asked, 1).requests
+    _, (received,) = me.transport.open_batch(asked, 1)
     assert received.request == DiagnosisRequest(1) and not me.wire.sent
 
 
@@ -420,29 +430,26 @@ def test_a_run_counts_as_its_datagrams(me: Place, peer: Place) -> None:
     for_earlier = for_me._replace(receiver=ME._replace(instance_id=b"e" * 16))
     peer.transport.send_messages([for_me, for_earlier, for_me._replace(receiver=STRANGER)])
     assert (peer.transport.sent, peer.transport.without_address) == ({EntryPiece: 6}, 3)
-    arrivals = me.transport.open_batch(peer.wire.sent, 0)
-    assert cut_runs(arrivals.addressed_messages) == cut_runs([for_me])
+    assert me.transport.open_batch(peer.wire.sent, 0) == ([for_me], [])
     assert me.transport.received == {EntryPiece: 3}
     assert (me.transport.refused, me.transport.for_earlier_instances) == ({"misaddressed": 3}, 3)
 
 
 def test_runs_of_an_application(me: Place) -> None:
-    """Its segments are joined, stay those of an application, and are answered with its key."""
+    """Its pieces are joined, stay those of an application, and are answered with its key."""
     keys = KeyRing(KEYS.application_keys())
     client = ServerId(CLIENT_NAME, b"client-process-1")
     encryptor = DatagramEncryptor(keys, client.instance_id)
     run = Run(Part(1, 0, 3, 3, b"abc"), 1)
     for _ in range(2):  # the second time, the sender is known
-        sent = encrypt_requests(encryptor, client, [((CLIENT, CLUSTER), run)])
-        singles = [data for data, _ in split_segments(sent)]
-        segments = Segments(b"".join(singles), len(singles[0]))
-        requests = me.transport.open_batch([(segments, CLIENT)], 0).requests
+        prefixes = encryptor.prefixes_of_requests(client)
+        sent = encrypt_batch(encryptor, prefixes, [((CLIENT, CLUSTER), run)])
+        _, requests = me.transport.open_batch(sent, 0)
     ((origin, request, _),) = requests
     assert origin.is_application
     me.transport.send_answers([AnswerTo(origin, request)])
-    answers = decrypt_batch(DatagramDecryptor(keys), me.wire.sent)
-    messages = [(one.message,) for one, _ in answers if not isinstance(one, str)]
-    assert cut_runs(messages) == cut_runs([(run,)])
+    ((_, answer, _),), _ = decrypt_batch(DatagramDecryptor(keys), me.wire.sent)
+    assert answer == run
     assert me.transport.sent == {Part: 3}
 
 
@@ -465,8 +472,8 @@ def test_requests_before_protocol_5_are_dropped(me: Place, protocol: str, level:
 
     passed_on = []
     for counter, request in enumerate([Hello(1), DiagnosisRequest(2), Status(3)]):
-        arrivals = me.transport.open_batch(request_in(protocol, request, process, counter), 0)
-        passed_on += [one.request for one in arrivals.requests]
+        _, requests = me.transport.open_batch(request_in(protocol, request, process, counter), 0)
+        passed_on += [one.request for one in requests]
 
     assert (Hello(1) in passed_on, bool(me.wire.sent)) == (not is_old, not is_old)
     assert (Status(3) in passed_on) == (not is_old or level == FLOOR)
@@ -479,7 +486,7 @@ def test_an_old_replica_is_ignored_until_the_log_has_the_floor(me: Place, peer: 
 
     def is_heard(sender: Place) -> bool:
         data, _ = sender.send(ME)
-        return bool(me.transport.open_batch([(data, HOME)], 0).addressed_messages)
+        return bool(messages_in(me, [(data, HOME)], 0))
 
     me.transport.open_batch(request_in("p4", Status(1), peer.process, 10), 0)
     assert not is_heard(peer)

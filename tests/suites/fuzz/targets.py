@@ -12,19 +12,26 @@ from __future__ import annotations
 import sys
 import tempfile
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 import atheris
 from hypothesis import strategies as st
 
 with atheris.instrument_imports(include=["raftudp"]):
-    from raftudp.errors import DecodeError, EnvelopeError
+    from raftudp.core.congestion.runs import Run
+    from raftudp.core.consensus.replication_messages import EntryPiece, InstallSnapshot
+    from raftudp.core.consensus.vocabulary import ServerId
+    from raftudp.errors import DecodeError
     from raftudp.formats.encoding import cbor, records, snapshots
     from raftudp.formats.wire import codec, envelope
+    from raftudp.formats.wire.client_messages import Part
     from tests.formats.encoding import snapshot_streams as streams
     from tests.formats.wire import strategies
     from tests.formats.wire.checked_decoding import decode_or_refuse
     from tests.formats.wire.envelopes import KEYS, with_checksum
+    from tests.formats.wire.one_at_a_time import DECODERS, Receivers
     from tests.gateways.etcd import http2_checks as http2
     from tests.suites.fuzz.examples import INPUT_BYTES_MAXIMUM, examples
 
@@ -37,24 +44,40 @@ DEFAULTS = [
     "-verbosity=0",
 ]
 SEALER = envelope.DatagramEncryptor(None, b"p" * 16)
-# One decryptor for all datagrams, as in a replica, because it detects repeated ones.
-SEALED = envelope.DatagramDecryptor(KEYS)
-PLAIN = envelope.DatagramDecryptor(None)
+SERVER = ServerId("ss-0", b"s" * 16)
+ADDRESS = ("127.0.0.1", 9)
+SEPARATOR = b"\xfe\xfd"
+"""Divides an input into the items of a batch."""
+# One receiver for all datagrams, as in a replica, because it detects repeated ones.
+SEALED = Receivers(KEYS)
+PLAIN = Receivers(None)
+OF_BODIES = Receivers(None)
+
+
+def read_bodies(kind: envelope.Kind, data: bytes) -> None:
+    """Bodies one by one, and as a batch of authentic datagrams."""
+    bodies = data.split(SEPARATOR)
+    for body in bodies:
+        decode_or_refuse(DECODERS[kind], codec.encode_message, body)
+
+    prefix = SEALER.prefixes[kind, SERVER, SERVER, None]
+    _, reasons = OF_BODIES.receive(SEALER.encrypt_all([(prefix, one, ADDRESS) for one in bodies]))
+    assert not reasons
 
 
 def read_message(data: bytes) -> None:
     """Messages between servers."""
-    decode_or_refuse(codec.decode_message, codec.encode_message, data)
+    read_bodies(envelope.Kind.SERVER, data)
 
 
 def read_request(data: bytes) -> None:
     """Requests of clients."""
-    decode_or_refuse(codec.decode_request, codec.encode_message, data)
+    read_bodies(envelope.Kind.REQUEST, data)
 
 
 def read_answer(data: bytes) -> None:
     """Answers of replicas."""
-    decode_or_refuse(codec.decode_answer, codec.encode_message, data)
+    read_bodies(envelope.Kind.ANSWER, data)
 
 
 def read_command(data: bytes) -> None:
@@ -83,30 +106,43 @@ def read_snapshot(data: bytes) -> None:
 
 
 def read_cbor(data: bytes) -> None:
-    """Plain values.
+    """Plain values, alone and together.
 
     Floats and simple values are accepted, although this project never encodes them.
     """
+    items = data.split(SEPARATOR)
+    alone = []
+    for item in items:
+        with suppress(DecodeError):
+            alone.append(cbor.decode(item))
+
     try:
-        value = cbor.decode(data)
+        together = cbor.decode_each(items)
     except DecodeError:
+        assert len(alone) < len(items)
         return
-    assert isinstance(hash(value), int), "decoded values must be immutable"
+    assert repr(together) == repr(tuple(alone))  # NaN is not equal to itself
+    assert isinstance(hash(together), int), "decoded values must be immutable"
 
 
-def read_datagram(data: bytes) -> None:
+def read_datagrams(data: bytes) -> None:
     """Datagrams as they are, and with a valid checksum, so that unencrypted ones are accepted."""
-    for decryptor, datagram in (
-        (SEALED, data),
-        (PLAIN, data),
-        (PLAIN, with_checksum(data)),
-    ):
-        try:
-            opened = decryptor.decrypt(datagram)
-        except EnvelopeError:
-            continue
-        assert decryptor is PLAIN, "a datagram without the key must be refused"
-        assert isinstance(opened.kind, envelope.Kind)
+    batch = [(datagram, ADDRESS) for datagram in data.split(SEPARATOR)]
+    messages, _ = SEALED.receive(batch)
+    assert not messages, "a datagram without the key must be refused"
+
+    PLAIN.receive(batch)
+    PLAIN.receive([(with_checksum(datagram), address) for datagram, address in batch])
+
+
+def batches(items: st.SearchStrategy[bytes]) -> st.SearchStrategy[bytes]:
+    return st.lists(items, min_size=1, max_size=3).map(SEPARATOR.join)
+
+
+def bodies_of(messages: st.SearchStrategy[Any], *runs: Run) -> st.SearchStrategy[bytes]:
+    """Batches of encoded messages. Random ones would never be consecutive pieces."""
+    pieces = [SEPARATOR.join(codec.encode_pieces(run)) for run in runs]
+    return batches(messages.map(codec.encode_message)) | st.sampled_from(pieces)
 
 
 def plain_datagrams() -> st.SearchStrategy[bytes]:
@@ -121,16 +157,20 @@ def plain_datagrams() -> st.SearchStrategy[bytes]:
     ).map(lambda datagram: datagram[:-4])
 
 
+PARTS = Run(Part(1, 0, 4, 7, b"aabbccd"), 2)
+SNAPSHOT_PIECES = Run(InstallSnapshot(3, 1, 9, 7, 0, 4, b"aabbccd"), 2)
+ENTRY_PIECES = Run(EntryPiece(3, 1, 9, 2, 8, 3, 7, 2, 0, b"aabbccd"), 2)
+
 TARGETS: dict[str, tuple[Callable[[bytes], None], st.SearchStrategy[bytes]]] = {
-    "envelope": (read_datagram, plain_datagrams()),
-    "message": (read_message, strategies.messages.map(codec.encode_message)),
-    "request": (read_request, strategies.requests.map(codec.encode_message)),
-    "answer": (read_answer, strategies.answers.map(codec.encode_message)),
+    "envelope": (read_datagrams, batches(plain_datagrams())),
+    "message": (read_message, bodies_of(strategies.messages, SNAPSHOT_PIECES, ENTRY_PIECES)),
+    "request": (read_request, bodies_of(strategies.requests, PARTS)),
+    "answer": (read_answer, bodies_of(strategies.answers, PARTS)),
     "command": (read_command, strategies.commands.map(records.encode_command)),
     "snapshot": (read_snapshot, streams.snapshots().map(streams.stream_of)),
     "http2": (http2.check_frames, http2.CONNECTIONS),
     "http2-headers": (http2.check_blocks, http2.blocks()),
-    "cbor": (read_cbor, strategies.messages.map(codec.encode_message)),
+    "cbor": (read_cbor, batches(strategies.messages.map(codec.encode_message))),
 }
 
 

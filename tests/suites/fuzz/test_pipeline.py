@@ -77,8 +77,8 @@ class ReplicaAccess:
         now_us = self.replicas.now_us
         node = self.node
         batch: list[Datagram] = [(datagram, ("10.0.0.9", 50_000)) for datagram in datagrams]
-        arrivals = self.mailroom.open_batch(batch, now_us)
-        node.replica.handle(arrivals.addressed_messages, arrivals.requests, now_us)
+        messages, requests = self.mailroom.open_batch(batch, now_us)
+        node.replica.handle(messages, requests, now_us)
         answers = node.answers
         node.answers = []
         self.mailroom.send_answers(answers)

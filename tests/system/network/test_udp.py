@@ -1,39 +1,28 @@
-"""The socket, over real loopback, with and without the native module."""
+"""The socket, over real loopback."""
 
 from __future__ import annotations
 
 import errno
 import selectors
 import socket
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import closing
+from random import Random
 
 import pytest
 
-from raftudp import native
-from raftudp.core.congestion.runs import Segments, split_segments
 from raftudp.limits import DATAGRAMS_PER_WAKEUP, GSO_BYTES_MAXIMUM, GSO_DATAGRAMS_MAXIMUM
+from raftudp.server.runtime.loop import ENOUGH_DATAGRAMS
 from raftudp.system.network.udp import (
+    SOL_UDP,
+    UDP_GRO,
     AddressPair,
     Datagram,
-    Datagrams,
+    SocketAddress,
     UdpSocket,
-    count_datagrams,
     segments_length,
 )
 from tests.system.network.receiving import WAIT_S, take
-
-PEER = ("127.0.0.1", 9)
-OTHER = ("127.0.0.1", 10)
-
-
-@pytest.fixture(autouse=True, params=["native", "python"])
-def implementation(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Run each test with both implementations."""
-    if request.param == "python":
-        monkeypatch.setattr(native, "DatagramSocket", None)
-    elif not native.IS_ACTIVE:
-        pytest.skip("the native module is not active")
 
 
 @pytest.fixture(params=["127.0.0.1", "::1"])
@@ -71,35 +60,69 @@ def test_a_batch_arrives_whole_and_in_order(
     assert not sender.errors
 
 
-def take_batches(server: UdpSocket, count: int) -> list[Sequence[Datagrams]]:
-    """Take `count` datagrams, as the iterations of a replica do."""
-    batches: list[Sequence[Datagrams]] = []
+def take_batches(server: UdpSocket, count: int, enough: int) -> list[list[bytes]]:
+    """Take `count` datagrams. With `enough` of 1, each batch is one read."""
+    batches: list[list[bytes]] = []
     with selectors.DefaultSelector() as selector:
         selector.register(server, selectors.EVENT_READ)
-        while sum(map(count_datagrams, batches)) < count and selector.select(WAIT_S):
-            batches.append(server.receive_segments(DATAGRAMS_PER_WAKEUP))
+        while sum(map(len, batches)) < count and selector.select(WAIT_S):
+            batches.append([data for data, _ in server.receive_batch(enough)])
     return batches
 
 
+def set_option(udp_socket: UdpSocket, level: int, option: int, value: int) -> None:
+    with socket.socket(fileno=socket.dup(udp_socket.fileno())) as same:
+        same.setsockopt(level, option, value)
+
+
+@pytest.fixture
+def offloaded(pair: tuple[UdpSocket, UdpSocket]) -> tuple[UdpSocket, UdpSocket]:
+    """Sockets between which the kernel keeps together the datagrams of one call."""
+    sender, _ = pair
+    if not sender.has_gso:
+        pytest.skip("the kernel has no segmentation offload")
+    try:
+        set_option(sender, SOL_UDP, UDP_GRO, 1)
+    except OSError:
+        pytest.skip("the kernel has no receive offload")
+    return pair
+
+
 @pytest.mark.parametrize("has_gso", [True, False])
-@pytest.mark.parametrize("wants_gro", [True, False])
-def test_segments_arrive_in_order(
-    pair: tuple[UdpSocket, UdpSocket], has_gso: bool, wants_gro: bool
+@pytest.mark.parametrize("has_gro", [True, False])
+def test_joined_datagrams_are_cut_where_they_were_joined(
+    offloaded: tuple[UdpSocket, UdpSocket], has_gso: bool, has_gro: bool
 ) -> None:
-    """They stay together with both offloads, and are single datagrams otherwise."""
-    sender, receiver = pair
-    sender.has_gso = sender.has_gso and has_gso
-    if wants_gro:
-        receiver.use_gro()
-    segments = Segments(bytes(range(250)) * 10, 1_000)
-    contents: list[bytes | Segments] = [bytes(1_000), segments, segments, b"last"]
-    batch = [(content, receiver.local_address) for content in contents]
-    sender.send_batch(batch)
-    arrived = [one for some in take_batches(receiver, 8) for one in some]
-    assert [data for data, _ in split_segments(arrived)] == [
-        data for data, _ in split_segments(batch)
-    ]
-    assert len(arrived) == (4 if sender.has_gso and receiver.has_gro else 8)
+    """They take one read with both offloads, and one read each otherwise."""
+    sender, receiver = offloaded
+    sender.has_gso = has_gso
+    if not has_gro:
+        set_option(receiver, SOL_UDP, UDP_GRO, 0)
+    trains = [[b"aaa", b"bbb", b"cc"], [b"ddd", b"eee"], [b"ffff", b"g"], [b"h"]]
+    sent = [data for train in trains for data in train]
+
+    sender.send_batch([(data, receiver.local_address) for data in sent])
+
+    expected = trains if has_gso and has_gro else [[data] for data in sent]
+    assert take_batches(receiver, len(sent), 1) == expected
+    assert not sender.errors
+
+
+def test_random_batches_reach_their_peers_in_order(pair: tuple[UdpSocket, UdpSocket]) -> None:
+    sender, first = pair
+    chance = Random(1)
+    with closing(UdpSocket(sender.local_address[0], 0)) as second:
+        for _ in range(30):
+            batch: list[Datagram] = []
+            for _ in range(6):
+                address = chance.choice((first, second)).local_address
+                size = chance.choice((1, 99, 100, 1_200))
+                batch += [(chance.randbytes(size), address) for _ in range(chance.randint(1, 9))]
+            sender.send_batch(batch)
+
+            for receiver in (first, second):
+                expected = [data for data, address in batch if address == receiver.local_address]
+                assert receive(receiver, len(expected)) == expected
     assert not sender.errors
 
 
@@ -107,12 +130,11 @@ def test_segments_arrive_in_order(
 def test_joined_datagrams_count_for_the_limit_of_a_server(host: str, singles: int) -> None:
     """The work of an iteration is limited, however the kernel has joined the requests."""
     with closing(UdpSocket(host, 0)) as sender, closing(UdpSocket(host, 0, is_server=True)) as one:
-        one.use_gro()
         for _ in range(singles):
             sender.send_batch([(b"single", one.local_address)])
         sender.send_batch([(b"joined", one.local_address)] * 4 * GSO_DATAGRAMS_MAXIMUM)
         total = singles + 4 * GSO_DATAGRAMS_MAXIMUM
-        counts = [len(split_segments(batch)) for batch in take_batches(one, total)]
+        counts = list(map(len, take_batches(one, total, ENOUGH_DATAGRAMS)))
     assert sum(counts) == total
     assert max(counts) <= DATAGRAMS_PER_WAKEUP
 
@@ -123,14 +145,11 @@ def test_segments_are_answered_from_the_address_that_got_them() -> None:
         closing(UdpSocket("127.0.0.1", 0)) as client,
         closing(UdpSocket("0.0.0.0", 0, is_server=True)) as server,  # as a replica
     ):
-        client.use_gro()
-        server.use_gro()
         place = ("127.0.0.2", server.local_address[1])
-        batch = [(Segments(bytes(range(250)), 100), place)]
+        batch = [(data, place) for data in (b"aaa", b"bbb", b"c")]
         client.send_batch(batch)
-        server.send_batch([one for some in take_batches(server, 3) for one in some])
-        answers = [one for some in take_batches(client, 3) for one in some]
-    assert split_segments(answers) == split_segments(batch)
+        server.send_batch(take(server, 3))
+        assert take(client, 3) == batch
 
 
 def test_errors_do_not_affect_other_datagrams(pair: tuple[UdpSocket, UdpSocket]) -> None:
@@ -169,7 +188,6 @@ def test_a_closed_socket_is_not_used(pair: tuple[UdpSocket, UdpSocket]) -> None:
     assert set(sender.errors) == {"send EBADF", "receive EBADF"}
 
 
-@pytest.mark.parametrize("implementation", ["python"], indirect=True)  # changes its constant
 def test_a_refused_train_is_sent_one_by_one(
     pair: tuple[UdpSocket, UdpSocket], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -184,7 +202,12 @@ def test_a_refused_train_is_sent_one_by_one(
         assert (refusal.host, refusal.datagram_bytes) == (receiver.local_address[0], 100)
         calls: list[int] = []
         train = sender._send_segments
-        monkeypatch.setattr(sender, "_send_segments", lambda t: (calls.append(len(t)), train(t)))
+
+        def send_train(segments: list[bytes], address: SocketAddress) -> None:
+            calls.append(len(segments))
+            train(segments, address)
+
+        monkeypatch.setattr(sender, "_send_segments", send_train)
         sender.send_batch([(bytes(100), receiver.local_address)] * 3)
         assert calls == []
         sender.send_batch([(bytes(99), receiver.local_address)] * 4)
@@ -196,26 +219,21 @@ def test_a_refused_train_is_sent_one_by_one(
         assert receive(receiver, 13) == [bytes(100)] * 3 + [bytes(99)] * 4 + [bytes(100)] * 6
 
 
-@pytest.mark.parametrize("implementation", ["native"], indirect=True)
 def test_a_refusal_leaves_offload_on_for_other_peers_and_smaller_datagrams(
-    pair: tuple[UdpSocket, UdpSocket],
+    offloaded: tuple[UdpSocket, UdpSocket],
 ) -> None:
     """One client's path may shrink at any time. That must not slow down the replication."""
-    sender, narrow = pair
+    sender, narrow = offloaded
     with closing(UdpSocket(sender.local_address[0], 0)) as other:
-        narrow.use_gro()
-        other.use_gro()
-        if not (sender.has_gso and other.has_gro):
-            pytest.skip("the kernel has no segmentation offload")
         sender._note_refusal(narrow.local_address, 100, OSError(errno.EMSGSIZE, "too long"))
-        large = Segments(bytes(300), 100)
-        small = Segments(bytes(297), 99)
-        to_narrow = narrow.local_address
-        to_other = other.local_address
-        sender.send_batch([(large, to_narrow), (large, to_other), (small, to_narrow)])
-        for receiver, expected in ((other, [large]), (narrow, [*[bytes(100)] * 3, small])):
-            batches = take_batches(receiver, 3 if receiver is other else 6)
-            assert [data for some in batches for data, _ in some] == expected
+        large = [bytes(100)] * 3
+        small = [bytes(99)] * 3
+        trains = [(large, narrow), (large, other), (small, narrow)]
+
+        sender.send_batch([(data, to.local_address) for train, to in trains for data in train])
+
+        assert take_batches(other, 3, 1) == [large]
+        assert take_batches(narrow, 6, 1) == [[bytes(100)]] * 3 + [small]
 
 
 def test_an_empty_socket_gives_an_empty_batch(pair: tuple[UdpSocket, UdpSocket]) -> None:
@@ -224,9 +242,10 @@ def test_an_empty_socket_gives_an_empty_batch(pair: tuple[UdpSocket, UdpSocket])
 
 
 def test_a_batch_is_bounded(pair: tuple[UdpSocket, UdpSocket]) -> None:
-    """A batch has at most the requested number of datagrams. The others remain in the buffer."""
+    """Reading stops when there are enough datagrams. The others remain in the buffer."""
     sender, receiver = pair
-    sender.send_batch([(bytes([number]), receiver.local_address) for number in range(5)])
+    for number in range(5):
+        sender.send_batch([(bytes([number]), receiver.local_address)])
     assert len(receive(receiver, 2)) == 2
     assert len(receive(receiver, 3)) == 3
 
@@ -242,11 +261,7 @@ def test_a_send_that_fails_is_counted_and_not_raised(pair: tuple[UdpSocket, UdpS
 def test_what_the_kernel_drops_is_counted(pair: tuple[UdpSocket, UdpSocket]) -> None:
     """A receive buffer that overflows shows in `kernel_drops`."""
     sender, receiver = pair
-    small = socket.socket(fileno=receiver.fileno())
-    try:
-        small.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4_096)
-    finally:
-        small.detach()
+    set_option(receiver, socket.SOL_SOCKET, socket.SO_RCVBUF, 4_096)
     sender.send_batch([(bytes(1_200), receiver.local_address)] * 200)
     receive(receiver, 1)
     receiver.receive_batch(256)
@@ -256,21 +271,23 @@ def test_what_the_kernel_drops_is_counted(pair: tuple[UdpSocket, UdpSocket]) -> 
 
 
 @pytest.mark.parametrize(
-    ("datagrams", "length"),
+    ("sizes", "length"),
     [
-        ([(bytes(10), PEER)], 1),
-        ([(bytes(10), PEER), (bytes(10), PEER)], 2),
-        ([(bytes(10), PEER), (bytes(9), PEER), (bytes(9), PEER)], 2),
-        ([(bytes(10), PEER), (bytes(11), PEER)], 1),
-        ([(bytes(10), PEER), (bytes(10), OTHER)], 1),
-        ([(b"x", PEER)] * (GSO_DATAGRAMS_MAXIMUM + 1), GSO_DATAGRAMS_MAXIMUM),
-        ([(bytes(GSO_BYTES_MAXIMUM // 2), PEER)] * 3, 2),
-        ([(bytes(GSO_BYTES_MAXIMUM // 2 + 1), PEER)] * 3, 1),
+        ([10], 1),
+        ([10, 10], 2),
+        ([10, 9, 9], 2),
+        ([10, 11], 1),
+        ([1] * (GSO_DATAGRAMS_MAXIMUM + 1), GSO_DATAGRAMS_MAXIMUM),
+        ([2] * GSO_DATAGRAMS_MAXIMUM + [1], GSO_DATAGRAMS_MAXIMUM),
+        ([GSO_BYTES_MAXIMUM // 2] * 3, 2),
+        ([GSO_BYTES_MAXIMUM // 2 + 1] * 3, 1),
+        ([GSO_BYTES_MAXIMUM + 1, 1], 1),
     ],
 )
-def test_a_train_is_of_one_size_and_to_one_peer(datagrams: list[Datagram], length: int) -> None:
+def test_a_train_is_of_one_size(sizes: list[int], length: int) -> None:
     """Only the last datagram of a train may be shorter, and a train is no longer than allowed."""
-    assert segments_length(datagrams, 0) == length
+    assert segments_length(sizes, 0) == length
+    assert segments_length([5, *sizes], 1) == length
 
 
 def test_ipv4_peers_are_reached_from_an_ipv6_wildcard() -> None:

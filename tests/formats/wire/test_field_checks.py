@@ -1,73 +1,97 @@
-"""The native module decodes and encodes messages as the Python code does."""
+"""The checks of a message's fields: exact types, limits, defaults and further fields."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import Any
+from typing import NamedTuple
 
+import cbor2
 import pytest
-from hypothesis import example, given
-from hypothesis import strategies as st
 
 from raftudp import limits
 from raftudp.core.store.commands import Outcome
 from raftudp.errors import DecodeError
 from raftudp.formats.encoding import cbor
-from raftudp.formats.wire import client_messages as w
-from raftudp.formats.wire import codec
+from raftudp.formats.encoding.fields import name
+from raftudp.formats.wire import field_checks as checks
 from raftudp.formats.wire.envelope import Kind
-from raftudp.formats.wire.native_codec import CODEC
-from tests.native.message_cases import COMMON, FAMILIES, PROCESS, check
+from tests.formats.wire.checked_decoding import is_exactly
+from tests.formats.wire.one_at_a_time import DECODERS
 
-pytestmark = pytest.mark.skipif(CODEC is None, reason="the native module is not active")
-
-
-@pytest.fixture(autouse=True, scope="module")
-def python_code() -> Iterator[None]:
-    """The functions of `codec` are the reference, so they must not use the module."""
-    with pytest.MonkeyPatch.context() as patched:
-        patched.setattr(codec, "CODEC", None)
-        yield
+ID = b"i" * 16
+pytestmark = pytest.mark.every_python  # which includes the lowest version of msgspec
 
 
-@pytest.mark.parametrize(("kind", "message"), COMMON)
-def test_common_messages_are_decoded(kind: Kind, message: Any) -> None:
-    """The native module handles each common message itself."""
-    assert check(kind, FAMILIES[kind][0](message))
+class Inner(NamedTuple):
+    number: int
+    is_set: bool = False
 
 
-@pytest.mark.parametrize("kind", Kind)
-@given(data=st.data())
-def test_each_message_is_encoded_and_decoded_in_the_same_way(kind: Kind, data: st.DataObject):
-    """Any valid message has the same bytes, and is decoded to the same value or left to Python."""
-    assert CODEC is not None
-    encode, _, messages = FAMILIES[kind]
-    message = data.draw(messages)
-    encoded = encode(message)
-    assert CODEC.encode(message) in (None, encoded)
-    check(kind, encoded)
+class Outer(NamedTuple):
+    key: bytes
+    outcome: Outcome
+    inners: tuple[Inner, ...]
+    server: str = ""
+    extra: Inner | None = None
+    last: Inner = Inner(7)
 
 
-@pytest.mark.parametrize(("kind", "message"), COMMON)
-@given(data=st.data())
-def test_damaged_messages_are_decoded_in_the_same_way(
-    kind: Kind, message: Any, data: st.DataObject
-):
-    """What the native module accepts, the Python code accepts with the same result."""
-    damaged = bytearray(FAMILIES[kind][0](message))
-    for _ in range(data.draw(st.integers(1, 3))):
-        position = data.draw(st.integers(0, len(damaged) - 1))
-        replacement = data.draw(st.binary(max_size=9))
-        damaged[position : position + data.draw(st.integers(0, 9))] = replacement or b"\x00"
-    check(kind, bytes(damaged))
+INNER = checks.record(Inner, is_set=checks.BOOLEAN)
+_, decode_outer = checks.row(
+    Outer,
+    key=checks.bytes_up_to(3),
+    outcome=checks.Form(Outcome),
+    inners=checks.array_of(INNER, 2),
+    server=name,
+    extra=checks.or_none(INNER),
+    last=INNER,
+)
+FIELDS = (b"key", 0, ((1, True),), "ss-0", (2, True), (3, True))
+WHOLE = Outer(b"key", Outcome(0), (Inner(1, True),), "ss-0", Inner(2, True), Inner(3, True))
 
 
-@pytest.mark.parametrize("kind", Kind)
-@given(body=st.binary(max_size=60))
-@example(body=b"")
-def test_random_bytes_are_decoded_in_the_same_way(kind: Kind, body: bytes):
-    """No bytes make the native module accept what the Python code rejects."""
-    check(kind, body)
+@pytest.mark.parametrize("count", [3, 4, 5, 6])
+def test_missing_fields_get_their_defaults(count: int) -> None:
+    """A default need not pass its field's check."""
+    decoded = decode_outer(FIELDS[:count])
+    assert decoded == Outer(*WHOLE[:count])
+    assert is_exactly(decoded, Outer)
+
+
+@pytest.mark.parametrize("count", [0, 1, 2])
+def test_a_field_without_a_default_is_required(count: int) -> None:
+    with pytest.raises(DecodeError):
+        decode_outer(FIELDS[:count])
+
+
+def test_a_complete_row_requires_all_fields() -> None:
+    _, decode = checks.complete_row(Inner, is_set=checks.BOOLEAN)
+    assert decode((1, True)) == Inner(1, True)
+    with pytest.raises(DecodeError):
+        decode((1,))
+
+
+def test_further_fields_are_ignored_at_each_level() -> None:
+    fields = (b"key", 0, ((1, True, "more"),), "ss-0", (2, True, ()), (3, True, 1.5), None, b"")
+    assert decode_outer(fields) == WHOLE
+
+
+@pytest.mark.parametrize(
+    ("place", "wrong"),
+    [
+        *((0, wrong) for wrong in ("a2V5", "", b"four", (1,), 1, None)),
+        *((1, wrong) for wrong in (False, 0.0, "0", "DONE", -1, len(Outcome), None)),
+        *((2, wrong) for wrong in (b"", "", None, (1,), ((),), ((1,),) * 3, (b"\1",))),
+        *((2, ((wrong,),)) for wrong in (True, 1.0, "1", -1, 2**63, cbor2.CBORSimpleValue(1))),
+        *((2, ((1, wrong),)) for wrong in (0, 1, "true", None)),
+        *((3, wrong) for wrong in (b"ss-0", "\n", None)),
+        *((4, wrong) for wrong in (0, (), cbor2.undefined)),
+        (5, None),
+    ],
+)
+def test_a_value_is_never_converted_to_another_type(place: int, wrong: object) -> None:
+    """For example, a text is not read as bytes in base64."""
+    with pytest.raises(DecodeError):
+        decode_outer((*FIELDS[:place], wrong, *FIELDS[place + 1 :]))
 
 
 def range_page(total: int, keys: list[bytes], records: list[bytes], start: bytes = b"") -> object:
@@ -86,14 +110,14 @@ TRANSFERS = limits.TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM
 @pytest.mark.parametrize(
     ("kind", "is_valid", "message"),
     [
-        (Kind.REQUEST, True, (21, PROCESS, 1, (b"",) * limits.COMMANDS_PER_REQUEST_MAXIMUM)),
-        (Kind.REQUEST, False, (21, PROCESS, 1, (b"",) * (limits.COMMANDS_PER_REQUEST_MAXIMUM + 1))),
+        (Kind.REQUEST, True, (21, ID, 1, (b"",) * limits.COMMANDS_PER_REQUEST_MAXIMUM)),
+        (Kind.REQUEST, False, (21, ID, 1, (b"",) * (limits.COMMANDS_PER_REQUEST_MAXIMUM + 1))),
         (Kind.REQUEST, True, (22, False, ((1, bytes(limits.KEY_BYTES_MAXIMUM)),))),
         (Kind.REQUEST, False, (22, False, ((1, bytes(limits.KEY_BYTES_MAXIMUM + 1)),))),
-        (Kind.REQUEST, True, (21, PROCESS, limits.INTEGER_MAXIMUM, ())),
-        (Kind.REQUEST, False, (21, PROCESS, limits.INTEGER_MAXIMUM + 1, ())),
-        (Kind.ANSWER, True, (41, PROCESS, ((1, len(Outcome) - 1, 1),))),
-        (Kind.ANSWER, False, (41, PROCESS, ((1, len(Outcome), 1),))),
+        (Kind.REQUEST, True, (21, ID, limits.INTEGER_MAXIMUM, ())),
+        (Kind.REQUEST, False, (21, ID, limits.INTEGER_MAXIMUM + 1, ())),
+        (Kind.ANSWER, True, (41, ID, ((1, len(Outcome) - 1, 1),))),
+        (Kind.ANSWER, False, (41, ID, ((1, len(Outcome), 1),))),
         (Kind.ANSWER, True, (43, 1, ((1, bytes(limits.VALUE_BYTES_MAXIMUM), 1),))),
         (Kind.ANSWER, False, (43, 1, ((1, bytes(limits.VALUE_BYTES_MAXIMUM + 1), 1),))),
         (Kind.ANSWER, True, (30, 1, 0, limits.PARTS_MAXIMUM, limits.MESSAGE_BYTES_MAXIMUM, b"")),
@@ -142,19 +166,12 @@ TRANSFERS = limits.TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM
         (Kind.SERVER, False, (1, 5, 1, limits.INTEGER_MAXIMUM, 4, 8, ((5, 1, b""),))),
     ],
 )
-def test_limits_are_the_same(kind: Kind, is_valid: bool, message: object) -> None:
-    """A message at a limit is decoded. One past it is left to the Python code, which rejects it."""
+def test_a_message_is_valid_up_to_its_limits(kind: Kind, is_valid: bool, message: tuple) -> None:
     data = cbor.encode(message)
-    assert check(kind, data) == is_valid
-    if not is_valid:
+    if is_valid:
+        decoded = DECODERS[kind](data)
+        assert is_exactly(decoded, type(decoded))
+        assert decoded == message[1:]
+    else:
         with pytest.raises(DecodeError):
-            FAMILIES[kind][1](data)
-
-
-def test_a_value_that_only_python_encodes_is_left_to_it() -> None:
-    """Negative and large numbers, floats and other objects are not encoded wrongly."""
-    assert CODEC is not None
-    for value in (-1, 2**63, 1.5, [1], {1: 2}, "\ud800"):
-        assert CODEC.encode(w.Hello(value)) is None
-    assert CODEC.encode(w.Hello(2**63 - 1)) == cbor.encode((20, 2**63 - 1))
-    assert CODEC.encode((1, 2)) is None
+            DECODERS[kind](data)
