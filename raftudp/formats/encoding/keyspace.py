@@ -10,10 +10,11 @@ The prefixes of `within` are a last field, which is left out if it is None.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
-from operator import call
-from typing import Any, Final, TypeAlias
+from collections.abc import Iterator, Sequence
+from itertools import islice
+from typing import Any, Final, NamedTuple
 
+from raftudp.common.tuples import make
 from raftudp.core.store.keys import commands
 from raftudp.core.store.keys.commands import (
     Compare,
@@ -27,11 +28,26 @@ from raftudp.core.store.keys.commands import (
     Target,
     Txn,
 )
-from raftudp.core.store.keys.records import LONG_HEAD_BYTES, head_bytes
+from raftudp.core.store.keys.records import LONG_FLAG, LONG_HEAD_BYTES, head_bytes
 from raftudp.errors import DecodeError, EncodeError
 from raftudp.formats.encoding import cbor
-from raftudp.formats.encoding.fields import array, array_up_to, boolean, each, integer, key, octets
-from raftudp.formats.encoding.fields import stored_value as value_from
+from raftudp.formats.encoding.field_checks import (
+    BOOLEAN,
+    INTEGER,
+    KEY,
+    VALUE,
+    Decode,
+    Form,
+    array_of,
+    bytes_up_to,
+    decoder,
+    either,
+    exact_record,
+    in_range,
+    or_none,
+    tagged,
+)
+from raftudp.formats.encoding.fields import integer, octets
 from raftudp.limits import (
     INTEGER_MAXIMUM,
     KEY_BYTES_MAXIMUM,
@@ -47,121 +63,159 @@ from raftudp.limits import (
     VALUE_BYTES_MAXIMUM,
 )
 
-_Checks: TypeAlias = tuple[Callable[[object], object], ...]
-_FAILURES: Final = tuple(Failure)
-_TARGETS: Final = tuple(Target)
-_RELATIONS: Final = tuple(Relation)
-"""The members of `Relation`, indexed by number. Calling an enum takes much longer."""
+SIGNED: Final = in_range(-INTEGER_MAXIMUM - 1)
+"""A signed 64-bit integer, such as the ID of a lease."""
+BOUND: Final = bytes_up_to(KEY_BYTES_MAXIMUM + 1)
+"""The start or end of a key range. It may be one byte longer than the longest key, so that it can
+sort directly after that key.
+"""
+_PREFIXES: Final = array_of(KEY, TOKEN_PREFIXES_MAXIMUM)
+_COUNT: Final = in_range(0, TRANSACTION_KEYS_MAXIMUM)
+_RECORD_BYTES_MAXIMUM: Final = LONG_HEAD_BYTES + VALUE_BYTES_MAXIMUM
 
 
-def signed(value: object) -> int:
-    """Check that a value is a signed 64-bit integer, such as the ID of a lease."""
-    return integer(value, minimum=-INTEGER_MAXIMUM - 1)
+class _Head(NamedTuple):
+    """The element that begins a transaction."""
+
+    compare_count: int
+    success_count: int
+    failure_count: int
+    within: Prefixes | None = None
 
 
-def bound(value: object) -> bytes:
-    """Check that a value is a valid start or end of a key range.
+class _Elements(NamedTuple):
+    """The elements of a transaction. msgspec prepares its checks only once for a record."""
 
-    A bound may be one byte longer than the longest key, so that it can sort directly after that
-    key.
-    """
-    return octets(value, KEY_BYTES_MAXIMUM + 1)
+    elements: tuple[Any, ...]
 
 
-def failure_from(value: object) -> Failure:
-    """The `Failure` with this number. Raises DecodeError if there is none."""
-    return _FAILURES[integer(value, len(_FAILURES) - 1)]
+class _Result(NamedTuple):
+    """The fields of a `Receipt`, and the pages that follow them."""
+
+    failure: Failure
+    before: int
+    revision: int
+    succeeded: tuple[bool, ...]
+    changes: tuple[int, ...]
+    numbers: tuple[int, ...]
+    pages: tuple[Page | None, ...]
 
 
 def record_from(value: object) -> bytes:
     """Check the type and length of a key's record (metadata and value). Raises DecodeError."""
-    record = octets(value, LONG_HEAD_BYTES + VALUE_BYTES_MAXIMUM)
+    record = octets(value, _RECORD_BYTES_MAXIMUM)
     if len(record) < REVISION_BYTES or len(record) < head_bytes(record):
         raise DecodeError("not the record of a key")
     return record
 
 
-def _lease(value: object) -> int:
-    if value == 0:
+def _lease(lease: int) -> int:
+    if lease == 0:
         raise DecodeError("0 is not the ID of a lease")
-    return signed(value)
+    return lease
 
 
-def _revision(value: object) -> int:
-    return integer(value, REVISION_MINIMUM_MAXIMUM)
+def _own_ttl_ms(ttl_ms: int) -> int:
+    return ttl_ms and integer(ttl_ms, TTL_MS_MAXIMUM, TTL_MS_MINIMUM)
 
 
-def _positive(value: object) -> int:
-    return integer(value, REVISION_MINIMUM_MAXIMUM, minimum=1)
+def _whole_page(page: Page) -> Page:
+    total, keys, records = page
+    if not len(keys) == len(records) <= total:
+        raise DecodeError("the numbers of keys and records differ")
+    if [record for record in records if len(record) < LONG_HEAD_BYTES and record[0] & LONG_FLAG]:
+        raise DecodeError("not the record of a key")
+    return page
 
 
-def _own_ttl_ms(value: object) -> int:
-    return integer(value) and integer(value, TTL_MS_MAXIMUM, TTL_MS_MINIMUM)
-
-
-def _operand(value: object) -> int | bytes:
-    return signed(value) if type(value) is int else value_from(value)
-
-
-FIELD_CHECKS: Final[dict[commands.FieldKind, Callable[[object], object]]] = {
-    "read key": key,
-    "written key": key,
-    "deleted key": key,
-    "deleted prefix": key,
-    "value": value_from,
-    "value or None": lambda value: None if value is None else value_from(value),
-    "unsigned": integer,
-    "signed": signed,
-    "positive": _positive,
-    "revision": _revision,
-    "lease": _lease,
-    "ttl of lease": lambda value: integer(value, LEASE_TTL_MS_MAXIMUM, TTL_MS_MINIMUM),
-    "ttl of key": _own_ttl_ms,
-}
-_FIELDS: Final[dict[type[Any], _Checks]] = {
-    Compare: (
-        bound,
-        bound,
-        lambda value: _TARGETS[integer(value, len(_TARGETS) - 1, minimum=Target.VERSION)],
-        lambda value: _RELATIONS[integer(value, len(_RELATIONS) - 1)],
-        _operand,
-    ),
-    commands.GetRange: (bound, bound, lambda v: None if v is None else integer(v), boolean),
-    commands.PutKey: (key, value_from, signed, boolean, boolean),
-    commands.DeleteRange: (bound, bound),
-    commands.Refuse: (lambda v: Failure(integer(v, Failure.FUTURE_REVISION, Failure.COMPACTED)),),
-    **{
-        kind: tuple(FIELD_CHECKS[field] for field in declaration.fields)
-        for kind, declaration in commands.DECLARATIONS.items()
-    },
+FIELD_CHECKS: Final[dict[commands.FieldKind, Form]] = {
+    "read key": KEY,
+    "written key": KEY,
+    "deleted key": KEY,
+    "deleted prefix": KEY,
+    "value": VALUE,
+    "value or None": or_none(VALUE),
+    "unsigned": INTEGER,
+    "signed": SIGNED,
+    "positive": in_range(1, REVISION_MINIMUM_MAXIMUM),
+    "revision": in_range(0, REVISION_MINIMUM_MAXIMUM),
+    "lease": Form(SIGNED.annotation, _lease),
+    "ttl of lease": in_range(TTL_MS_MINIMUM, LEASE_TTL_MS_MAXIMUM),
+    "ttl of key": Form(INTEGER.annotation, _own_ttl_ms),
 }
 _OPTIONAL_FIELDS: Final[dict[type[Any], tuple[int, object]]] = {
     commands.RestoreKey: (2, 0),
     commands.AdvanceEpoch: (1, None),
+    RevokeLease: (1, None),
 }
-"""Maps a command type to the number of trailing fields that were added after 0.5.0, and their
+"""Maps a command type to the number of trailing fields that may be left out, and their
 default. Trailing fields that have the default are not encoded.
 """
-_KINDS: Final = (
-    Txn,
-    Compare,
-    commands.GetRange,
-    commands.PutKey,
-    commands.DeleteRange,
-    commands.Refuse,
-)
+_FETCH: Final = (BOUND, BOUND, or_none(INTEGER), BOOLEAN)
+_ELEMENT_FIELDS: Final[dict[type[Any], tuple[Form, ...]]] = {
+    _Head: (_COUNT, _COUNT, _COUNT, _PREFIXES),
+    Compare: (BOUND, BOUND, Form(Target), Form(Relation), either(SIGNED, VALUE)),
+    commands.GetRange: _FETCH,
+    commands.PutKey: (KEY, VALUE, SIGNED, BOOLEAN, BOOLEAN),
+    commands.DeleteRange: (BOUND, BOUND),
+    commands.Refuse: (
+        Form(in_range(Failure.COMPACTED.value, Failure.FUTURE_REVISION.value).annotation, Failure),
+    ),
+}
 """The types of the elements of a transaction. A type's position is its code in the encoding."""
-_STEP_KINDS: Final = tuple(kind for kind in _KINDS if kind is not Compare)
-_BRANCH_KINDS: Final[tuple[Sequence[type[Any]], ...]] = ((Compare,), _STEP_KINDS, _STEP_KINDS)
-"""The element types allowed in a transaction's comparisons and in each of its two branches."""
+_CODES: Final = {kind: code for code, kind in enumerate(_ELEMENT_FIELDS)}
+_ELEMENT: Final = tagged(
+    *[
+        exact_record(kind, *checks, optional_count=int(kind is _Head), tag=_CODES[kind])
+        for kind, checks in _ELEMENT_FIELDS.items()
+    ]
+)
+_elements_from: Final[Decode[_Elements]] = decoder(
+    exact_record(_Elements, array_of(_ELEMENT, TRANSACTION_KEYS_MAXIMUM))
+)
+
+
+def _command_decoder(kind: type[Any]) -> Decode[KeyspaceOperation]:
+    checks = [FIELD_CHECKS[field] for field in commands.DECLARATIONS[kind].fields]
+    if kind is RevokeLease:
+        checks.append(_PREFIXES)
+    optional_count, _ = _OPTIONAL_FIELDS.get(kind, (0, None))
+    return decoder(exact_record(kind, *checks, optional_count=optional_count))
+
+
+_DECODERS: Final = {
+    kind: _command_decoder(kind) for kind in commands.DECLARATIONS if kind is not Txn
+}
+FETCH: Final = exact_record(commands.GetRange, *_FETCH)
+"""A `GetRange` outside a transaction."""
+page_from: Final[Decode[Page]] = decoder(
+    exact_record(
+        Page,
+        INTEGER,
+        array_of(KEY, LIST_ITEMS_MAXIMUM),
+        array_of(bytes_up_to(_RECORD_BYTES_MAXIMUM, REVISION_BYTES), LIST_ITEMS_MAXIMUM),
+    ),
+    _whole_page,
+)
+"""Check a decoded page, or raise `DecodeError`."""
+_NUMBERS: Final = array_of(INTEGER, TRANSACTION_KEYS_MAXIMUM)
+_RECEIPT: Final = (
+    Form(Failure),
+    INTEGER,
+    INTEGER,
+    array_of(BOOLEAN, TRANSACTION_KEYS_MAXIMUM),
+    _NUMBERS,
+    _NUMBERS,
+)
+_result_from: Final[Decode[_Result]] = decoder(
+    exact_record(_Result, *_RECEIPT, array_of(or_none(page_from), TRANSACTION_KEYS_MAXIMUM))
+)
 
 
 def encode_operation(operation: KeyspaceOperation) -> bytes:
     """Encode the fields of an operation."""
-    if isinstance(operation, Txn):
-        return cbor.encode(tuple(_elements_of(operation)))
-    if isinstance(operation, RevokeLease):
-        return cbor.encode((operation.lease, *_optional(operation.within)))
+    if type(operation) is Txn:
+        return cbor.encode(_elements_of(operation))
     if type(operation) in _OPTIONAL_FIELDS:
         return cbor.encode(_without_defaults(operation))
     return cbor.encode(operation)
@@ -178,29 +232,16 @@ def _without_defaults(operation: tuple[object, ...]) -> tuple[object, ...]:
     return operation[:end]
 
 
-def _optional(within: Prefixes | None) -> tuple[Prefixes, ...]:
-    return () if within is None else (within,)
-
-
-def _split_within(fields: object, count: int) -> tuple[object, Prefixes | None]:
-    """Split a command's fields into the first `count` and the optional last field, `within`.
-
-    The second result has the checked prefixes of `within`, or is None if that field is absent.
-    """
-    if type(fields) is tuple and len(fields) == count + 1:
-        return fields[:count], each(key, fields[count], TOKEN_PREFIXES_MAXIMUM)
-    return fields, None
-
-
 def _elements_of(txn: Txn) -> list[tuple[Any, ...]]:
     """Flatten a transaction and its nested transactions into the list of elements to encode."""
     compares, success, failure, within = txn
-    elements = [(0, len(compares), len(success), len(failure), *_optional(within))]
+    head = (0, len(compares), len(success), len(failure))
+    elements: list[tuple[Any, ...]] = [head if within is None else (*head, within)]
     for part in (*compares, *success, *failure):
-        if isinstance(part, Txn):
+        if type(part) is Txn:
             elements += _elements_of(part)
         else:
-            elements.append((_KINDS.index(type(part)), *part))
+            elements.append((_CODES[type(part)], *part))
     return elements
 
 
@@ -210,34 +251,19 @@ def has_deletion(txn: bytes) -> bool:
         elements = cbor.decode(txn)
     except DecodeError:
         return False
-    start = (_KINDS.index(commands.DeleteRange),)
+    start = (_CODES[commands.DeleteRange],)
     return type(elements) is tuple and start in [e[:1] for e in elements if type(e) is tuple]
 
 
 def decode_operation(kind: type[Any], data: bytes) -> KeyspaceOperation:
     """Decode and check the fields of an operation, or raise `DecodeError`."""
     fields = cbor.decode(data)
-    if kind is Txn:
-        elements = iter(array_up_to(fields, TRANSACTION_KEYS_MAXIMUM))
-        operation = _element_from(elements, (Txn,), TRANSACTION_DEPTH_MAXIMUM)
-        if list(elements):
-            raise DecodeError("there are elements after the end of a transaction")
-    elif kind is RevokeLease:
-        lease, within = _split_within(fields, 1)
-        operation = RevokeLease(signed(array(lease, 1)[0]), within)
-    else:
-        operation = _checked(kind, fields)
+    operation = _transaction_from(fields) if kind is Txn else _DECODERS[kind](fields)
 
-    if cbor.encode(fields) != data:
+    shortest = _without_defaults(operation) if kind in _OPTIONAL_FIELDS else fields
+    if cbor.encode(shortest) != data:
         raise DecodeError("a command with a longer encoding than necessary")
-    decoded: KeyspaceOperation = operation
-    return decoded
-
-
-def fetch_from(value: object) -> commands.GetRange:
-    """Check a decoded GetRange, or raise `DecodeError`."""
-    fetch: commands.GetRange = _checked(commands.GetRange, value)
-    return fetch
+    return operation
 
 
 def decode_reading(data: bytes) -> Txn:
@@ -249,41 +275,40 @@ def decode_reading(data: bytes) -> Txn:
     return branches
 
 
-def _checked(kind: type[Any], fields: object) -> Any:
-    checks = _FIELDS[kind]
-    if kind not in _OPTIONAL_FIELDS:
-        return kind(*map(call, checks, array(fields, len(checks))))
-    count = max(len(array_up_to(fields, len(checks))), len(checks) - _OPTIONAL_FIELDS[kind][0])
-    operation = kind(*map(call, checks, array(fields, count)))
-    if len(_without_defaults(operation)) != count:
-        raise DecodeError("a command with a longer encoding than necessary")
-    return operation
+def _transaction_from(fields: object) -> Txn:
+    elements = iter(_elements_from((fields,)).elements)
+    head = next(elements, None)
+    if type(head) is not _Head:
+        raise DecodeError("the first element of a transaction is missing")
+
+    txn = _branches_from(head, elements, TRANSACTION_DEPTH_MAXIMUM - 1)
+    if next(elements, None) is not None:
+        raise DecodeError("there are elements after the end of a transaction")
+    return txn
 
 
-def _element_from(elements: Iterator[object], kinds: Sequence[type[Any]], depth_left: int) -> Any:
-    fields = next(elements, None)
-    if type(fields) is not tuple or not fields:
-        raise DecodeError("an element of a transaction is missing")
-    kind = _KINDS[integer(fields[0], len(_KINDS) - 1)]
-    if kind not in kinds or (kind is Txn and not depth_left):
-        raise DecodeError("an element of a transaction is in the wrong place")
-
-    if kind is not Txn:
-        element = _checked(kind, fields[1:])
-        if kind is Compare and (element.target is Target.VALUE) != (type(element.operand) is bytes):
+def _branches_from(head: _Head, elements: Iterator[Any], depth_left: int) -> Txn:
+    """Take the comparisons and steps that follow `head` from `elements`."""
+    compare_count, success_count, failure_count, within = head
+    compares = tuple(islice(elements, compare_count))
+    for compare in compares:
+        if type(compare) is not Compare or compare.target is Target.KEY:
+            raise DecodeError("not a comparison of a transaction")
+        if (compare.target is Target.VALUE) != (type(compare.operand) is bytes):
             raise DecodeError("the operand of a comparison has the wrong type")
-        return element
 
-    counts, within = _split_within(fields[1:], 3)
-    if within is not None and depth_left < TRANSACTION_DEPTH_MAXIMUM:
-        raise DecodeError("a nested transaction has prefixes")
+    steps: list[Any] = []
+    for element in islice(elements, success_count + failure_count):
+        if type(element) is _Head and depth_left and element.within is None:
+            steps.append(_branches_from(element, elements, depth_left - 1))
+        elif type(element) is _Head or type(element) is Compare:
+            raise DecodeError("an element of a transaction is in the wrong place")
+        else:
+            steps.append(element)
 
-    parts: list[tuple[Any, ...]] = []
-    for allowed, count in zip(_BRANCH_KINDS, array(counts, 3), strict=True):
-        places = range(integer(count))
-        parts.append(tuple([_element_from(elements, allowed, depth_left - 1) for _ in places]))
-    compares, success, failure = parts
-    return Txn(compares, success, failure, within)
+    if len(compares) + len(steps) < compare_count + success_count + failure_count:
+        raise DecodeError("an element of a transaction is missing")
+    return make(Txn, (compares, tuple(steps[:success_count]), tuple(steps[success_count:]), within))
 
 
 def encode_result(receipt: Receipt, pages: Sequence[Page | None]) -> bytes:
@@ -301,44 +326,5 @@ def encode_result(receipt: Receipt, pages: Sequence[Page | None]) -> bytes:
 
 def decode_result(data: bytes) -> tuple[Receipt, tuple[Page | None, ...]]:
     """The reverse of `encode_result`. Raises `DecodeError`."""
-    failure, before, revision, succeeded, changes, numbers, pages = array(cbor.decode(data), 7)
-    most = TRANSACTION_KEYS_MAXIMUM
-    receipt = Receipt(
-        failure_from(failure),
-        integer(before),
-        integer(revision),
-        array_up_to(succeeded, most),
-        array_up_to(changes, most),
-        array_up_to(numbers, most),
-    )
-
-    for outcome in succeeded:
-        boolean(outcome)
-    for number in changes + numbers:
-        integer(number)
-
-    pages = [None if page is None else page_from(page) for page in array_up_to(pages, most)]
-    return receipt, tuple(pages)
-
-
-def page_from(value: object) -> Page:
-    """Check a decoded page, or raise `DecodeError`."""
-    total, keys, records = array(value, 3)
-    most = LIST_ITEMS_MAXIMUM
-    keys = array_up_to(keys, most)
-    records = array_up_to(records, most)
-    page = Page(integer(total), keys, records)
-
-    if len(keys) > 1 and set(map(type, keys + records)) == {bytes}:
-        # It is enough to check the keys and records with extreme sizes.
-        keys = (max(keys, key=len),)
-        short = [record for record in records if len(record) < LONG_HEAD_BYTES]
-        records = (*short, max(records, key=len, default=b""))
-    for one in keys:
-        key(one)
-    for record in records:
-        record_from(record)
-
-    if not len(page.keys) == len(page.records) <= page.total:
-        raise DecodeError("the numbers of keys and records differ")
-    return page
+    result = _result_from(cbor.decode(data))
+    return make(Receipt, result[:-1]), result.pages

@@ -34,7 +34,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Sequence
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, NamedTuple
 
 from msgspec import Meta, Struct, ValidationError, convert
 
@@ -72,6 +72,18 @@ from raftudp.core.store.restores.commands import RESTORE_OPERATIONS, BeginRestor
 from raftudp.errors import DecodeError
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.formats.encoding import cbor, restores
+from raftudp.formats.encoding.field_checks import (
+    INTEGER,
+    KEY,
+    VALUE,
+    Decode,
+    array_of,
+    decoder,
+    either,
+    exact_record,
+    in_range,
+    or_none,
+)
 from raftudp.formats.encoding.fields import (
     address,
     array,
@@ -289,19 +301,19 @@ def _decode_other_operation(code: int, key: bytes, rest: bytes) -> Operation:
     if code in _KEYSPACE_KINDS and not key:
         return decode_operation(_KEYSPACE_KINDS[code], rest)
     if code == _DELETE and not rest:
-        return Delete(key)
+        return make(Delete, (key,))
     if code == _COMPARE_AND_SET and len(rest) >= _EXPECTED_BYTES:
         expected_bytes = int.from_bytes(rest[:_EXPECTED_BYTES])
         end = _EXPECTED_BYTES + max(expected_bytes - 1, 0)
         if end > len(rest):
             raise DecodeError("not a compare-and-set")
         expected = stored_value(rest[_EXPECTED_BYTES:end]) if expected_bytes else None
-        return CompareAndSet(key, expected, stored_value(rest[end:]))
+        return make(CompareAndSet, (key, expected, stored_value(rest[end:])))
     if code == _OPEN_SESSION and not key and not rest:
         return OpenSession()
     if code == _TRANSACTION and not key:
         return _transaction_from(rest)
-    if code in (_PUT_WITH_TTL, _RENEW_TTL, _EXPIRE_KEY):
+    if code in _TTL_DECODERS:
         return _ttl_operation_from(code, key, rest)
     return _machine_or_restore_from(code, key, rest)
 
@@ -310,7 +322,7 @@ def _increment_from(key: bytes, rest: bytes) -> keyspace.Increment:
     if len(rest) != _INCREMENT_NUMBERS.size:
         raise DecodeError("not an increment")
     by, lease, ttl_ms = _INCREMENT_NUMBERS.unpack(rest)
-    return keyspace.Increment(key, by, lease, ttl_ms and _ttl_ms(ttl_ms))
+    return make(keyspace.Increment, (key, by, lease, ttl_ms and _ttl_ms(ttl_ms)))
 
 
 def _machine_or_restore_from(code: int, key: bytes, rest: bytes) -> Operation:
@@ -371,26 +383,26 @@ def _ttl_operation_from(code: int, key: bytes, rest: bytes) -> Operation:
     if cbor.encode(fields) != rest:
         raise DecodeError("a time to live with a longer encoding than necessary")
 
-    if code == _EXPIRE_KEY:
-        (renewed_at,) = array(fields, 1)
-        return ExpireKey(key, integer(renewed_at))
-
-    if code == _RENEW_TTL:
-        expected, ttl_ms = array(fields, 2)
-        return RenewTtl(key, _expected(expected, 1), _ttl_ms(ttl_ms))
-
-    value, ttl_ms, expected, token_minimum = array(fields, 4)
-    if token_minimum is not None:
-        integer(token_minimum, TOKEN_MINIMUM_MAXIMUM)
-        octets(value, VALUE_BYTES_MAXIMUM - TOKEN_BYTES_MAXIMUM)
-    expected = None if expected is None else _expected(expected, 0)
-    return PutWithTtl(key, stored_value(value), _ttl_ms(ttl_ms), expected, token_minimum)
+    return _TTL_DECODERS[code]((key, *array_up_to(fields, len(PutWithTtl.__match_args__))))
 
 
-def _expected(value: object, revision_minimum: int) -> bytes | int:
-    if type(value) is int:
-        return integer(value, minimum=revision_minimum)
-    return stored_value(value)
+def _with_room_for_token(put: PutWithTtl) -> PutWithTtl:
+    if put.token_minimum is not None and len(put.value) > VALUE_BYTES_MAXIMUM - TOKEN_BYTES_MAXIMUM:
+        raise DecodeError("a value leaves no room for a fencing token")
+    return put
+
+
+_TTL_MS: Final = in_range(TTL_MS_MINIMUM, TTL_MS_MAXIMUM)
+_EXPECTED: Final = either(INTEGER, VALUE)
+_TOKEN_MINIMUM: Final = or_none(in_range(0, TOKEN_MINIMUM_MAXIMUM))
+_TTL_DECODERS: Final[dict[int, Decode[Operation]]] = {
+    _PUT_WITH_TTL: decoder(
+        exact_record(PutWithTtl, KEY, VALUE, _TTL_MS, or_none(_EXPECTED), _TOKEN_MINIMUM),
+        _with_room_for_token,
+    ),
+    _RENEW_TTL: decoder(exact_record(RenewTtl, KEY, either(in_range(1), VALUE), _TTL_MS)),
+    _EXPIRE_KEY: decoder(exact_record(ExpireKey, KEY, INTEGER)),
+}
 
 
 def _ttl_ms(value: object) -> int:
@@ -408,39 +420,42 @@ def _columns(pairs: Sequence[tuple[bytes, bytes | int]]) -> tuple[Sequence[objec
     return tuple(zip(*pairs, strict=True)) if pairs else ((), ())
 
 
+class _Columns(NamedTuple):
+    """A `Transaction` as it is encoded."""
+
+    expected_keys: tuple[bytes, ...]
+    contents: tuple[bytes | int, ...]
+    put_keys: tuple[bytes, ...]
+    values: tuple[bytes, ...]
+    deletes: tuple[bytes, ...]
+
+
+_columns_from: Final[Decode[_Columns]] = decoder(
+    exact_record(
+        _Columns,
+        *[array_of(form, TRANSACTION_KEYS_MAXIMUM) for form in (KEY, _EXPECTED, KEY, VALUE, KEY)],
+    )
+)
+
+
 def _transaction_from(data: bytes) -> Transaction:
-    """Decode a transaction. Checking column by column takes a fraction of the time."""
-    columns = array(cbor.decode(data), 5)
-    expected_keys, contents, put_keys, values, deletes = [
-        array_up_to(column, TRANSACTION_KEYS_MAXIMUM) for column in columns
-    ]
-    changed = (*put_keys, *deletes)
-    revisions = [content for content in contents if type(content) is int]
-    expected_values = [content for content in contents if type(content) is not int]
+    columns = cbor.decode(data)
+    expected_keys, contents, put_keys, values, deletes = _columns_from(columns)
+    changed = put_keys + deletes
 
     if not (
         len(expected_keys) == len(contents)
         and len(put_keys) == len(values)
         and len(expected_keys) + len(changed) <= TRANSACTION_KEYS_MAXIMUM
-        and _are_octets((*expected_keys, *changed), KEY_BYTES_MAXIMUM)
-        and _are_octets((*expected_values, *values), VALUE_BYTES_MAXIMUM)
-        and (not revisions or 0 <= min(revisions) <= max(revisions) <= INTEGER_MAXIMUM)
         and len(set(changed)) == len(changed)
     ):
         raise DecodeError("not a transaction")
     if cbor.encode(columns) != data:
         raise DecodeError("a transaction with a longer encoding than necessary")
 
-    return Transaction(
-        tuple(zip(expected_keys, contents, strict=True)),
-        tuple(zip(put_keys, values, strict=True)),
-        deletes,
-    )
-
-
-def _are_octets(values: Sequence[Any], length_maximum: int) -> bool:
-    """Whether all values are byte strings of at most this length."""
-    return set(map(type, values)) <= {bytes} and max(map(len, values), default=0) <= length_maximum
+    expected = tuple(zip(expected_keys, contents, strict=True))
+    puts = tuple(zip(put_keys, values, strict=True))
+    return make(Transaction, (expected, puts, deletes))
 
 
 class _Entries(Struct, array_like=True):

@@ -4,17 +4,7 @@ from __future__ import annotations
 
 from raftudp.core.store.restores.commands import LeaseRule
 from raftudp.errors import DecodeError
-from raftudp.formats.encoding.fields import (
-    address,
-    integer,
-    name,
-    text,
-)
-from raftudp.formats.encoding.records import cluster_from, membership_from
-from raftudp.formats.wire import admin_messages as wire
-from raftudp.formats.wire.client_decoders import word
-from raftudp.formats.wire.client_messages import Answer, Request, UnknownRequest
-from raftudp.formats.wire.field_checks import (
+from raftudp.formats.encoding.field_checks import (
     BOOLEAN,
     IDENTIFIER,
     Decode,
@@ -27,6 +17,16 @@ from raftudp.formats.wire.field_checks import (
     record,
     row,
 )
+from raftudp.formats.encoding.fields import (
+    address,
+    integer,
+    name,
+    text,
+)
+from raftudp.formats.encoding.records import cluster_from, membership_from
+from raftudp.formats.wire import admin_messages as wire
+from raftudp.formats.wire.client_decoders import word
+from raftudp.formats.wire.client_messages import Answer, Request, UnknownRequest
 from raftudp.limits import (
     DIGEST_BYTES,
     EVENT_DETAIL_BYTES_MAXIMUM,

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from raftudp.core.consensus.messages import Message
 from raftudp.core.consensus.replication_messages import EntryPiece, InstallSnapshot
+from raftudp.formats.encoding.field_checks import DecoderRow, codes_in
 from raftudp.formats.wire import (
     admin_decoders,
     client_decoders,
@@ -15,7 +16,6 @@ from raftudp.formats.wire import (
 )
 from raftudp.formats.wire.client_messages import Answer, Part, Request
 from raftudp.formats.wire.envelope import Kind
-from raftudp.formats.wire.field_checks import DecoderRow, codes_in
 
 MESSAGES: Final[dict[int, DecoderRow[Message]]] = (
     replication_decoders.MESSAGES | server_decoders.MESSAGES

@@ -11,26 +11,7 @@ from raftudp.core.store.keys.changes import Loss, Place
 from raftudp.core.store.keys.commands import Failure, StoredEvent
 from raftudp.core.store.keys.records import NUMBERS
 from raftudp.errors import DecodeError
-from raftudp.formats.encoding.fields import (
-    address,
-    array,
-    instance_id,
-    integer,
-    name,
-    octets,
-    text,
-)
-from raftudp.formats.encoding.keyspace import (
-    bound,
-    fetch_from,
-    page_from,
-    record_from,
-    signed,
-)
-from raftudp.formats.encoding.records import cluster_from, membership_or_empty_from
-from raftudp.formats.wire import client_messages as wire
-from raftudp.formats.wire.client_messages import LeaderHint, RefusalReason
-from raftudp.formats.wire.field_checks import (
+from raftudp.formats.encoding.field_checks import (
     BOOLEAN,
     IDENTIFIER,
     INTEGER,
@@ -48,6 +29,25 @@ from raftudp.formats.wire.field_checks import (
     record,
     row,
 )
+from raftudp.formats.encoding.fields import (
+    address,
+    array,
+    instance_id,
+    integer,
+    name,
+    octets,
+    text,
+)
+from raftudp.formats.encoding.keyspace import (
+    BOUND,
+    FETCH,
+    SIGNED,
+    page_from,
+    record_from,
+)
+from raftudp.formats.encoding.records import cluster_from, membership_or_empty_from
+from raftudp.formats.wire import client_messages as wire
+from raftudp.formats.wire.client_messages import LeaderHint, RefusalReason
 from raftudp.limits import (
     BACKUP_BLOCK_BYTES,
     CALL_BYTES_MAXIMUM,
@@ -176,18 +176,18 @@ REQUESTS: dict[int, DecoderRow[wire.Request]] = {
     75: row(
         wire.RangePages,
         stale=BOOLEAN,
-        fetch=fetch_from,
+        fetch=FETCH,
         entries=or_none(INTEGER),
         for_etcd=BOOLEAN,
         size_bytes=in_range(0, LIST_PAGES_BYTES_MAXIMUM),
     ),
     71: row(wire.TxnRequest, stale=BOOLEAN, transaction=bytes_up_to(COMMAND_BYTES_MAXIMUM)),
-    72: row(wire.LeaseRequest, lease=signed, first_key=or_none(bound)),
-    73: row(wire.LeasesRequest, after=or_none(signed)),
+    72: row(wire.LeaseRequest, lease=SIGNED, first_key=or_none(BOUND)),
+    73: row(wire.LeasesRequest, after=or_none(SIGNED)),
     100: row(
         wire.Watch,
-        key=bound,
-        end=bound,
+        key=BOUND,
+        end=BOUND,
         place=_place,
         for_etcd=BOOLEAN,
         with_previous=BOOLEAN,
@@ -196,7 +196,7 @@ REQUESTS: dict[int, DecoderRow[wire.Request]] = {
     ),
     101: row(wire.LockWait, key=KEY, wait_ms=_wait_ms),
     102: row(wire.RenewLeases, names=_lease_names),
-    103: row(wire.LeaseCheck, lease=signed, first_key=bound),
+    103: row(wire.LeaseCheck, lease=SIGNED, first_key=BOUND),
     104: row(wire.BackupSaved, token=IDENTIFIER),
     106: row(wire.MemberBackup, token=IDENTIFIER),
 }
@@ -249,7 +249,7 @@ ANSWERS: dict[int, DecoderRow[wire.Answer]] = {
     86: row(
         wire.RangePage,
         failure=Form(Failure),
-        start=bound,
+        start=BOUND,
         page=page_from,
         has_indexes=BOOLEAN,
         is_last=BOOLEAN,
@@ -264,7 +264,7 @@ ANSWERS: dict[int, DecoderRow[wire.Answer]] = {
     83: row(
         wire.LeasesAnswer,
         failure=Form(Failure),
-        leases=array_of(signed, LIST_ITEMS_MAXIMUM),
+        leases=array_of(SIGNED, LIST_ITEMS_MAXIMUM),
         more=BOOLEAN,
     ),
     84: row(

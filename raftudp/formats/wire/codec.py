@@ -14,6 +14,7 @@ from raftudp.core.consensus.messages import Message
 from raftudp.core.consensus.replication_messages import AppendEntries
 from raftudp.errors import DecodeError, EncodeError
 from raftudp.formats.encoding import cbor
+from raftudp.formats.encoding.field_checks import DecoderRow
 from raftudp.formats.encoding.fields import integer
 from raftudp.formats.wire.admin_decoders import action_fields
 from raftudp.formats.wire.admin_messages import Admin
@@ -29,7 +30,6 @@ from raftudp.formats.wire.client_messages import (
     UnknownRequest,
     WriteAnswer,
 )
-from raftudp.formats.wire.field_checks import DecoderRow
 
 T = TypeVar("T")
 

@@ -13,8 +13,7 @@ from raftudp.core.consensus.replication_messages import (
     PiecesReceived,
 )
 from raftudp.errors import DecodeError
-from raftudp.formats.encoding.records import entries_from
-from raftudp.formats.wire.field_checks import (
+from raftudp.formats.encoding.field_checks import (
     BOOLEAN,
     DecoderRow,
     array_of,
@@ -23,6 +22,7 @@ from raftudp.formats.wire.field_checks import (
     in_range,
     row,
 )
+from raftudp.formats.encoding.records import entries_from
 from raftudp.limits import (
     COMMAND_BYTES_MAXIMUM,
     DATAGRAM_BYTES_MAXIMUM,

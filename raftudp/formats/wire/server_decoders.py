@@ -9,9 +9,7 @@ from raftudp.core.consensus import messages
 from raftudp.core.consensus.messages import Message
 from raftudp.core.consensus.vocabulary import MembershipPosition, ObservedState
 from raftudp.errors import DecodeError
-from raftudp.formats.encoding.fields import address
-from raftudp.formats.encoding.records import membership_from, server_id_from
-from raftudp.formats.wire.field_checks import (
+from raftudp.formats.encoding.field_checks import (
     BOOLEAN,
     DecoderRow,
     or_empty,
@@ -19,6 +17,8 @@ from raftudp.formats.wire.field_checks import (
     record,
     row,
 )
+from raftudp.formats.encoding.fields import address
+from raftudp.formats.encoding.records import membership_from, server_id_from
 
 
 def _discovery_response(response: messages.DiscoveryResponse) -> messages.DiscoveryResponse:

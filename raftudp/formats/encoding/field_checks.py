@@ -1,4 +1,4 @@
-"""Builds the decoder of a message from the checks of its fields.
+"""Builds the decoder of a message or a command from the checks of its fields.
 
 msgspec checks the numbers, byte strings and arrays of a whole message in one call. Python runs only
 to make named tuples, and for rules that msgspec can't express.
@@ -7,6 +7,8 @@ to make named tuples, and for rules that msgspec can't express.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from functools import reduce
+from operator import or_
 from types import GenericAlias
 from typing import Annotated, Any, Final, NamedTuple, TypeAlias, TypeVar
 
@@ -71,6 +73,18 @@ def array_of(check: Check, length_maximum: int) -> Form:
     return Form(annotation, lambda elements: tuple(map(finish, elements)))
 
 
+def either(*forms: Form) -> Form:
+    """One of several forms that differ in their type, and need no further check."""
+    assert not any(form.finish for form in forms), "msgspec doesn't say which form it took"
+    return Form(reduce(or_, [form.annotation for form in forms]))
+
+
+def tagged(*records: Form) -> Form:
+    """One of several forms of `exact_record` that differ in their tag."""
+    finishes: dict[Any, Any] = dict(records)
+    return Form(reduce(or_, finishes), lambda converted: finishes[type(converted)](converted))
+
+
 def or_none(check: Check) -> Form:
     """Extend `check` so that it also accepts None."""
     annotation, finish = _form_of(check)
@@ -94,7 +108,24 @@ def record(kind: type[RecordT], /, **checks: Check) -> Form:
     return _record(kind, checks, vars(kind)["_field_defaults"])
 
 
-def _record(kind: type[RecordT], checks: dict[str, Check], defaults: Mapping[str, object]) -> Form:
+def exact_record(
+    kind: type[RecordT], *checks: Check, optional_count: int = 0, tag: int | None = None
+) -> Form:
+    """Like `record`, with one check for each field, in order. Extra fields are refused, and only
+    the last `optional_count` may be missing, so that all versions agree on what is valid.
+
+    If `tag` is given, that number precedes the fields.
+    """
+    names = vars(kind)["_fields"]
+    optional = names[len(names) - optional_count :]
+    defaults = {name: vars(kind)["_field_defaults"][name] for name in optional}
+    by_name = dict(zip(names, checks, strict=True))
+    return _record(kind, by_name, defaults, forbid_unknown_fields=True, tag=tag)
+
+
+def _record(
+    kind: type[RecordT], checks: dict[str, Check], defaults: Mapping[str, object], **options: Any
+) -> Form:
     fields: list[Any] = []
     finishes = []
     for place, name in enumerate(vars(kind)["_fields"]):
@@ -114,7 +145,7 @@ def _record(kind: type[RecordT], checks: dict[str, Check], defaults: Mapping[str
                 values[place] = finish(values[place])
         return make(kind, values)
 
-    return Form(defstruct(kind.__name__, fields, array_like=True), named)
+    return Form(defstruct(kind.__name__, fields, array_like=True, **options), named)
 
 
 def decoder(form: Form, rules: Decode[T] | None = None) -> Decode[Any]:
