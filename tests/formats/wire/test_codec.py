@@ -81,10 +81,10 @@ PIECES_RECEIVED = PiecesReceived(1, 1, 1, 0, ())
 def test_every_kind_is_generated(encode: Callable, decode: Callable, valid: st.SearchStrategy):
     """The strategy generates every class of the union, and each class has a type code."""
     union, table = {
-        encode_message: (m.Message, MESSAGES),
-        encode_message: (w.OrdinaryRequest | admin_wire.RequestOfAdmin, REQUESTS),
-        encode_message: (w.OrdinaryAnswer | admin_wire.AnswerToAdmin, ANSWERS),
-    }[encode]
+        decode_message: (m.Message, MESSAGES),
+        decode_request: (w.OrdinaryRequest | admin_wire.RequestOfAdmin, REQUESTS),
+        decode_answer: (w.OrdinaryAnswer | admin_wire.AnswerToAdmin, ANSWERS),
+    }[decode]
     kinds = set(get_args(union)) - {w.UnknownRequest}
     assert {kind for kind, _ in table.values()} == kinds
     assert len(table) == len(valid.branches) == len(kinds)
@@ -194,7 +194,7 @@ def test_reads_and_results_can_grow():
     """The random messages above do not add fields to the elements of an array."""
     assert decode_request(cbor.encode((22, False, ((1, b"k", 0),), 0))) == (False, ((1, b"k"),))
     assert decode_answer(cbor.encode((41, ID, ((1, 0, 2, b""),), 0))) == (ID, ((1, 0, 2),))
-    with pytest.raises(DecodeError, match="not an array"):
+    with pytest.raises(DecodeError, match="not a valid Read"):
         decode_request(cbor.encode((22, False)))
 
 
