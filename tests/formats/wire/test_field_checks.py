@@ -11,8 +11,8 @@ from raftudp import limits
 from raftudp.core.store.commands import Outcome
 from raftudp.errors import DecodeError
 from raftudp.formats.encoding import cbor
+from raftudp.formats.encoding import field_checks as checks
 from raftudp.formats.encoding.fields import name
-from raftudp.formats.wire import field_checks as checks
 from raftudp.formats.wire.envelope import Kind
 from tests.formats.wire.checked_decoding import is_exactly
 from tests.formats.wire.one_at_a_time import DECODERS
