@@ -6,9 +6,20 @@ from typing import Any
 
 import pytest
 
-from raftudp.client.requests import ClientOperation, Get
+from raftudp.client.requests import ClientOperation, Get, Release
 from raftudp.client.results import Written
-from raftudp.core.store.commands import CallStatus, Outcome, Put
+from raftudp.client.session.fast_path import SMALL_BYTES
+from raftudp.client.session.roster import AnswerSource
+from raftudp.core.store.commands import (
+    CallStatus,
+    CompareAndSet,
+    Delete,
+    Outcome,
+    Put,
+    PutWithTtl,
+    RenewTtl,
+    Transaction,
+)
 from raftudp.core.store.keys.commands import Failure, Increment, Receipt
 from raftudp.errors import OutcomeUnknown
 from raftudp.formats.encoding.keyspace import encode_result
@@ -28,6 +39,7 @@ from tests.client.world import CLUSTER, RECOVERED, SECOND, expect, opened
 
 PUT = Put(b"k", b"v")
 INCREMENT = Increment(b"n", 1)
+RELEASE = Release(Transaction(((b"k", b"1 owner"),), (), (b"k",)), None)
 OWN = b"client-id-000000"
 OTHER = bytes(16)
 RESULT = WriteResult(2, Outcome.DONE, 9)
@@ -74,8 +86,60 @@ def test_an_increment_takes_only_its_answer(right: Answer) -> None:
         CALLED._replace(sequence=1),
         CALLED._replace(status=CallStatus.FAILED),
         CALLED._replace(data=b""),
-        WRITTEN,
+        WriteAnswer(OWN, (RESULT._replace(outcome=Outcome.ANSWERED),)),
     )
+
+
+@pytest.mark.parametrize(
+    "write",
+    [
+        Delete(b"k"),
+        CompareAndSet(b"k", b"old", b"new"),
+        PutWithTtl(b"k", b"owner", 10_000, 0, 1),
+        RenewTtl(b"k", b"1 owner", 10_000),
+        RELEASE,
+    ],
+)
+def test_any_small_write_gets_the_result_of_the_ordinary_session(write: ClientOperation) -> None:
+    results = []
+    for is_fast in (True, False):
+        world, _ = sent(write)
+        leader = world["ss-0"]
+        source = AnswerSource(leader.address, leader.identity, leader.process, CLUSTER)
+        answer = WriteAnswer(OWN, (RESULT._replace(outcome=Outcome.DIFFERENT),))
+        if not is_fast:
+            world.session.cancel(0)  # no operation has this handle, but the fast path is left
+
+        world.session.receive_answer(source, answer, world.now_us)
+        assert world.session.is_quiet == is_fast
+        assert not world.session.is_ending_locks
+        ((_, value),) = world.session.take_completions()
+        results.append((type(value), value))
+
+    assert results[0] == results[1]
+
+
+def test_a_release_outlives_its_caller() -> None:
+    world = opened()
+    handle = world.submit(RELEASE)
+    assert world.session.take_request(world.now_us)
+    assert world.session.is_ending_locks
+
+    world.session.cancel(handle)
+    world.run_for(SECOND)
+    assert world.state.applied[-1].operation == RELEASE.write
+    assert not world.session.is_ending_locks
+
+
+@pytest.mark.parametrize(
+    "write",
+    [CompareAndSet(b"k", bytes(SMALL_BYTES), b"v"), RELEASE._replace(cluster=RECOVERED)],
+    ids=["large", "of another epoch"],
+)
+def test_other_writes_are_left_to_the_ordinary_session(write: ClientOperation) -> None:
+    world = opened()
+    world.submit(write)
+    assert world.session.take_request(world.now_us) is None
 
 
 def test_a_get_takes_only_its_answer() -> None:

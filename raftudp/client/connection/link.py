@@ -18,13 +18,14 @@ from raftudp.client.connection.key_file import ClientKeys
 from raftudp.client.connection.server_addresses import ServerAddresses, is_in_pod, parse_servers
 from raftudp.client.requests import ClientOperation, Get
 from raftudp.client.session.client_session import Completion
-from raftudp.client.session.fast_path import FastPathSession
+from raftudp.client.session.fast_path import FastPathSession, SenderIdentity
 from raftudp.client.session.refusals import TEXTS
 from raftudp.client.session.request_transport import Outgoing
 from raftudp.client.session.roster import AnswerSource
 from raftudp.client.uwsgi import uwsgi_will_fork
 from raftudp.common.allocator import reuse_large_blocks
 from raftudp.common.clock import monotonic_us
+from raftudp.common.tuples import make
 from raftudp.core.congestion.path import NEVER
 from raftudp.core.congestion.runs import Run
 from raftudp.core.consensus.vocabulary import Cluster, ServerId
@@ -47,7 +48,6 @@ from raftudp.formats.wire.envelope import (
     CLIENT_NAME,
     DatagramDecryptor,
     DatagramEncryptor,
-    Header,
     Kind,
 )
 from raftudp.formats.wire.forks import fork_count
@@ -305,33 +305,28 @@ class Link:
         A caller that expects few datagrams passes a small `maximum`, which saves a system call. It
         must be called again if more have arrived.
         """
-        arrived = self.socket.receive_batch(maximum)
-        time_us = monotonic_us()
-        if arrived:
-            opened, _ = decrypt_batch(self._decryptor, arrived)
-            for header, answer, address in opened:
-                self._take(header, answer, address, time_us)
+        time_us = self.receive_datagrams(maximum)
         self.session.handle_timer(time_us)
         return time_us
 
-    def receive_one(self) -> Completion | None:
-        """Receive one datagram, and return the completion of the fast path's operation if the
-        datagram answers it.
-
-        Otherwise return None. The caller must then call `receive` or `turn`.
+    def receive_datagrams(self, maximum: int) -> int:
+        """Like `receive`, without the timers. The caller must run those before a deadline of the
+        session has long passed.
         """
-        arrived = self.socket.receive_batch(1)
-        if not arrived:
-            return None
+        arrived = self.socket.receive_batch(maximum)
         time_us = monotonic_us()
+        if not arrived:
+            return time_us
+
+        session = self.session
         opened, _ = decrypt_batch(self._decryptor, arrived)
-        is_completed = False
-        for header, answer, address in opened:  # several, if the kernel has joined them
-            is_completed = self._take(header, answer, address, time_us)
-        if not is_completed or len(opened) > 1:
-            return None
-        (completion,) = self.session.take_completions()
-        return completion
+        for (kind, sender, receiver, cluster, process, _), answer, address in opened:
+            if kind is not Kind.ANSWER or receiver.instance_id != self._identity.instance_id:
+                continue
+            origin = (sender, process, cluster)
+            if not (session.awaits_answer and session.take_usual_answer(origin, answer, time_us)):
+                self._take(origin, answer, address, time_us)
+        return time_us
 
     def send(self, time_us: int) -> None:
         """The second half of `turn`: send requests, also those submitted since the first half."""
@@ -347,25 +342,31 @@ class Link:
         session = self.session
         if session.is_quiet and not self._addresses.has_news:
             # Only the fast path can have something to send.
-            request = session.take_request(time_us)
-            if request is not None:
-                self._send_request(*request, time_us)
+            if (taken := session.take_request(time_us)) is not None:
+                server, cluster, request = taken
+                address = self._addresses.address_of(server, time_us)
+                if address is not None:  # otherwise it is lost, and the ordinary session repeats it
+                    self.socket.send_batch(self._encrypt([((address, cluster), request)]))
             return
 
         for reported in session.address_requests.take_reported():
             self._addresses.take_report(*reported)
-        held: list[Outgoing] = []
-        if self._addresses.refresh():
-            # Requests that waited for the address of their server get another try.
-            held = self._held
-            self._held = []
-        while self._addresses.moved:
-            session.note_moved(self._addresses.moved.pop(), time_us)
+        held = self._take_addresses(time_us) if self._addresses.has_news else []
 
         outgoing = held + session.take_outgoing(time_us)
         unresolved = self._send(outgoing, time_us)
         if unresolved or session.roster.maybe_moved or self._addresses.spares_to_try:
             self._look_for_addresses(unresolved, time_us)
+
+    def _take_addresses(self, time_us: int) -> list[Outgoing]:
+        """Use the addresses that were found. Returns the requests that have waited for one."""
+        held: list[Outgoing] = []
+        if self._addresses.refresh():
+            held = self._held
+            self._held = []
+        while self._addresses.moved:
+            self.session.note_moved(self._addresses.moved.pop(), time_us)
+        return held
 
     def _look_for_addresses(self, unresolved: set[str], time_us: int) -> None:
         """Ask DNS and the other replicas where the silent and the `unresolved` servers are."""
@@ -383,19 +384,15 @@ class Link:
                 session.address_requests.ask(server, time_us)
             self._send(session.take_outgoing(time_us), time_us)
 
-    def _take(self, header: Header, answer: Any, address: SocketAddress, time_us: int) -> bool:
-        """Process a datagram. Returns whether it completed the operation of the fast path."""
-        kind, sender, receiver, cluster, process, _ = header
-        if kind is not Kind.ANSWER or receiver[1] != self._identity[1]:
-            return False
-
+    def _take(
+        self, origin: SenderIdentity, answer: Any, address: SocketAddress, time_us: int
+    ) -> None:
+        """Process an answer that the fast path does not take. It is None if it is not valid."""
+        sender, process, cluster = origin
         session = self.session
         if answer is None:
             session.roster.note_undecodable(sender.name, "its type or a field is invalid", time_us)
-            return False
-
-        if session.take_usual_answer((sender, process, cluster), answer, time_us):
-            return True
+            return
 
         # A replica refuses each Hello while its cluster has lost the quorum or all data.
         if (type(answer) is HelloAnswer and answer.request == SPARE_HELLO.request) or (
@@ -410,35 +407,24 @@ class Link:
                     if (one.member_name or one.name) not in (None, sender.name)
                 }
                 self._addresses.use_spare([address], others)
-            return False
+            return
 
-        server = self._addresses.server_of(address)
         if type(answer) is Part and answer.transfer >= PROBE:
             requests = [((address, None), probe_arrived(answer))]
             self.socket.send_batch(self._encrypt(requests))
-            return False
+            return
         if (
             self._paths is not None
             and isinstance(answer, PartsArrived)
             and self._paths.acknowledge(address, answer, time_us)
         ):
-            return False
+            return
 
-        source = AnswerSource(server, sender, process, cluster)
+        source = make(AnswerSource, (self._addresses.server_of(address), sender, process, cluster))
         try:
             session.receive_answer(source, answer, time_us)
         except RemoteError as error:
             session.roster.note_undecodable(sender.name, str(error), time_us)
-        return False
-
-    def _send_request(
-        self, server: str, cluster: Cluster | None, request: Request, time_us: int
-    ) -> None:
-        """Send the request of the fast path."""
-        address = self._addresses.address_of(server, time_us)
-        if address is not None:  # otherwise it is lost, and the ordinary session repeats it
-            requests = [((address, cluster), request)]
-            self.socket.send_batch(self._encrypt(requests))
 
     def _send(self, outgoing: list[Outgoing], time_us: int) -> set[str]:
         """Send the datagrams. Returns the servers whose address is not known yet."""

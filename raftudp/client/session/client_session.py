@@ -223,7 +223,7 @@ class Session:
             case Release(_, cluster) if cluster not in (None, self.roster.cluster):
                 self._complete(handle, NotDone(RECOVERED))
             case Release():
-                self._endings.releases[handle] = ENDING_US if operation.outlives_timeout else 0
+                self._endings.note_release(handle, operation)
                 self._writes.submit(handle, operation.write, now_us)
             case _ if isinstance(operation, RENEWALS) and self._writes.is_crowded:
                 self._spare_writes().submit(handle, operation, now_us)
@@ -502,7 +502,8 @@ class Session:
         if self._watched is not None:
             self._watched.flush(now_us)
         self._requests.flush(now_us)
-        self._gets.flush(now_us)
+        if self._gets.gets:
+            self._gets.flush(now_us)
         self._member_discovery.flush(now_us)
 
         outgoing = self._transport.take_outgoing(now_us)

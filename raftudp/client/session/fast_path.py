@@ -7,35 +7,46 @@ happens, the ordinary session takes over, as if it had sent the request itself. 
 the same tests with both.
 """
 
-from typing import Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias, cast
 
-from raftudp.client.requests import ClientOperation, Get
-from raftudp.client.results import Executed, Found, Written
+from raftudp.client.requests import ClientOperation, Get, Release, check_limits, is_long
+from raftudp.client.results import Value
 from raftudp.client.session.client_session import Session
 from raftudp.client.session.pending import Submission
 from raftudp.client.session.questions import PendingGet, expect_answers, found
 from raftudp.client.session.request_transport import Delivery, Outgoing
 from raftudp.client.session.response_timer import SentRequest
 from raftudp.client.session.roster import AnswerSource, KnownServer
-from raftudp.client.session.writes import WriteSession
+from raftudp.client.session.writes import WriteSession, encode_write, value_of, value_of_call
 from raftudp.common.tuples import make
 from raftudp.core.consensus.vocabulary import Cluster, ServerId
-from raftudp.core.store.commands import CallStatus, Command, Outcome, Put
-from raftudp.core.store.keys.commands import Increment, PlainPut
-from raftudp.errors import DecodeError
-from raftudp.formats.encoding.keyspace import decode_result
-from raftudp.formats.encoding.records import encode_command, encode_put
+from raftudp.core.store.commands import (
+    CompareAndSet,
+    Delete,
+    Operation,
+    Outcome,
+    Put,
+    PutWithTtl,
+    RenewTtl,
+    Transaction,
+)
+from raftudp.core.store.keys.commands import KEYSPACE_OPERATIONS, PlainPut
+from raftudp.errors import ClientError
 from raftudp.formats.wire import client_messages as messages
 from raftudp.formats.wire.client_messages import Answer, GetRequest, Read, ReadAnswer
 from raftudp.limits import BODY_BYTES_MINIMUM, KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
 
 SMALL_BYTES: Final = 768
-"""The greatest total size of a key and its value for which the fast path is used. Such a request
-always fits into one datagram.
+"""The greatest size for which the fast path is used: that of a key and its value together, or of
+any other encoded command. Such a request always fits into one datagram.
 """
 assert min(KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM) >= SMALL_BYTES, "what is small is within limits"
 assert SMALL_BYTES + 128 <= BODY_BYTES_MINIMUM, "a request has some 100 bytes besides"
-_OPERATIONS: Final = (Put, PlainPut, Increment, Get)
+_WRITES: Final = frozenset(
+    {Delete, CompareAndSet, Transaction, PutWithTtl, RenewTtl, *KEYSPACE_OPERATIONS}
+)
+"""The writes besides puts that can use the fast path: those that change keys or leases."""
+_EXECUTED: Final = (Outcome.DONE, Outcome.ABSENT, Outcome.DIFFERENT)
 
 
 SenderIdentity: TypeAlias = tuple[ServerId, bytes, Cluster | None]
@@ -53,81 +64,42 @@ class _Route(NamedTuple):
     writes: WriteSession
 
 
-class _Request:
+class _Request(NamedTuple):
     """The request that is pending on the fast path. There is at most one at a time."""
 
-    __slots__ = (
-        "asked_us",
-        "attempt",
-        "deadline_us",
-        "due_us",
-        "handle",
-        "message",
-        "number",
-        "operation",
-        "submitted_us",
-    )
-
-    def __init__(
-        self,
-        handle: int,
-        operation: Put | PlainPut | Increment | Get,
-        submitted_us: int,
-        deadline_us: int,
-    ) -> None:
-        self.handle = handle
-        self.operation = operation
-        self.submitted_us = submitted_us
-        self.deadline_us = deadline_us
-
-        self.due_us = deadline_us
-        """When the ordinary session takes over if the request is still unanswered: the earliest
-        time to resend the request, or the caller's deadline.
-        """
-        self.asked_us: int | None = None
-        """When the request was sent, or None."""
-        self.message: messages.Request | None = None
-
-        self.number = 0
-        """The number by which the answer refers to this request: the sequence number of a write, or
-        the request number of a read. 0 until the request is sent.
-        """
-        self.attempt = 0
-        """The `attempt` number of the `Write` message. 0 for a read, and until the write is
-        sent.
-        """
+    handle: int
+    operation: Get | Operation
+    submitted_us: int
+    deadline_us: int
+    number: int
+    """The number by which the answer refers to this request: the sequence number of a write, or the
+    request number of a read.
+    """
+    message: Read | messages.Write
 
 
-def _written(answer: Answer, writes: WriteSession, sequence: int) -> Written | None:
-    """The result of the put `sequence`, if `answer` reports its success and nothing else."""
-    if type(answer) is not messages.WriteAnswer:
-        return None
+def _written(
+    answer: messages.WriteAnswer, writes: WriteSession, write: Operation, sequence: int
+) -> Value | None:
+    """The result of a write, if `answer` reports that it was executed and nothing else."""
     if answer.client_id != writes.client_id or len(answer.results) != 1:
         return None
 
-    answered, outcome, revision = answer.results[0]
-    if answered != sequence or outcome is not Outcome.DONE:
+    result = answer.results[0]
+    if result.sequence != sequence or result.outcome not in _EXECUTED:
         return None
-    return Written(revision, f"{writes.request_prefix}{sequence}")
+    return value_of(write, result, f"{writes.request_prefix}{sequence}")
 
 
-def _executed(answer: Answer, writes: WriteSession, sequence: int) -> Executed | None:
-    """Decode the result of the command with this sequence number. Returns None unless `answer`
-    holds exactly one result, which is valid and reports that this command was executed.
-    """
+def _called(answer: Answer, writes: WriteSession, write: Operation, sequence: int) -> Value | None:
+    """The result of a write, if `answer` holds its valid `Called` and nothing else."""
     if type(answer) is messages.CalledBatch and len(answer.answers) == 1:
         answer = answer.answers[0]
-    if (
-        type(answer) is not messages.Called
-        or answer[:2] != (writes.client_id, sequence)
-        or answer.status is not CallStatus.DONE
-    ):
+    if type(answer) is not messages.Called or answer[:2] != (writes.client_id, sequence):
         return None
-    try:
-        receipt, pages = decode_result(answer.data)
-    except DecodeError:
-        return None
-    return Executed(receipt, pages, answer.revision, f"{writes.request_prefix}{sequence}")
+
+    value = value_of_call(write, answer, f"{writes.request_prefix}{sequence}")
+    return None if isinstance(value, ClientError) else value
 
 
 class FastPathSession(Session):
@@ -139,6 +111,14 @@ class FastPathSession(Session):
     """The leader and session of the fast path. None while the fast path is not used."""
     _request: _Request | None = None
     """The pending request of the fast path, or None."""
+    _asked_us = 0
+    """When the pending request was sent."""
+    _due_us = 0
+    """When the ordinary session takes over if the pending request is still unanswered: the earliest
+    time to resend the request, or the caller's deadline.
+    """
+    awaits_answer = False
+    """Whether the fast path has a request that was sent."""
     is_quiet = False
     """Whether nothing has happened outside the fast path since the last `take_outgoing`. If so,
     only the request that `take_request` returns needs to be sent.
@@ -146,38 +126,66 @@ class FastPathSession(Session):
 
     def submit(self, operation: ClientOperation, now_us: int, deadline_us: int) -> int:
         """Start an operation, like `Session.submit`."""
-        path = self._path
-        if path is None and not self._requests.by_handle:
-            path = self._find_path()
-
-        if path is not None and self._request is None and self._may_take(path, operation):
-            # A check of the leader's term is a second request, which only the ordinary code sends.
-            terms = self.terms
-            is_check_due = terms.is_followed and now_us >= terms.due_us.get(path.leader.address, 0)
-            if not is_check_due:
-                assert isinstance(operation, _OPERATIONS)
-                handle = next(self._handles)
-                self._request = _Request(handle, operation, now_us, deadline_us)
+        if self._request is None and not self._requests.by_handle:
+            path = self._path or self._find_path()
+            if path is not None and (handle := self._take(path, operation, now_us, deadline_us)):
                 return handle
 
-        if path is not None or self.is_quiet:
+        if self._path is not None or self.is_quiet:
             self._leave()
         return super().submit(operation, now_us, deadline_us)
 
-    def _may_take(self, path: _Route, operation: ClientOperation) -> bool:
-        """Whether the fast path can be used: for a small write in an open session, or a small
-        linearizable read.
+    def _take(self, path: _Route, operation: Any, now_us: int, deadline_us: int) -> int | None:
+        """Start a small linearizable read, or a small write in an open session, and return its
+        handle. Returns None for any other operation.
         """
+        # A check of the leader's term is a second request, which only the ordinary code sends.
+        if self.terms.is_followed and now_us >= self.terms.due_us.get(path.leader.address, 0):
+            return None
+
+        release = None
+        if type(operation) is Release and operation.cluster in (None, self.roster.cluster):
+            release = operation
+            operation = release.write
+
+        message: Read | messages.Write
+        if type(operation) is Get:
+            if operation.stale or not 0 < len(operation.key) <= SMALL_BYTES:
+                return None
+            number = next(self._numbers)
+            message = make(Read, (False, (make(GetRequest, (number, operation.key)),)))
+        elif command := self._small_command(path.writes, operation):
+            number = path.writes.next_sequence
+            attempt = next(self._writes.attempt_numbers)
+            message = make(messages.Write, (path.leader.process, attempt, (command,)))
+        else:
+            return None
+
+        handle = next(self._handles)
+        if release is not None:
+            self._endings.note_release(handle, release)
+        self._request = make(_Request, (handle, operation, now_us, deadline_us, number, message))
+        self._due_us = deadline_us
+        return handle
+
+    def _small_command(self, writes: WriteSession, operation: Any) -> bytes | None:
+        """Encode `operation` as the session's only pending command, if it is a small write that can
+        be sent at once. Raises InvalidRequest.
+        """
+        sequence = writes.next_sequence
+        if not writes.opened_at:
+            return None
+
         if type(operation) is Put or type(operation) is PlainPut:
             key, value = operation
-            return 0 < len(key) <= SMALL_BYTES - len(value) and path.writes.opened_at > 0
-        if type(operation) is Increment:
-            return 0 < len(operation.key) <= SMALL_BYTES and path.writes.opened_at > 0
-        return (
-            isinstance(operation, Get)
-            and not operation.stale
-            and 0 < len(operation.key) <= SMALL_BYTES
-        )
+            if 0 < len(key) <= SMALL_BYTES - len(value):
+                return encode_write(writes, sequence, sequence, operation)
+        elif type(operation) in _WRITES and self._writes.has_level_for(operation):
+            check_limits(operation)
+            if not is_long(operation):
+                command = encode_write(writes, sequence, sequence, operation)
+                return command if len(command) <= SMALL_BYTES else None
+        return None
 
     def _find_path(self) -> _Route | None:
         """Enable the fast path and return its route, if the latest answer came from the leader and
@@ -190,6 +198,7 @@ class FastPathSession(Session):
             source is None
             or leader is None
             or writes is None
+            or self._endings
             or leader.process != source.process
             or source.cluster is None
             or source.cluster != self.roster.cluster
@@ -197,15 +206,14 @@ class FastPathSession(Session):
             return None
 
         sender = (source.identity, source.process, source.cluster)
-        self._path = _Route(leader, sender, writes)
+        self._path = make(_Route, (leader, sender, writes))
         return self._path
 
     def take_outgoing(self, now_us: int) -> list[Outgoing]:
         """The requests to send now, like `Session.take_outgoing`."""
         outgoing = super().take_outgoing(now_us)
         self.is_quiet = True
-        request = self.take_request(now_us)
-        if request is not None:
+        if self._request is not None and (request := self.take_request(now_us)):
             server, cluster, message = request
             outgoing.append(Outgoing(server, self._encode(message), cluster, message))
         return outgoing
@@ -216,43 +224,28 @@ class FastPathSession(Session):
         """
         path = self._path
         request = self._request
-        if path is None or request is None or request.asked_us is not None:
+        if path is None or request is None or self.awaits_answer:
             return None
 
-        operation = request.operation
-        _, process, cluster = path.sender
-        message: messages.Request
-        if isinstance(operation, Get):
-            request.number = next(self._numbers)
-            get = make(GetRequest, (request.number, operation.key))
-            message = make(Read, (operation.stale, (get,)))
-        else:
-            writes = path.writes
-            sequence = writes.next_idle_sequence()
-            request.number = sequence
-            request.attempt = self._writes.next_attempt()
-            first_incomplete = sequence  # no other write is pending on the fast path
-            head = (writes.client_id, writes.opened_at, sequence, first_incomplete)
-            if isinstance(operation, Increment):
-                command = encode_command(Command(*head, operation))
-            else:
-                command = encode_put(*head, operation)
-            message = make(messages.Write, (process, request.attempt, (command,)))
-
-        request.asked_us = now_us
-        request.message = message
+        message = request.message
+        if type(message) is not Read:
+            path.writes.next_sequence += 1
+        self.awaits_answer = True
+        self._asked_us = now_us
 
         # The fast path repeats nothing. When the first timer is due, the ordinary code takes over.
         timers = self._response_timers
         early_us = now_us + timers.early.calls.wait_us(type(message), now_us)
-        request.due_us = min(early_us, now_us + timers.soonest_us, request.deadline_us)
-        return path.leader.address, cluster, message
+        self._due_us = min(early_us, now_us + timers.soonest_us, request.deadline_us)
+        return path.leader.address, path.sender[2], message
 
     def receive_answer(self, source: AnswerSource, answer: Answer, now_us: int) -> None:
         """Process an authentic answer, like `Session.receive_answer`."""
-        sender = (source.identity, source.process, source.cluster)
-        if self.take_usual_answer(sender, answer, now_us):
-            return
+        if self.awaits_answer:
+            sender = (source.identity, source.process, source.cluster)
+            if self.take_usual_answer(sender, answer, now_us):
+                return
+
         self._leave()
         super().receive_answer(source, answer, now_us)
         self._source = source
@@ -264,12 +257,12 @@ class FastPathSession(Session):
         """
         path = self._path
         request = self._request
-        if path is None or request is None or request.asked_us is None or sender != path.sender:
+        if path is None or request is None or not self.awaits_answer or sender != path.sender:
             return False
 
         operation = request.operation
-        value: Written | Executed | Found | None
-        if type(operation) is Get:
+        value: Any
+        if isinstance(operation, Get):
             if type(answer) is not ReadAnswer or len(answer.results) != 1:
                 return False
             result = answer.results[0]
@@ -278,13 +271,14 @@ class FastPathSession(Session):
             revision = answer.applied_index
             value = found(operation.key, result, revision)
         else:
-            if type(operation) is Increment:
-                value = _executed(answer, path.writes, request.number)
+            if type(answer) is messages.WriteAnswer:
+                value = _written(answer, path.writes, operation, request.number)
             else:
-                value = _written(answer, path.writes, request.number)
+                value = _called(answer, path.writes, operation, request.number)
             if value is None:
                 return False
             revision = value.revision
+            self._endings.releases.pop(request.handle, None)
 
         seen = self._requests.seen_keys
         seen.highest = max(seen.highest, revision)
@@ -292,11 +286,12 @@ class FastPathSession(Session):
         leader = path.leader
         leader.answered_us = now_us
         leader.unanswered_count = 0
-        self._response_timers.answered(leader, request.asked_us)
-        calls = self._response_timers.early.calls
-        calls.note_answer(type(request.message), request.asked_us, now_us)
+        timers = self._response_timers
+        timers.answered(leader, self._asked_us)
+        timers.early.calls.note_answer(type(request.message), self._asked_us, now_us)
 
         self._request = None
+        self.awaits_answer = False
         self._completions.append((request.handle, value))
         return True
 
@@ -309,11 +304,13 @@ class FastPathSession(Session):
 
     def next_deadline(self) -> int | None:
         """When `handle_timer` must be called, or None."""
-        request = self._request
-        if request is None:
+        if self._path is None:
             return super().next_deadline()
+
         timer_us = self._timers.next_us()
-        return request.due_us if timer_us is None else min(request.due_us, timer_us)
+        if self._request is None:
+            return timer_us
+        return self._due_us if timer_us is None else min(self._due_us, timer_us)
 
     def cancel(self, handle: int) -> None:
         """End an operation whose caller no longer waits."""
@@ -329,30 +326,33 @@ class FastPathSession(Session):
         """Leave the fast path. A pending request passes to the ordinary `Session`, which continues
         as if it had started that request itself.
         """
-        path = self._path
-        request = self._request
-        self._path = self._request = None
         self.is_quiet = False
-
-        if path is None or request is None:
+        path = self._path
+        if path is None:
             return
 
-        handle = request.handle
-        operation = request.operation
-        submitted_us = request.submitted_us
-        self._deadlines.add(handle, request.deadline_us)
-        if request.asked_us is None:
-            self._start(handle, operation, submitted_us)
+        request = self._request
+        was_sent = self.awaits_answer
+        self._path = self._request = None
+        self.awaits_answer = False
+        if request is None:
+            return
+
+        handle, operation, submitted_us, deadline_us, number, message = request
+        self._deadlines.add(handle, deadline_us)
+        if not was_sent:  # if it is a release, `_endings` knows that already
+            self._start(handle, cast("ClientOperation", operation), submitted_us)
             return
 
         _, _, cluster = path.sender
-        delivery = Delivery(request.message, cluster, request.asked_us)
+        delivery = Delivery(message, cluster, self._asked_us)
         if not isinstance(operation, Get):
-            asked = SentRequest(path.leader, request.number, delivery)
-            self._writes.take_over(handle, operation, submitted_us, asked, request.attempt)
+            assert isinstance(message, messages.Write)
+            asked = SentRequest(path.leader, number, delivery)
+            self._writes.take_over(handle, operation, submitted_us, asked, message.attempt)
         else:
             submission = Submission(self._requests, handle, submitted_us)
-            get = PendingGet(submission, operation, self._gets, request.number)
+            get = PendingGet(submission, operation, self._gets, number)
             assert get.window is not None
             get.window.take_over(get)
-            expect_answers([get], path.leader, delivery, request.asked_us)
+            expect_answers([get], path.leader, delivery, self._asked_us)

@@ -33,7 +33,8 @@ class FeatureGate:
     ) -> None:
         self._requests = requests
         self._on_end = on_end
-        self._level = 0
+        self.level = 0
+        """The feature level that the cluster is known to have."""
         self._has_machine = False
         self._asked: dict[int | None, FeatureChange] = {}
         """The latest request to raise the cluster to each feature level, by level; it may have
@@ -44,14 +45,14 @@ class FeatureGate:
         """Record the feature level and the use of a state machine that the leader reported when it
         opened a session.
         """
-        self._level = max(self._level, opened.level)
+        self.level = max(self.level, opened.level)
         self._has_machine |= opened.machine_version is not None
 
     def request_for(self, operation: Operation, submitted_us: int) -> FeatureChange | None:
         """Return the request for a feature that `operation` must wait for, starting that request if
         necessary. Returns None if the write can be sent now.
         """
-        if (level := level_of(operation)) > self._level:
+        if (level := level_of(operation)) > self.level:
             return self._ask(level, submitted_us)
         if not self._has_machine and (
             isinstance(operation, Call | RestoreMachine)
@@ -67,7 +68,7 @@ class FeatureGate:
 
         def on_end(request: FeatureChange, value: Value | ClientError) -> None:
             if not isinstance(value, ClientError):
-                self._level = max(self._level, level or 0)
+                self.level = max(self.level, level or 0)
                 self._has_machine |= level is None
             self._on_end(request, value)
 

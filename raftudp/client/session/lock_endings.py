@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from typing import Final, TypeGuard
 
+from raftudp.client.requests import Release
 from raftudp.client.results import Swapped, Value
 from raftudp.core.store.commands import PutWithTtl, Transaction
 from raftudp.errors import ClientError
@@ -54,6 +55,10 @@ class LockEndings:
 
     def __contains__(self, handle: object) -> bool:
         return handle in self._writes
+
+    def note_release(self, handle: int, release: Release) -> None:
+        """Track a release whose caller waits for it."""
+        self.releases[handle] = ENDING_US if release.outlives_timeout else 0
 
     def add(self, handle: int, write: object) -> None:
         """Track a lock write that continues after its caller has given up."""

@@ -118,8 +118,7 @@ class MemberDiscovery:
             self._name_tries += 1
             self._requests.send_once(self._names_wanted_from.address, Status, now_us)
             self._names_wanted_from = None
-        leader = self._requests.search.open_leader
-        if not self._is_due or leader is None:
+        if not self._is_due or (leader := self._requests.search.open_leader) is None:
             return
         self._is_due = False
         self._tries += 1

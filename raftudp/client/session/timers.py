@@ -16,6 +16,10 @@ RETRY_US_MAXIMUM: Final = 1_000_000
 """The upper limit of a request's timeout, before random variation. A replica drops a queued request
 that is not repeated within twice this time.
 """
+NEGLIGIBLE_US: Final = RETRY_US_MINIMUM // 10
+"""The time below which round trips and their estimate are too short to affect the timeout. The
+estimate is not updated while both are below it.
+"""
 UNUSED_TIMES_MAXIMUM: Final = 1_024
 """How far the heap of `Deadlines` may grow beyond twice the number of deadlines in use. A larger
 heap is rebuilt without the deadlines of ended operations.
@@ -55,6 +59,8 @@ class RoundTrips:
         variation.
         """
         self._was_late = False
+        self._wanted_us = RETRY_US_MINIMUM
+        """The timeout that the round trips call for, before its limits apply."""
 
     def note_unless_lost(self, round_trip_us: int) -> None:
         """Record a round-trip time, measured from the first transmission of a request. A time above
@@ -71,6 +77,9 @@ class RoundTrips:
 
     def note(self, round_trip_us: int) -> None:
         """Record a round-trip time, measured from the first transmission of a request."""
+        if round_trip_us < NEGLIGIBLE_US and self._wanted_us < NEGLIGIBLE_US:
+            return
+
         round_trip_us = min(round_trip_us, RETRY_US_MAXIMUM)  # so an overload is soon forgotten
         if self._smoothed_us is None:
             self._smoothed_us = round_trip_us
@@ -81,9 +90,8 @@ class RoundTrips:
             self._smoothed_us += difference_us // 8
         margin_us = max(4 * self._variation_us, self._smoothed_us // 4)
         # `retry_us` subtracts up to a quarter. Adding a third makes up for that.
-        wanted_us = (self._smoothed_us + margin_us) * 4 // 3
-        is_short = wanted_us <= RETRY_US_MINIMUM  # the most frequent
-        self.timeout_us = RETRY_US_MINIMUM if is_short else min(wanted_us, RETRY_US_MAXIMUM)
+        self._wanted_us = (self._smoothed_us + margin_us) * 4 // 3
+        self.timeout_us = min(max(self._wanted_us, RETRY_US_MINIMUM), RETRY_US_MAXIMUM)
 
 
 class Deadlines:
@@ -135,9 +143,11 @@ class Deadlines:
     def next_us(self) -> int | None:
         """The earliest deadline, or None."""
         times = self._times
-        while times and times[0] not in self._handles:
+        while times:
+            if times[0] in self._handles:
+                return times[0]
             heapq.heappop(times)
-        return times[0] if times else None
+        return None
 
     def due(self, now_us: int) -> list[int]:
         """The operations whose deadline has passed, earliest first. They stay until they are
@@ -188,9 +198,12 @@ class Timers:
 
     def next_us(self) -> int | None:
         """When the next action is due, or None."""
-        while self._heap and self._heap[0][2].action is None:
+        while self._heap:
+            when_us, _, timer = self._heap[0]
+            if timer.action is not None:
+                return when_us
             heapq.heappop(self._heap)
-        return self._heap[0][0] if self._heap else None
+        return None
 
     def fire(self, now_us: int) -> None:
         """Run all actions that are due."""

@@ -11,7 +11,7 @@ another process is not, because the addressed process may have accepted the orig
 
 from __future__ import annotations
 
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Iterator, Sequence
 from functools import partial
 from itertools import count
@@ -48,6 +48,7 @@ from raftudp.client.session.request_transport import Delivery
 from raftudp.client.session.response_timer import ResponseTimer, SentRequest
 from raftudp.client.session.roster import AnswerSource, KnownServer
 from raftudp.client.session.window import RequestWindow
+from raftudp.common.tuples import make
 from raftudp.core.store.commands import (
     Call,
     CallStatus,
@@ -65,6 +66,7 @@ from raftudp.core.store.commands import (
     RestoreMachine,
     Transaction,
     UseMachine,
+    level_of,
 )
 from raftudp.core.store.keys.commands import (
     Compare,
@@ -145,6 +147,72 @@ advises reading the key when the cluster works again.
 """
 
 
+def value_of(operation: Operation, result: WriteResult, request_id: str) -> Value:
+    """Convert the result of a write that was executed to the result for the caller."""
+    if is_keyspace_operation(operation):  # a Called answers all but PlainPut
+        return Written(result.revision, request_id)
+    match operation:
+        case Put() | PutWithTtl(expected=None):
+            return Written(result.revision, request_id)
+        case Delete():
+            found = result.outcome is not Outcome.ABSENT
+            return Deleted(found, result.revision, request_id)
+        case CompareAndSet() | PutWithTtl():
+            swapped = result.outcome is not Outcome.DIFFERENT
+            return Swapped(swapped, result.revision, request_id)
+        case Transaction():
+            done = result.outcome is not Outcome.DIFFERENT
+            return Transacted(done, result.revision, request_id)
+        case RenewTtl():
+            done = result.outcome is not Outcome.DIFFERENT
+            return Renewed(done, result.revision, request_id)
+        case BeginRestore() | RestoreBlock() | SwitchRestore() | CancelRestore():
+            return RestoreResult(result.outcome, result.revision)
+        case Call() | RestoreMachine():
+            raise AssertionError("a Called answers it")
+        case OpenSession() | UseMachine() | CompareMachines() | ExpireKey():
+            raise AssertionError("no caller waits for the opening of a session")
+
+
+def value_of_call(operation: Operation, answer: Called, request_id: str) -> Value | OutcomeUnknown:
+    """Convert a `Called` answer to the result for the caller. Returns `OutcomeUnknown` if the
+    result could not be encoded or decoded, because repeating the write would not help.
+    """
+    if not is_keyspace_operation(operation):
+        if isinstance(operation, PutWithTtl):
+            taken = LockTaken(True, answer.revision, request_id)
+            taken.value = answer.data
+            return taken
+        if isinstance(operation, Transaction):
+            return LockUnwanted(True, answer.revision, request_id)
+        return Replied(answer.data, answer.status, answer.revision)
+
+    if answer.status is CallStatus.FAILED:
+        why = f"the replica can't encode its result: {answer.data.decode(errors='replace')}"
+    else:
+        try:
+            return Executed(*decode_result(answer.data), answer.revision, request_id)
+        except DecodeError as error:
+            why = f"this client can't decode its result: {error}"
+    return OutcomeUnknown(
+        f"result unknown: write {request_id} was committed, but {why}. Read the keys to"
+        " check, and report this bug in raftudp",
+        request_id,
+    )
+
+
+def encode_write(
+    session: WriteSession, sequence: int, first_incomplete: int, operation: Operation
+) -> bytes:
+    """Encode an operation as a command of `session`."""
+    if type(operation) is Put or type(operation) is PlainPut:
+        return encode_put(
+            session.client_id, session.opened_at, sequence, first_incomplete, operation
+        )
+    fields = (session.client_id, session.opened_at, sequence, first_incomplete, operation)
+    return encode_command(make(Command, fields))
+
+
 class PendingWrite(PendingOperation):
     """One write, until it has an outcome."""
 
@@ -189,58 +257,6 @@ class PendingWrite(PendingOperation):
     def may_have_arrived(self) -> bool:
         """Whether an attempt may have been accepted by the process that it names."""
         return any(attempt.delivery.may_have_arrived for attempt in self.attempts.values())
-
-    def value_of(self, result: WriteResult) -> Value:
-        """The result for the caller."""
-        if is_keyspace_operation(self.operation):  # a Called answers all but PlainPut
-            return Written(result.revision, self.request_id)
-        match self.operation:
-            case Put() | PutWithTtl(expected=None):
-                return Written(result.revision, self.request_id)
-            case Delete():
-                found = result.outcome is not Outcome.ABSENT
-                return Deleted(found, result.revision, self.request_id)
-            case CompareAndSet() | PutWithTtl():
-                swapped = result.outcome is not Outcome.DIFFERENT
-                return Swapped(swapped, result.revision, self.request_id)
-            case Transaction():
-                done = result.outcome is not Outcome.DIFFERENT
-                return Transacted(done, result.revision, self.request_id)
-            case RenewTtl():
-                done = result.outcome is not Outcome.DIFFERENT
-                return Renewed(done, result.revision, self.request_id)
-            case BeginRestore() | RestoreBlock() | SwitchRestore() | CancelRestore():
-                return RestoreResult(result.outcome, result.revision)
-            case Call() | RestoreMachine():
-                raise AssertionError("a Called answers it")
-            case OpenSession() | UseMachine() | CompareMachines() | ExpireKey():
-                raise AssertionError("no caller waits for the opening of a session")
-
-    def value_of_call(self, answer: Called) -> Value | OutcomeUnknown:
-        """Convert a `Called` answer to the result for the caller. Returns `OutcomeUnknown` if the
-        result could not be encoded or decoded, because repeating the write would not help.
-        """
-        if not is_keyspace_operation(self.operation):
-            if isinstance(self.operation, PutWithTtl):
-                taken = LockTaken(True, answer.revision, self.request_id)
-                taken.value = answer.data
-                return taken
-            if isinstance(self.operation, Transaction):
-                return LockUnwanted(True, answer.revision, self.request_id)
-            return Replied(answer.data, answer.status, answer.revision)
-
-        if answer.status is CallStatus.FAILED:
-            why = f"the replica can't encode its result: {answer.data.decode(errors='replace')}"
-        else:
-            try:
-                return Executed(*decode_result(answer.data), answer.revision, self.request_id)
-            except DecodeError as error:
-                why = f"this client can't decode its result: {error}"
-        return OutcomeUnknown(
-            f"result unknown: write {self.request_id} was committed, but {why}. Read the keys to"
-            " check, and report this bug in raftudp",
-            self.request_id,
-        )
 
     def give_up(self, why: NoAnswer | None = None) -> None:
         """End the write with `NotDone`, or `OutcomeUnknown` if a replica may have accepted it."""
@@ -291,7 +307,7 @@ class WriteSession:
         """The log index of the command that opened the session. 0 if that is not known yet."""
         self.is_opening = False
         self.next_sequence = 1
-        self.pending: dict[int, PendingWrite] = {}
+        self.pending: OrderedDict[int, PendingWrite] = OrderedDict()
         """Writes without an outcome, by sequence number, lowest first. 0 is the command that opens
         the session.
         """
@@ -299,18 +315,13 @@ class WriteSession:
         """The prefix of this session's request IDs, as shown in the replicas' logs. A write's
         sequence number completes the ID.
         """
-        self._first_incomplete = 1
-        """A lower bound for the pending sequence numbers, cached by `first_incomplete`."""
 
     def first_incomplete(self) -> int:
         """The lowest sequence number without an outcome."""
-        first = self._first_incomplete
-        pending = self.pending
-        end = self.next_sequence
-        while first < end and first not in pending:
-            first += 1
-        self._first_incomplete = first
-        return first
+        for sequence in self.pending:
+            if sequence:
+                return sequence
+        return self.next_sequence
 
     def room(self) -> int:
         """Return how many more writes can get a sequence number. The store limits how far a number
@@ -323,13 +334,6 @@ class WriteSession:
         write.session = self
         write.sequence = sequence
         self.pending[sequence] = write
-
-    def next_idle_sequence(self) -> int:
-        """Allocate the next sequence number for the fast path. No write may be pending."""
-        assert not self.pending
-        sequence = self._first_incomplete = self.next_sequence
-        self.next_sequence += 1
-        return sequence
 
     def add_next(self, write: PendingWrite) -> None:
         """Add a write with the next sequence number."""
@@ -377,7 +381,7 @@ class Writes:
         self._ready: deque[PendingWrite] = deque()
         """Writes that must be sent, for the first time or again."""
         self._attempts: dict[int, Attempt] = {}
-        self._attempt_numbers: Iterator[int] = count(1)
+        self.attempt_numbers: Final[Iterator[int]] = count(1)
         self._answered_up_to_us = 0
         """The latest send time (`progress_us`) of any `Write` message that has got a result. The
         leader answers in order, so an unanswered message that was sent before this time is not
@@ -426,6 +430,10 @@ class Writes:
         """The session of the next write, if nothing is pending."""
         return None if self._current.pending or self._requests.by_handle else self._current
 
+    def has_level_for(self, operation: Operation) -> bool:
+        """Whether the cluster is known to have the feature level that `operation` needs."""
+        return level_of(operation) <= self._gate.level
+
     def take_over(
         self,
         handle: int,
@@ -464,7 +472,8 @@ class Writes:
         if leader is None or leader.process is None:
             return
 
-        self._open_session()
+        if not self._current.opened_at:
+            self._open_session()
         for window in self._windows:
             if window.has_work:
                 for write in window.take_repetitions(now_us):
@@ -536,7 +545,7 @@ class Writes:
     def _open_session(self) -> None:
         """Open a session if writes are waiting for one."""
         session = self._current
-        if session.opened_at or session.is_opening:
+        if session.is_opening:
             return
         if any(window.waiting_count for window in self._windows):
             session.is_opening = True
@@ -588,37 +597,20 @@ class Writes:
         """
         session = write.session
         assert session is not None, "a write is queued after it got its session"
-        first_incomplete = session.first_incomplete() if write.sequence else 0
-
-        operation = write.operation
-        if type(operation) is Put or type(operation) is PlainPut:
-            return encode_put(
-                session.client_id, session.opened_at, write.sequence, first_incomplete, operation
-            )
-        return encode_command(
-            Command(
-                session.client_id,
-                session.opened_at if write.sequence else 0,
-                write.sequence,
-                first_incomplete,
-                operation,
-            )
-        )
+        if not write.sequence:
+            return encode_command(Command(session.client_id, 0, 0, 0, write.operation))
+        return encode_write(session, write.sequence, session.first_incomplete(), write.operation)
 
     def _send(
         self, leader: KnownServer, batch: list[tuple[PendingWrite, bytes]], now_us: int
     ) -> None:
         assert leader.process is not None, "flush has seen to it"
-        number = self.next_attempt()
+        number = next(self.attempt_numbers)
         commands = tuple([command for _, command in batch])
-        request = messages.Write(leader.process, number, commands)
+        request = make(messages.Write, (leader.process, number, commands))
         delivery = self._transport.send(leader.address, request, now_us)
         writes = {write.sequence: write for write, _ in batch}
         self._start_timer(leader, Attempt(number, leader.process, delivery, writes), now_us)
-
-    def next_attempt(self) -> int:
-        """The number of the next attempt."""
-        return next(self._attempt_numbers)
 
     def _start_timer(self, leader: KnownServer, attempt: Attempt, now_us: int) -> None:
         """Wait for the answer to an attempt that was sent."""
@@ -740,7 +732,7 @@ class Writes:
             if write is not None and write.handle is not None:
                 if place == 0 and server is not None:  # the others waited as long
                     self._note_round_trip(write, server)
-                self.finish(write, write.value_of_call(answer))
+                self.finish(write, value_of_call(write.operation, answer, write.request_id))
 
     def _take_result(self, write: PendingWrite, result: WriteResult) -> None:
         session = write.session
@@ -751,13 +743,9 @@ class Writes:
                 self._end(write)
             return
 
-        if result.outcome is Outcome.DONE:  # by far the most frequent
-            self.finish(write, write.value_of(result))
-            return
-
         match result.outcome:
-            case Outcome.ABSENT | Outcome.DIFFERENT | Outcome.WRONG_MACHINE:
-                self.finish(write, write.value_of(result))
+            case Outcome.DONE | Outcome.ABSENT | Outcome.DIFFERENT | Outcome.WRONG_MACHINE:
+                self.finish(write, value_of(write.operation, result, write.request_id))
             case Outcome.ANSWERED:
                 pass  # a Called has the answer
             case Outcome.RESTORING:
@@ -1004,7 +992,8 @@ class Writes:
         session = write.session
         if session is not None:
             session.pending.pop(write.sequence, None)
-            self._forget_if_done(session)
+            if session is not self._current:
+                self._forget_if_done(session)
 
     def _forget_attempts_of(self, write: PendingWrite) -> None:
         for attempt in write.attempts.values():

@@ -105,8 +105,8 @@ class _Client:
         next check starts new ones in their place.
         """
         self.due_us: int | None = None
-        """The session's next deadline, at which it must run even if no datagram arrives; or
-        None.
+        """When the periodic check must look at the session's timers: its next deadline, or 0 if the
+        session has run since that was computed. None if it has no deadline.
         """
 
 
@@ -192,12 +192,15 @@ class LoadGenerator:
         for place, client in enumerate(clients):
             client.idle = share + 1 if place < rest else share
             client.failed = 0
-            self._turn(client)
+            self._turn(client, client.link.receive())
 
         timeout = SWEEP_US / (1e6 if IS_LINUX else 1e3)  # `poll` takes milliseconds
         while self._under_way or not self._is_over:
             for descriptor, _ in self._poll.poll(timeout):
-                self._turn(self._by_descriptor[descriptor])
+                client = self._by_descriptor[descriptor]
+                # The answer of the fast path comes alone, so a second read would find nothing.
+                expected = 1 if client.link.session.awaits_answer else DATAGRAMS_PER_WAKEUP
+                self._turn(client, client.link.receive_datagrams(expected))
 
             time_us = monotonic_us()
             if not self._is_over:
@@ -231,23 +234,20 @@ class LoadGenerator:
         is_woken = self._is_woken
         self._is_woken = False
         for client in self._clients:
+            if client.due_us == 0:
+                client.due_us = client.link.session.next_deadline()
             is_due = client.due_us is not None and client.due_us <= time_us
             if is_due or client.failed or is_woken:
                 client.idle += client.failed
                 client.failed = 0
-                self._turn(client)
+                self._turn(client, client.link.receive())
 
-    def _turn(self, client: _Client) -> None:
-        """Process a client's answers and submit its next operations."""
+    def _turn(self, client: _Client, time_us: int) -> None:
+        """Record the operations of a client that have ended, and submit its next ones. `time_us` is
+        when its answers were received.
+        """
         link = client.link
-        if len(client.under_way) == 1 and not self._is_over:
-            completion = link.receive_one()
-            if completion is not None:
-                self._replace(client, completion)
-                return
-
         session = link.session
-        time_us = link.receive(min(len(client.under_way) or 1, DATAGRAMS_PER_WAKEUP))
         completions = session.take_completions()
         while True:
             if completions:
@@ -259,67 +259,36 @@ class LoadGenerator:
             if not completions:
                 break
 
-        client.due_us = session.next_deadline()
-
-    def _replace(self, client: _Client, completion: Completion) -> None:
-        """Record the success of a client's only pending operation, and start its next operation."""
-        handle, _ = completion
-        began_us, tally = client.under_way.pop(handle)
-        time_us = monotonic_us()
-        tally.latencies.record(time_us - began_us)
-        tally.done += 1
-
-        operation = next(self._operations, None)
-        if operation is None:
-            self._is_over = True
-            self._under_way -= 1
-            client.idle += 1
-            return
-
-        tally = self._level.reads if isinstance(operation, Get) else self._level.writes
-        handle = client.link.submit(operation, time_us, time_us + self._timeout_us)
-        client.under_way[handle] = (time_us, tally)
-        client.link.send(time_us)
-
-        session = client.link.session
-        if failed := session.take_completions():
-            self._record(client, failed)
-        client.due_us = session.next_deadline()
+        client.due_us = 0
 
     def _record(self, client: _Client, completions: list[Completion]) -> None:
         time_us = monotonic_us()
-        under_way = client.under_way
-        is_over = self._is_over
         for handle, value in completions:
-            began_us, tally = under_way.pop(handle)
+            began_us, tally = client.under_way.pop(handle)
             if isinstance(value, ClientError):
                 tally.errors[type(value).__name__] += 1
                 tally.error = tally.error or value
                 client.failed += 1
             else:
                 tally.latencies.record(time_us - began_us)
-                if not is_over:
+                if not self._is_over:
                     tally.done += 1
                 client.idle += 1
         self._under_way -= len(completions)
 
     def _submit(self, client: _Client) -> None:
         time_us = monotonic_us()
-        deadline_us = time_us + self._timeout_us
-        submit = client.link.submit
-        under_way = client.under_way
-        write = (time_us, self._level.writes)
-        read = (time_us, self._level.reads)
-        before = len(under_way)
+        while client.idle:
+            operation = next(self._operations, None)
+            if operation is None:
+                self._is_over = True
+                return
 
-        for operation in islice(self._operations, client.idle):
-            handle = submit(operation, time_us, deadline_us)
-            under_way[handle] = read if isinstance(operation, Get) else write
-
-        submitted = len(under_way) - before
-        self._is_over = submitted < client.idle  # there are no more
-        client.idle -= submitted
-        self._under_way += submitted
+            tally = self._level.reads if type(operation) is Get else self._level.writes
+            handle = client.link.submit(operation, time_us, time_us + self._timeout_us)
+            client.under_way[handle] = (time_us, tally)
+            client.idle -= 1
+            self._under_way += 1
 
 
 def _allow_descriptors(wanted: int) -> None:

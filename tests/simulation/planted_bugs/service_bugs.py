@@ -26,7 +26,7 @@ from tests.simulation.schedules.service_schedules import (
 )
 
 _compare_and_set = calls.compare_and_set
-_executed = fast_path._executed
+_called = fast_path._called
 _remove = QueueKeys.remove
 
 
@@ -57,13 +57,15 @@ def _set(key: bytes, expected: calls.Expected, value: bytes, ttl: float | None =
 
 
 @bug("increment-takes-any-answer", ["counter"], script=disturbed_answers)
-@replaces(fast_path, "_executed")
-def _with_any_sequence(answer: Answer, writes: WriteSession, sequence: int) -> Executed | None:
+@replaces(fast_path, "_called")
+def _with_any_sequence(answer: Answer, writes: WriteSession, write: Any, sequence: int) -> object:
     """The client's fast path mistakes a late answer to an earlier command for the answer to the
     current `increment`.
     """
     first = answer.answers[0] if isinstance(answer, CalledBatch) else answer
-    return _executed(answer, writes, first.sequence if isinstance(first, Called) else sequence)
+    if isinstance(first, Called) and isinstance(write, Increment):
+        sequence = first.sequence
+    return _called(answer, writes, write, sequence)
 
 
 @bug("forgotten-increment-repeated", ["counter"], script=disturbed_answers)

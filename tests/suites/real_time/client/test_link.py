@@ -65,7 +65,7 @@ def run(link: Link, operation: ClientOperation) -> Completion:
 
 
 def test_a_single_answer_can_be_received_by_itself(monkeypatch: pytest.MonkeyPatch) -> None:
-    """`receive_one` completes the only operation. `turn` does everything else.
+    """One datagram completes the only operation. Two operations don't use the fast path.
 
     The clock stands still, because a repeated request would get a second answer.
     """
@@ -76,18 +76,17 @@ def test_a_single_answer_can_be_received_by_itself(monkeypatch: pytest.MonkeyPat
         run(link, put("key", "1"))
         run(link, put("key", "2"))
         for operation, kind in ((put("key", "3"), Written), (get("key", stale=False), Found)):
-            assert link.receive_one() is None, "nothing has arrived"
             handle = submit(link, operation)
             link.send(start_us)
             select.select([link.socket], [], [])
-            completion = link.receive_one()
-            assert completion is not None
-            assert completion[0] == handle
-            assert type(completion[1]) is kind
+            assert link.session.awaits_answer
+            link.receive_datagrams(1)
+            ((completed_handle, value),) = link.session.take_completions()
+            assert (completed_handle, type(value)) == (handle, kind)
         handles = [submit(link, get(key, stale=False)) for key in ("key", "other")]
         link.send(start_us)
         select.select([link.socket], [], [])
-        assert link.receive_one() is None, "two operations do not use the fast path"
+        assert not link.session.awaits_answer
         completed = link.session.take_completions()
         while len(completed) < 2:
             select.select([link.socket], [], [], link.wait_s())
