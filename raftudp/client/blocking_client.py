@@ -90,8 +90,6 @@ class Client(BlockingBase):
     watches stay with the parent.
     """
 
-    _raftudp_keeper: ThreadKeeper | None = None
-
     def __enter__(self) -> Self:
         return self
 
@@ -632,11 +630,7 @@ class Client(BlockingBase):
 
     @property
     def _keeper(self) -> ThreadKeeper:
-        thread = self._thread
-        keeper = self._raftudp_keeper
-        if keeper is None or keeper.own_locks is not self._own_locks:  # a fork replaces them
-            keeper = self._raftudp_keeper = ThreadKeeper(thread, self._own_locks)
-        return keeper
+        return self._thread.keeper
 
     def grant_lease(
         self, ttl: int | timedelta, *, lease_id: int = 0, timeout: float | None = None

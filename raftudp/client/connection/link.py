@@ -342,11 +342,9 @@ class Link:
         session = self.session
         if session.is_quiet and not self._addresses.has_news:
             # Only the fast path can have something to send.
-            if (taken := session.take_request(time_us)) is not None:
-                server, cluster, request = taken
-                address = self._addresses.address_of(server, time_us)
-                if address is not None:  # otherwise it is lost, and the ordinary session repeats it
-                    self.socket.send_batch(self._encrypt([((address, cluster), request)]))
+            request = session.take_request(time_us)
+            if request is not None:
+                self._send_request(*request, time_us)
             return
 
         for reported in session.address_requests.take_reported():
@@ -425,6 +423,14 @@ class Link:
             session.receive_answer(source, answer, time_us)
         except RemoteError as error:
             session.roster.note_undecodable(sender.name, str(error), time_us)
+
+    def _send_request(
+        self, server: str, cluster: Cluster | None, request: Request, time_us: int
+    ) -> None:
+        """Send the request of the fast path."""
+        address = self._addresses.address_of(server, time_us)
+        if address is not None:  # otherwise it is lost, and the ordinary session repeats it
+            self.socket.send_batch(self._encrypt([((address, cluster), request)]))
 
     def _send(self, outgoing: list[Outgoing], time_us: int) -> set[str]:
         """Send the datagrams. Returns the servers whose address is not known yet."""

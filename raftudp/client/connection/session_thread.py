@@ -4,8 +4,8 @@ It has no reference to the `Client`. So a client that is not used any more can b
 which ends the thread.
 
 Begin with `_run`. Each loop iteration waits for a datagram or a caller, passes new calls to the
-session, and hands out the results. The special cases come last, and in `uwsgi.py` and
-`program_exit.py`.
+session, hands out the results, and runs the keeper. The special cases come last, and in `uwsgi.py`
+and `program_exit.py`.
 """
 
 from __future__ import annotations
@@ -19,17 +19,21 @@ import threading
 from collections import deque
 from collections.abc import Callable
 from contextlib import ExitStack
+from functools import partial
 from queue import Empty, SimpleQueue
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, TypeVar
 
 from raftudp.client import calls
 from raftudp.client.connection.program_exit import LOCKS_POLL_S, RUNNING
 from raftudp.client.locks.own_locks import OwnLocks
+from raftudp.client.locks.thread_keeper import ThreadKeeper
 from raftudp.client.requests import ClientOperation, Release, changes_nothing, check_limits
 from raftudp.client.results import Value
+from raftudp.client.session.client_session import Completion
 from raftudp.client.uwsgi import PassingThreads, Pause
 from raftudp.common.clock import monotonic_us
 from raftudp.common.python_advice import BEGUN_ANEW
+from raftudp.common.tuples import make
 from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown
 from raftudp.formats.wire.forks import fork_count, keep_inherited
 
@@ -135,6 +139,10 @@ class SessionThread:
             self._outcomes: dict[int, _Outcome] = {}
 
             self._own_locks = own_locks
+            self._keeper_wait_s: float | None = None
+            """The seconds after its latest iteration at which the keeper must run, or None."""
+            self._has_unsent = False
+            """Whether operations were passed to the session since it last sent its requests."""
             self.is_closed = False
             self.fork_count: Final = fork_count()
             self._why_closed = calls.CLOSED
@@ -145,6 +153,7 @@ class SessionThread:
             work, except for the locks of `with` blocks that are still running.
             """
 
+            self.keeper: Final = ThreadKeeper(self, self._submit_for_keeper, own_locks)
             self._thread = _thread_that_debuggers_ignore(self._run)
             if self._pause.is_allowed:
                 self._pause.waiting.append(self._run)  # not earlier: `open_link` can call `wake`
@@ -156,32 +165,75 @@ class SessionThread:
     # -- the loop ----------------------------------------------------------------------------------
 
     def _run(self) -> None:
+        self.keeper.thread_id = threading.get_ident()
         try:
             while not self.is_closed:
-                self._turn(self.link.wait_s())
-                if self._pause.is_allowed and self._pause.begin():  # only under uWSGI
+                self._turn(self._keeper_wait_s)
+                if self._pause.is_allowed and self._begin_pause():  # only under uWSGI
                     return
             self._release_locks()
         except BaseException as error:
             self._why_closed = calls.failure_of(error)
-            self._end()
+            self._end_thread()
             raise  # Python prints the traceback, which a report of the bug needs
-        self._end()
+        self._end_thread()
 
-    def _turn(self, wait_s: float | None) -> None:
-        ready = [key.fileobj for key, _ in self._selector.select(wait_s)]
+    def _begin_pause(self) -> bool:
+        self.keeper.thread_id = None  # another thread may get the same ID
+        if self._pause.begin():
+            return True
+        self.keeper.thread_id = threading.get_ident()
+        return False
+
+    def _turn(self, longest_s: float | None) -> None:
+        """Run one iteration of the loop. Wait for work for at most `longest_s` seconds."""
+        wait_s = self.link.wait_s()
+        if wait_s is None or (longest_s is not None and longest_s < wait_s):
+            wait_s = longest_s
+        ready = self._selector.select(wait_s)
         if self.fork_count != fork_count():
             self._stop_in_child()
+
         self._turns += 1
-        if self._wakened in ready:
-            self._wakened.recv(WAKE_BYTES)
-        only_sends = ready == [self._wakened] and wait_s != 0
+        self.keeper.is_turn_coming = True
+        must_receive = not ready or wait_s == 0
+        for key, _ in ready:
+            if key.fileobj is self._wakened:
+                self._wakened.recv(WAKE_BYTES)
+            else:
+                must_receive = True
+
         with self._in_turn:
             if self._submissions or self._renewals or self._interrupted:
                 self._take_submissions()
-            completions = self.link.send_submitted() if only_sends else self.link.turn()
+            if must_receive:
+                self._hand_out(self.link.turn())
+
+            self._has_unsent = not must_receive
+            self._keeper_wait_s = self.keeper.run()
+            if self._has_unsent:
+                self._hand_out(self.link.send_submitted())
+
+    def _hand_out(self, completions: list[Completion]) -> None:
         for handle, value in completions:
             self._outcomes.pop(handle).put(value)
+
+    def _submit_for_keeper(
+        self,
+        operation: ClientOperation,
+        timeout_s: float,
+        receive: Callable[[Value | ClientError], None],
+    ) -> Callable[[], None]:
+        """Start an operation whose outcome goes to `receive`. Returns a function that cancels it.
+        Raises InvalidRequest, or ClientError if the client is closed.
+        """
+        self._require_open(operation)
+        outcome = _Callback(receive)
+        time_us = monotonic_us()
+        handle = self.link.submit(operation, time_us, time_us + int(timeout_s * 1_000_000))
+        self._outcomes[handle] = outcome
+        self._has_unsent = True
+        return partial(self.interrupt, outcome)
 
     def _take_submissions(self) -> None:
         """Replace the link if requested, pass new operations to the session, and cancel interrupted
@@ -195,7 +247,7 @@ class SessionThread:
             renewal_count = len(self._renewals)
             # Each interrupted call was submitted earlier, so it is known already or is one of these
             # submissions.
-            interrupted = {self._interrupted.popleft() for _ in range(len(self._interrupted))}
+            interrupted_count = len(self._interrupted)
 
         for _ in range(renewal_count):
             self._selector.unregister(self.link.socket)
@@ -210,7 +262,8 @@ class SessionThread:
             self._outcomes[self.link.submit(operation, time_us, deadline_us)] = outcome
             submissions.popleft()
 
-        if interrupted:
+        if interrupted_count:
+            interrupted = {self._interrupted.popleft() for _ in range(interrupted_count)}
             for handle in [handle for handle, one in self._outcomes.items() if one in interrupted]:
                 self.link.session.cancel(handle)
 
@@ -224,24 +277,11 @@ class SessionThread:
         self.require_thread(operation)
         deadline_us = monotonic_us() + int(timeout_s * 1_000_000)
         try:
-            if self._enqueue(_Submission(operation, deadline_us, outcome)):
+            if self._enqueue(make(_Submission, (operation, deadline_us, outcome))):
                 self.wake()
         except BaseException:
             self.wake()  # it may have been interrupted just before that
             raise
-
-    def submit_for(
-        self,
-        operation: ClientOperation,
-        timeout_s: float,
-        receive: Callable[[Value | ClientError], None],
-    ) -> Callable[[], None]:
-        """Submit an operation without waiting. The session thread calls `receive` with its outcome.
-        Returns a function that cancels the operation.
-        """
-        outcome = _Callback(receive)
-        self.submit(operation, timeout_s, outcome)
-        return lambda: self.interrupt(outcome)
 
     def _enqueue(self, submission: _Submission) -> bool:
         """Add a submission. Returns whether the thread must be woken. If other submissions are
@@ -409,8 +449,14 @@ class SessionThread:
             elif now_us >= held_us + LOCKS_END_US:
                 break
 
-            wait_s = self.link.wait_s()
-            self._turn(LOCKS_POLL_S if wait_s is None else min(wait_s, LOCKS_POLL_S))
+            self._turn(LOCKS_POLL_S)
+
+    def _end_thread(self) -> None:
+        try:
+            self._end()
+        finally:
+            self.keeper.run_alone()
+            self.keeper.thread_id = None
 
     def _end(self) -> None:
         """End all waiting calls and close all files."""
@@ -448,8 +494,7 @@ class SessionThread:
 
     def _end_calls(self, why: str, *, releases_locks: bool = False) -> None:
         self.link.session.abandon(why, releases_locks=releases_locks)
-        for handle, value in self.link.session.take_completions():
-            self._outcomes.pop(handle).put(value)
+        self._hand_out(self.link.session.take_completions())
 
     # -- forks, uWSGI and the exit -----------------------------------------------------------------
 
@@ -477,6 +522,7 @@ class SessionThread:
         """
         for outcome in (*self._outcomes.values(), *(one.outcome for one in self._submissions)):
             outcome.put(ClientError(calls.FORKED))
+        self.keeper.run_alone()
         threading.Event().wait()
 
     def wait_for_threads(self) -> None:
@@ -488,7 +534,8 @@ class SessionThread:
         return bool(self._submissions or self._taken or self._outcomes or self._renewals)
 
     def _is_needed(self) -> bool:
-        return self._has_calls or self.is_closed or self.link.session.is_ending_locks
+        has_locks = self.keeper.has_work or self.link.session.is_ending_locks
+        return self._has_calls or self.is_closed or has_locks
 
     def freeze(self) -> None:
         """Let the session thread finish its current loop iteration, and prevent further ones."""

@@ -436,8 +436,9 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
         twice is harmless.
         """
         if self._jobs.get(who) is job:
-            if self._inside.get(fork_count()) == who:
-                self._inside.pop(fork_count(), None)
+            process = fork_count()
+            if self._inside.get(process) == who:
+                self._inside.pop(process, None)
             del self._jobs[who]
 
     def _interruption(self) -> BaseException | None:

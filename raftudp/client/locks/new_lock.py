@@ -7,13 +7,17 @@ from __future__ import annotations
 import os
 import socket
 from datetime import timedelta
-from random import Random
+from random import SystemRandom
+from typing import Final
 
 from raftudp.client.calls import in_bytes, in_ms, in_seconds, is_number
 from raftudp.client.locks.lock_progress import LockProgress, key_of
 from raftudp.client.requests import check_ttl
 from raftudp.errors import InvalidRequest
 from raftudp.limits import TTL_MS_MAXIMUM
+
+_RANDOM: Final = SystemRandom()
+"""The source of the delays that spread attempts. It has no state that a fork could copy."""
 
 
 def new_lock(
@@ -26,8 +30,7 @@ def new_lock(
         owner = f"{socket.gethostname()}:{os.getpid()}"
     ttl_ms = in_ms(ttl)
     check_ttl(ttl_ms)
-    random = Random(os.urandom(8))  # noqa: S311  # it only spreads attempts
-    return LockProgress(key_of(name), in_bytes(owner), ttl_ms, random, hold_ms=_hold_ms(hold))
+    return LockProgress(key_of(name), in_bytes(owner), ttl_ms, _RANDOM, hold_ms=_hold_ms(hold))
 
 
 def _hold_ms(hold: object) -> int:

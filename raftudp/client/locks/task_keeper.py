@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from math import inf
 from typing import Any, Literal
 from weakref import WeakSet
 
@@ -39,6 +40,7 @@ class TaskKeeper(Keeper):
         `call_soon`, or None.
         """
         self._timer: asyncio.TimerHandle | None = None
+        self._timer_due_s = inf
 
     async def enter(self, job: KeeperJob) -> None:
         """Start `job`, and wait until it has the lock, lease or key for its `async with` block."""
@@ -83,10 +85,19 @@ class TaskKeeper(Keeper):
     def _timed_turn(self) -> None:
         """Run one iteration of the keeper's loop, and set the timer for the next one."""
         self._woken_in = None
-        if self._timer is not None:
-            self._timer.cancel()
         wait_s = self._turn()
-        self._timer = None if wait_s is None else self._loop.call_later(wait_s, self._wake)
+        due_s = inf if wait_s is None else self._loop.time() + wait_s
+
+        if self._timer is not None:
+            if self._timer_due_s <= due_s < inf:
+                return  # the earlier timer sets a new one
+            self._timer.cancel()
+        self._timer_due_s = due_s
+        self._timer = None if wait_s is None else self._loop.call_later(wait_s, self._timer_ended)
+
+    def _timer_ended(self) -> None:
+        self._timer = None
+        self._wake()
 
 
 class AsyncLostEvent(asyncio.Event):

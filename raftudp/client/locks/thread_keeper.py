@@ -1,6 +1,4 @@
-"""Runs the keep-alive loop (the keeper) of a `Client`, in a thread that exists while there are
-locks, leases or keys to keep.
-"""
+"""Runs the keep-alive loop (the keeper) of a `Client`, in the thread of its session."""
 
 from __future__ import annotations
 
@@ -11,26 +9,21 @@ from contextlib import suppress
 from functools import partial
 from math import inf
 from queue import Empty, SimpleQueue
-from typing import Final, Protocol
+from typing import Protocol
 
 from raftudp.client.locks.keeper import Keeper, Submit
 from raftudp.client.locks.keeper_job import KeeperJob
 from raftudp.client.locks.own_locks import OwnLocks
-from raftudp.client.uwsgi import uwsgi_will_fork
 from raftudp.common.clock import monotonic_s
-from raftudp.errors import ClientError, OutcomeUnknown
-
-LINGER_S: Final = 0.1
-"""Seconds for which the idle keeper thread waits for another job before it ends, so that a loop of
-`with` blocks does not start a thread for each.
-"""
+from raftudp.errors import OutcomeUnknown
 
 
 class _SessionThread(Protocol):
     """What the keeper needs of `SessionThread`."""
 
-    @property
-    def submit_for(self) -> Submit: ...
+    is_closed: bool
+
+    def wake(self) -> None: ...
 
     def new_queue(self) -> SimpleQueue[None]: ...
 
@@ -48,14 +41,19 @@ class ThreadKeeper(Keeper):
     wait only on queues, so Ctrl-C can safely interrupt them anywhere.
     """
 
-    def __init__(self, thread: _SessionThread, own_locks: OwnLocks) -> None:
-        # The keeper has no reference to the client. In a cycle, a dropped client would keep its
-        # thread.
-        super().__init__(thread.submit_for, own_locks)
+    def __init__(self, thread: _SessionThread, submit: Submit, own_locks: OwnLocks) -> None:
+        super().__init__(submit, own_locks)
         self._thread = thread
-        self._woken: SimpleQueue[None] = self._thread.new_queue()
-        self._running = threading.Lock()
-        self._thread_id: int | None = None
+        self.thread_id: int | None = None
+        """The ID of the session's thread while that runs, otherwise None."""
+        self._woken: SimpleQueue[None] | None = None
+        """The queue on which `run_alone` waits. None while the session runs."""
+        self.is_turn_coming = False
+        """Whether the session's thread is about to call `run`, so that it need not be woken."""
+
+    @property
+    def has_work(self) -> bool:
+        return bool(self._posted or self._jobs)
 
     def enter(self, job: KeeperJob) -> None:
         """Start `job`, and wait until it has the lock, lease or key for its `with` block. Call
@@ -66,13 +64,8 @@ class ThreadKeeper(Keeper):
         job.on_begin = partial(begun.put, None)
         job.log = self._log_in_thread
         self._post(self._start, job)
-
-        if not self._running.locked():
-            try:
-                # Ctrl-C in `Thread.start` can become a RuntimeError, or block the thread for ever.
-                self._thread.start_thread(self._run)
-            except RuntimeError as error:  # for example while Python shuts down
-                raise ClientError(f"not done: this call needs a thread: {error}") from None
+        if self._thread.is_closed:  # the thread may have ended before it saw the job
+            self._thread.require_thread()
 
         if standstill := self._thread.wait_for_job(begun, job.timeout_s):
             raise job.unanswered(standstill)
@@ -85,35 +78,32 @@ class ThreadKeeper(Keeper):
         job.on_end = partial(ended.put, None)
         still_runs = self._leave(job)
         # The garbage collector can end a block in the keeper, which must not wait for itself.
-        if still_runs and threading.get_ident() != self._thread_id:
+        if still_runs and threading.get_ident() != self.thread_id:
             with suppress(Empty):
                 ended.get(timeout=wait_s)
         self._thread.wait_for_threads()
 
     def _wake(self) -> None:
-        if self._woken.empty():
+        if self._woken is not None:
             self._woken.put(None)
+        elif not self.is_turn_coming:
+            self._thread.wake()
 
-    def _run(self) -> None:
-        # A job that was posted just before the release has started no thread. So look again.
-        while self._posted and self._running.acquire(blocking=False):
-            try:
-                self._thread_id = threading.get_ident()
-                while self._wait(self._turn()):
-                    pass
-            finally:
-                self._thread_id = None
-                self._running.release()
+    def run(self) -> float | None:
+        """Run one iteration of the keeper's loop, in the session's thread. Returns the seconds
+        until the next one, or None if there is no work.
+        """
+        self.is_turn_coming = False
+        if not (self._posted or self._jobs):
+            return None
+        return self._turn()
 
-    def _wait(self, wait_s: float | None) -> bool:
-        """Wait for the keeper's next loop iteration. Returns whether the thread is still needed."""
-        if wait_s is None and (self.own_locks.is_closed or uwsgi_will_fork()):
-            return False
-        try:
-            self._woken.get(timeout=LINGER_S if wait_s is None else wait_s)
-        except Empty:
-            return wait_s is not None
-        return True
+    def run_alone(self) -> None:
+        """Run the jobs that outlast the session, until their `with` blocks have ended."""
+        woken = self._woken = self._thread.new_queue()
+        while (wait_s := self.run()) is not None:
+            with suppress(Empty):
+                woken.get(timeout=wait_s)
 
     def _log_in_thread(self, write: Callable[[], None]) -> None:
         with suppress(RuntimeError):  # no thread can start; the renewals matter more

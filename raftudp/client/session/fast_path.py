@@ -157,7 +157,7 @@ class FastPathSession(Session):
         elif command := self._small_command(path.writes, operation):
             number = path.writes.next_sequence
             attempt = next(self._writes.attempt_numbers)
-            message = make(messages.Write, (path.leader.process, attempt, (command,)))
+            message = make(messages.Write, (path.sender[1], attempt, (command,)))
         else:
             return None
 
@@ -229,6 +229,7 @@ class FastPathSession(Session):
 
         message = request.message
         if type(message) is not Read:
+            assert request.number == path.writes.next_sequence, "no other write has begun"
             path.writes.next_sequence += 1
         self.awaits_answer = True
         self._asked_us = now_us

@@ -11,12 +11,11 @@ from collections.abc import Callable
 from contextlib import AsyncExitStack, ExitStack, suppress
 from functools import partial
 from queue import SimpleQueue
-from unittest.mock import Mock
 
 import pytest
 
 from raftudp import Client, LockLost, NotDone
-from raftudp.client.locks import held_lock, thread_keeper
+from raftudp.client.locks import held_lock
 from raftudp.client.locks.presence import Presence
 from raftudp.client.locks.thread_keeper import LostEvent
 from raftudp.client.requests import ReadChanges, Release
@@ -57,21 +56,7 @@ def test_many_blocks_share_a_thread(servers: ScriptedServers) -> None:
         for number in range(10):
             blocks.enter_context(client.lock(f"n{number}", ttl=TTL_S))
             blocks.enter_context(client.present(f"k{number}", "", ttl=TTL_S))
-        assert len(sys._current_frames()) <= threads + 1
-
-
-def test_blocks_in_a_loop_start_one_thread(
-    servers: ScriptedServers, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(thread_keeper, "LINGER_S", TTL_S)
-    with Client(servers.addresses, key=KEY, timeout=60) as client:
-        start = Mock(wraps=client._thread.start_thread)
-        monkeypatch.setattr(client._thread, "start_thread", start)
-        for name in "abc":
-            with client.lock(name, ttl=TTL_S):
-                pass
-    client._keeper._wake()  # its thread would outlast the test
-    assert start.call_count == 1
+        assert len(sys._current_frames()) <= threads
 
 
 def record_requests(client: Holder) -> list[type]:
