@@ -299,19 +299,17 @@ class Link:
         self.send(time_us)
         return self.session.take_completions()
 
-    def receive(self, maximum: int = DATAGRAMS_PER_WAKEUP) -> int:
-        """The first half of `turn`: process received datagrams and due timers. Returns the time.
-
-        A caller that expects few datagrams passes a small `maximum`, which saves a system call. It
-        must be called again if more have arrived.
-        """
-        time_us = self.receive_datagrams(maximum)
+    def receive(self) -> int:
+        """The first half of `turn`: process received datagrams and due timers. Returns the time."""
+        time_us = self.receive_datagrams(DATAGRAMS_PER_WAKEUP)
         self.session.handle_timer(time_us)
         return time_us
 
     def receive_datagrams(self, maximum: int) -> int:
-        """Like `receive`, without the timers. The caller must run those before a deadline of the
-        session has long passed.
+        """Like `receive`, but it runs no timers. Returns the time.
+
+        A caller that expects few datagrams passes a small `maximum`, which saves a system call. It
+        must be called again if more have arrived.
         """
         arrived = self.socket.receive_batch(maximum)
         time_us = monotonic_us()

@@ -551,7 +551,7 @@ class SessionThread:
 
 def _thread_that_debuggers_ignore(run: Callable[[], None]) -> threading.Thread:
     """Create a thread that keeps running when the debugger of PyCharm or VS Code pauses the others
-    at a breakpoint. Calls in the debugger's console then work.
+    at a breakpoint. Calls in the debugger's console then work, and locks are renewed.
     """
     thread = threading.Thread(target=run, name="raftudp client", daemon=True)
     vars(thread)["pydev_do_not_trace"] = True

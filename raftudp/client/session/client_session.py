@@ -294,6 +294,10 @@ class Session:
         have their own `case`.
         """
         match answer:
+            case WriteAnswer():
+                self._writes_of(answer.client_id).receive_results(source, answer)
+            case PartsArrived():
+                self._transport.receive_acknowledgement(answer, now_us)
             case Part() | Run():
                 address = source.server if server is None else server.address
                 body = self._transport.receive_part(address, source.process, answer, now_us)
@@ -301,8 +305,6 @@ class Session:
                     self._receive_whole(source, decode_answer(body), now_us)
             case SessionOpened():
                 self._writes_of(answer.client_id).receive_session(source, answer)
-            case WriteAnswer():
-                self._writes_of(answer.client_id).receive_results(source, answer)
             case Called() | CalledBatch():
                 calls = answer.answers if isinstance(answer, CalledBatch) else (answer,)
                 self._writes_of(calls[0].client_id).receive_calls(source, calls)
@@ -313,8 +315,6 @@ class Session:
                     get = self._requests.by_number.get(result.request)
                     if type(get) is PendingGet:
                         get.receive_value(server, result, applied_index, is_first=place == 0)
-            case PartsArrived():
-                self._transport.receive_acknowledgement(answer, now_us)
             case RequestRefused():
                 self._receive_refusal(source, answer, now_us)
             case _:

@@ -127,7 +127,7 @@ class FastPathSession(Session):
     def submit(self, operation: ClientOperation, now_us: int, deadline_us: int) -> int:
         """Start an operation, like `Session.submit`."""
         if self._request is None and not self._requests.by_handle:
-            path = self._path or self._find_path()
+            path = self._path or self._find_path(operation)
             if path is not None and (handle := self._take(path, operation, now_us, deadline_us)):
                 return handle
 
@@ -187,10 +187,13 @@ class FastPathSession(Session):
                 return command if len(command) <= SMALL_BYTES else None
         return None
 
-    def _find_path(self) -> _Route | None:
+    def _find_path(self, operation: ClientOperation) -> _Route | None:
         """Enable the fast path and return its route, if the latest answer came from the leader and
         the write session is idle. Otherwise return None. No request may be pending.
         """
+        if type(operation) is Put and len(operation.value) > SMALL_BYTES:
+            return None  # the fast path would be left at once
+
         source = self._source
         leader = self._search.serving
         writes = self._writes.idle_session()

@@ -232,11 +232,11 @@ class RequestTransport:
         for server, sender in self._senders.items():
             if sender:
                 self._resize(sender, self.body_bytes(server), now_us)
-            for parts in sender.take_parts(now_us):
-                body = b"" if isinstance(parts, Run) else encode_message(parts)
-                out.append(Outgoing(server, body, clusters[first_part(parts).transfer], parts))
+                for parts in sender.take_parts(now_us):
+                    body = b"" if isinstance(parts, Run) else encode_message(parts)
+                    out.append(Outgoing(server, body, clusters[first_part(parts).transfer], parts))
+                due_us = min(due_us, sender.next_deadline_us())
             self._forget_ended(sender)
-            due_us = min(due_us, sender.next_deadline_us())
         return due_us
 
     def _wake_up_at(self, due_us: int, now_us: int) -> None:

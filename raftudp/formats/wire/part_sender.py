@@ -10,6 +10,7 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Final
 
+from raftudp.common.tuples import make
 from raftudp.core.congestion.flight import Flight
 from raftudp.core.congestion.path import LOSSY_FROM, NEVER, Path
 from raftudp.core.congestion.pieces import PieceProgress
@@ -110,7 +111,7 @@ class OutgoingParts(PieceProgress):
         `count` above 1 is used to build a `Run`.
         """
         data = self._body[number * self.part_bytes : (number + count) * self.part_bytes]
-        return Part(self.transfer, number, self.count, self.size_bytes, data)
+        return make(Part, (self.transfer, number, self.count, self.size_bytes, data))
 
     def keys(self, numbers: range) -> range:
         """The integers by which `Flight` tracks the parts with the given numbers."""

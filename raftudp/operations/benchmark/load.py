@@ -25,7 +25,6 @@ from raftudp.common.clock import monotonic_us
 from raftudp.common.system import IS_LINUX
 from raftudp.diagnosis.environment import places_of
 from raftudp.errors import ClientError, ConfigurationError
-from raftudp.limits import DATAGRAMS_PER_WAKEUP
 from raftudp.operations.benchmark.latencies import Latencies
 from raftudp.operations.benchmark.workload import LoadOperation
 
@@ -198,9 +197,11 @@ class LoadGenerator:
         while self._under_way or not self._is_over:
             for descriptor, _ in self._poll.poll(timeout):
                 client = self._by_descriptor[descriptor]
-                # The answer of the fast path comes alone, so a second read would find nothing.
-                expected = 1 if client.link.session.awaits_answer else DATAGRAMS_PER_WAKEUP
-                self._turn(client, client.link.receive_datagrams(expected))
+                link = client.link
+                if link.session.awaits_answer:  # no other datagram is expected, and no timer
+                    self._turn(client, link.receive_datagrams(1))
+                else:
+                    self._turn(client, link.receive())
 
             time_us = monotonic_us()
             if not self._is_over:
