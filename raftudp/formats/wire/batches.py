@@ -171,13 +171,15 @@ def join_runs(envelopes: Sequence[EnvelopeT], at: int = -1) -> list[EnvelopeT]:
     joined = []
     position = source_end = 0
     while position < len(envelopes):
+        envelope = envelopes[position]
         message = messages[position]
         count = 1
         if type(message) in NUMBER_AT:
             source_end = _end_of_equal(sources, position, source_end)
             datas = _data_of_run(messages[position:source_end], NUMBER_AT[type(message)])
-            message = _run_of(message, datas)
             count = len(datas)
-        joined.append(with_message(envelopes[position], at, message))
+            if count > 1:  # the simulator's pictures recognise any other envelope by its identity
+                envelope = with_message(envelope, at, _run_of(message, datas))
+        joined.append(envelope)
         position += count
     return joined
