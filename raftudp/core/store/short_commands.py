@@ -74,21 +74,20 @@ def work_of(operation: ShortCommand) -> int:
 
 
 def _put(_: KeyValueStore, put: Put | PlainPut) -> _Translation:
-    return KeyWrites(puts=(put,), deletes=(), times_to_live=())
+    return KeyWrites(puts=(put,))
 
 
 def _delete(store: KeyValueStore, delete: Delete) -> _Translation:
-    is_absent = store.records.get(delete.key) is None
-    return (
-        Outcome.ABSENT if is_absent else KeyWrites(puts=(), deletes=(delete.key,), times_to_live=())
-    )
+    if store.records.get(delete.key) is None:
+        return Outcome.ABSENT
+    return KeyWrites(deletes=(delete.key,))
 
 
 def _compare_and_set(store: KeyValueStore, operation: CompareAndSet) -> _Translation:
     key, expected, value = operation
     if not store.has_value(key, expected):
         return _DIFFERENT
-    return KeyWrites(puts=((key, value),), deletes=(), times_to_live=())
+    return KeyWrites(puts=((key, value),))
 
 
 def _transaction(store: KeyValueStore, transaction: Transaction) -> _Translation:
@@ -96,14 +95,14 @@ def _transaction(store: KeyValueStore, transaction: Transaction) -> _Translation
     for key, content in expected:
         if not _is_met(store, key, content):
             return _DIFFERENT
-    return KeyWrites(puts=puts, deletes=deletes, times_to_live=())
+    return KeyWrites(puts=puts, deletes=deletes)
 
 
 def _put_with_ttl(store: KeyValueStore, operation: PutWithTtl) -> _Translation:
     key, value, ttl_ms, expected, _ = operation
     if expected is not None and not _is_met(store, key, expected):
         return _DIFFERENT
-    return KeyWrites(puts=((key, value),), deletes=(), times_to_live=((key, ttl_ms),))
+    return KeyWrites(puts=((key, value),), times_to_live=((key, ttl_ms),))
 
 
 def _with_token(store: KeyValueStore, put: _Translation, minimum: int, index: int) -> _Translation:
@@ -112,16 +111,16 @@ def _with_token(store: KeyValueStore, put: _Translation, minimum: int, index: in
         if store.revisions.since:
             store.changed_at = index  # this revision is its place in the lock's queue
         return put
-    ((key, value),), _, times_to_live = put
+    ((key, value),) = put.puts
     value = b"%d %b" % (store.ttls.next_token(minimum), value)
-    return KeyWrites(puts=((key, value),), deletes=(), times_to_live=times_to_live)
+    return KeyWrites(puts=((key, value),), times_to_live=put.times_to_live)
 
 
 def _renew(store: KeyValueStore, renewal: RenewTtl) -> _Translation:
     key, expected, ttl_ms = renewal
     if store.ttls.get(key) is None or not _is_met(store, key, expected):
         return _DIFFERENT
-    return KeyWrites(puts=(), deletes=(), times_to_live=((key, ttl_ms),))
+    return KeyWrites(times_to_live=((key, ttl_ms),))
 
 
 def _expire(store: KeyValueStore, expiry: ExpireKey) -> _Translation:
@@ -131,7 +130,7 @@ def _expire(store: KeyValueStore, expiry: ExpireKey) -> _Translation:
     ttl = store.ttls.get(expiry.key)
     if ttl is None or ttl.renewed_at != expiry.renewed_at:
         return _DIFFERENT
-    return KeyWrites(puts=(), deletes=(expiry.key,), times_to_live=())
+    return KeyWrites(deletes=(expiry.key,))
 
 
 def _is_met(store: KeyValueStore, key: bytes, expected: bytes | int) -> bool:

@@ -14,7 +14,6 @@ from raftudp.client.locks.async_lock import AsyncLock
 from raftudp.client.locks.lock_progress import LOCK_PREFIX, holder_of, key_of
 from raftudp.common.clock import boot_us
 from raftudp.core.store.keys.commands import Prefixes
-from raftudp.core.store.keys.items import Item
 from raftudp.errors import ClientError, LockHeld, NoAnswer
 from raftudp.gateways.http.responses import http_error, quoted
 from raftudp.gateways.http.shared_state import HttpState
@@ -180,7 +179,7 @@ class Caller(KnownCaller):
             async with self._shared.list_slots:
                 page = await self._keys.page(keys, after, SHORT_READ_KEYS - 1, revision)
                 if not page.more:
-                    await self._wait_to_encode(page.items)
+                    await self._wait_to_encode(page)
                     return page
             del page  # many callers may wait
         async with long_lists:
@@ -191,12 +190,11 @@ class Caller(KnownCaller):
     ) -> VersionedPage:
         async with self._shared.list_slots:
             page = await self._keys.page(keys, after, limit, revision)
-            await self._wait_to_encode(page.items)
+            await self._wait_to_encode(page)
         return page
 
-    async def _wait_to_encode(self, items: list[Item]) -> None:
-        size_bytes = sum([len(item.key) + len(item.value) for item in items])
-        await self._connection.share.take(MESSAGE_WORK * work_of(size_bytes, len(items)))
+    async def _wait_to_encode(self, page: VersionedPage) -> None:
+        await self._connection.share.take(MESSAGE_WORK * work_of(page.size_bytes, len(page.items)))
 
     async def put(self, key: bytes, value: bytes, lifetime: Lifetime) -> Position:
         await self._permit(write=[key])

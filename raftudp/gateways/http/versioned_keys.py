@@ -9,8 +9,10 @@ during the request, conditions on that version fail, which is safe.
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import AsyncIterator, Awaitable, Iterable, Mapping, Sequence
 from functools import partial
+from itertools import accumulate
 from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.client.async_client import AsyncClient
@@ -53,6 +55,8 @@ class VersionedPage(NamedTuple):
     more: bool
     position: Position
     """The cluster, recovery epoch and revision at which the keys were read."""
+    size_bytes: int
+    """The size of the keys and values."""
 
 
 class Lifetime(NamedTuple):
@@ -115,14 +119,19 @@ class VersionedKeys:
         self, keys: KeySet, after: bytes | None, limit: int, revision: int | None
     ) -> VersionedPage:
         found: list[Item] = []
-        size = 0
+        size_bytes = 0
         async for items, read_at in self.pages(keys, after, limit + 1, revision):
-            for item in items:
-                if len(found) == limit or size >= LIST_BYTES_MAXIMUM:
-                    return VersionedPage(found, True, read_at)
-                found.append(item)
-                size += len(item.key) + len(item.value)
-        return VersionedPage(found, False, read_at)
+            sizes = [len(item.key) + len(item.value) for item in items]
+            size_before = list(accumulate(sizes, initial=size_bytes))
+            count = min(
+                len(items), limit - len(found), bisect_left(size_before, LIST_BYTES_MAXIMUM)
+            )
+
+            found += items[:count]
+            size_bytes = size_before[count]
+            if count < len(items):
+                return VersionedPage(found, True, read_at, size_bytes)
+        return VersionedPage(found, False, read_at, size_bytes)
 
     async def pages(
         self,

@@ -14,18 +14,14 @@ from google.protobuf.json_format import MessageToDict, ParseDict
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp import native
 from raftudp.client.requests import ReadRange
+from raftudp.core.store.keys.changes import KeyChange
 from raftudp.core.store.keys.records import KeyValue, record_of
 from raftudp.errors import Compacted, ConfigurationError
 from raftudp.gateways.etcd.etcd_settings import default_answer_bytes, parse_etcd_settings
-from raftudp.gateways.etcd.protocol.answer_formats import (
-    JSON,
-    PROTOBUF,
-    encode_key_values,
-    field_of,
-)
+from raftudp.gateways.etcd.protocol.answer_formats import JSON, PROTOBUF, field_of
 from raftudp.gateways.etcd.protocol.messages import Proto, pb
+from raftudp.gateways.etcd.services.watch_events import encode_event
 from raftudp.gateways.shared.quota import Reservation
 from raftudp.gateways.shared.shared_reads import SharedReads
 from raftudp.limits import HTTP_TRANSFER_TIMEOUT_S, INTEGER_MAXIMUM, KIB, MIB
@@ -49,13 +45,13 @@ ITEMS = st.builds(
 
 @given(st.lists(ITEMS | st.just(KeyValue(b"short", b"record", 1, 1, 1, 0)), max_size=4))
 def test_keys_are_encoded_as_protobuf_does_it(items: list[KeyValue]) -> None:
-    """In Python, in the native module, and in JSON."""
+    """In the binary form and in JSON."""
     keys = tuple([one.key for one in items])
     records = tuple([record_of(1, one) for one in items])
     kvs = [item._asdict() for item in items]
     field = field_of(pb.RangeResponse, "kvs")
     encoded = pb.RangeResponse(kvs=kvs).SerializeToString()
-    assert encode_key_values(2, keys, records) == PROTOBUF.items(field, keys, records) == encoded
+    assert PROTOBUF.items(field, keys, records) == encoded
     others = {"header": {"revision": 3}, "more": True, "count": 9}
     elements = [JSON.items(field, keys, records)] if items else []
     text = b"".join(JSON.whole(pb.RangeResponse(**others), field, elements)).decode()
@@ -64,12 +60,26 @@ def test_keys_are_encoded_as_protobuf_does_it(items: list[KeyValue]) -> None:
     assert text == json.dumps(fields, separators=(",", ":"))
 
 
-@pytest.mark.skipif(not native.IS_ACTIVE, reason="the native module is not active")
-@pytest.mark.parametrize("records", [(), (b"",), (bytes(7),), (b"\x40" + bytes(38),), ("text",)])
-def test_the_native_module_refuses_what_is_no_record(records: Any) -> None:
-    """It never reads beyond one."""
-    with pytest.raises((ValueError, TypeError)):
-        native.encode_key_values(2, (b"key",), records)
+@given(ITEMS, st.booleans(), st.none() | ITEMS)
+def test_events_are_encoded_as_protobuf_does_it(
+    item: KeyValue, is_deletion: bool, before: KeyValue | None
+) -> None:
+    key, value, created, revision, version, lease = item
+    change = KeyChange(
+        key, None if is_deletion else value, revision, created, version, lease, before
+    )
+    event = pb.Event(
+        type="DELETE" if is_deletion else "PUT",
+        kv={**item._asdict(), "value": change.value},
+        prev_kv=before and before._asdict(),
+    )
+
+    encoded = pb.WatchResponse(events=[event]).SerializeToString()
+    assert encode_event(change, before, is_json=False) == encoded
+
+    fields = MessageToDict(event, preserving_proto_field_name=True)
+    text = json.dumps(fields, separators=(",", ":"))
+    assert encode_event(change, before, is_json=True).decode() == text
 
 
 def test_the_maximum_is_an_option() -> None:

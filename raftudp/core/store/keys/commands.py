@@ -151,9 +151,11 @@ class Txn(NamedTuple):
     @property
     def size(self) -> int:
         """The number of the transaction's comparisons and steps, in all branches."""
-        size = len(self.compares)
-        for step in (*self.success, *self.failure):
-            size += 1 + step.size if type(step) is Txn else 1
+        steps = self.success + self.failure
+        size = len(self.compares) + len(steps)
+        for step in steps:
+            if type(step) is Txn:
+                size += step.size
         return size
 
     @property

@@ -10,9 +10,11 @@ from __future__ import annotations
 
 import operator
 from collections.abc import Sequence
+from dataclasses import dataclass
 from itertools import starmap
-from typing import Any, Final, NamedTuple, assert_never
+from typing import Any, Final, assert_never
 
+from raftudp.common.tuples import make
 from raftudp.core.store.keys.changes import Place
 from raftudp.core.store.keys.commands import (
     AdvanceEpoch,
@@ -100,7 +102,8 @@ data limit.
 """
 
 
-class KeyWrites(NamedTuple):
+@dataclass(slots=True)  # a named tuple takes twice as long to create
+class KeyWrites:
     """A batch of puts and deletes of single keys, which has no conditions and can't fail. No key is
     written or deleted twice.
     """
@@ -223,7 +226,7 @@ class KeyspaceExecutor:
         if type(operation) is Increment:  # it is frequent, and needs no steps
             before = self.store.revision
             failure, number = self._increment(operation, index)
-            receipt = Receipt(failure, before, self.store.revision, (), (), (number,))
+            receipt = make(Receipt, (failure, before, self.store.revision, (), (), (number,)))
         elif (restricted := _restricted_leases(operation)) and not (
             yield from self._is_permitted(restricted)
         ):
@@ -263,15 +266,15 @@ class KeyspaceExecutor:
     def growth_of(self, operation: WithReceipt) -> int:
         """At most how much memory the operation would add if it was executed now."""
         match operation:
-            case RestoreKey(key=key, value=value):
-                return self.store.growth_of_put(key, value)
             case Txn():
                 may_compare = operation.size <= FORESEEN_PARTS_MAXIMUM
                 return self._growth_of_txn(operation, may_compare, set())
-            case GrantLease():
-                return KEY_MEMORY_BYTES
             case Increment():
                 return self._growth_of_increment(operation)
+            case RestoreKey(key=key, value=value):
+                return self.store.growth_of_put(key, value)
+            case GrantLease():
+                return KEY_MEMORY_BYTES
             case _:  # as if each key was new, so a full store refuses it
                 keys = declared_fields(operation, "written key")
                 value_bytes = sum(map(len, declared_fields(operation, "value")))
@@ -310,16 +313,15 @@ class KeyspaceExecutor:
 
     def _work_of_txn(self, txn: Txn) -> int:
         work = 0
-        records = self.store.records
         for element in (*txn.compares, *txn.success, *txn.failure):
-            if isinstance(element, Txn):
-                work += self._work_of_txn(element)
-            elif isinstance(element, Compare) and element.end:
+            if type(element) is Compare and element.end:
                 intervals = USER_KEYS.of_range(element.key, element.end)
-                count = sum(records.count_roughly(*interval) for interval in intervals)
+                count = sum(starmap(self.store.records.count_roughly, intervals))
                 work += min(count, COMPARED_KEYS_MAXIMUM)
-            elif isinstance(element, DeleteRange) and element.end:
+            elif type(element) is DeleteRange and element.end:
                 work += self._work_of_deletion(USER_KEYS.of_range(*element))
+            elif type(element) is Txn:
+                work += self._work_of_txn(element)
             work += CHANGE_WORK
             if work > COMPARED_KEYS_MAXIMUM:
                 break  # that is long enough for all decisions
@@ -368,12 +370,11 @@ class KeyspaceExecutor:
         step. Use `change_in_steps` for many keys.
         """
         store = self.store
-        puts, deletes, times_to_live = changes
-        for key, value in puts:
+        for key, value in changes.puts:
             store.put(key, value, index)
-        for key in deletes:
+        for key in changes.deletes:
             store.delete(key, index)
-        for key, ttl_ms in times_to_live:
+        for key, ttl_ms in changes.times_to_live:
             store.ttls.begin(key, index, ttl_ms)
 
     def change_in_steps(self, changes: KeyWrites, index: int) -> Stepwise[None]:
@@ -429,7 +430,8 @@ class KeyspaceExecutor:
             numbers.append(deleted)
             changes.append(store.history.changes.end - first)
 
-        return Receipt(failure, before, store.revision, succeeded, tuple(changes), tuple(numbers))
+        fields = (failure, before, store.revision, succeeded, tuple(changes), tuple(numbers))
+        return make(Receipt, fields)
 
     def _failure_of(self, steps: list[Step]) -> Failure:
         """Return why the transaction's `steps` would fail, or `Failure.NONE`. As in etcd, all

@@ -10,8 +10,9 @@ import struct
 import zlib
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import repeat
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
+from raftudp.common.tuples import make
 from raftudp.limits import REVISION_BYTES, VALUE_BYTES_MAXIMUM
 
 LONG_FLAG: Final = 0x40
@@ -19,6 +20,7 @@ LONG_FLAG: Final = 0x40
 version and lease. The history of changes uses the bit above it for deletions.
 """
 _LONG_HEAD: Final = struct.Struct(">QQQQq")
+_long_head_of: Final = _LONG_HEAD.unpack_from
 _NUMBER: Final = struct.Struct(">Q")
 _created_and_version: Final = struct.Struct(">16xQQ").unpack_from
 LONG_HEAD_BYTES: Final = _LONG_HEAD.size
@@ -51,6 +53,10 @@ class KeyValue(NamedTuple):
     """The ID of the key's lease; 0 if it has none."""
 
 
+KeyValueFields: TypeAlias = tuple[bytes, bytes, int, int, int, int]
+"""The fields of a `KeyValue`. A plain tuple takes much less time to create and to unpack."""
+
+
 def record_of(index: int, item: KeyValue) -> bytes:
     """The record of a key that was written at this log index."""
     _, value, create_revision, mod_revision, version, lease = item
@@ -78,12 +84,16 @@ def next_record(previous: bytes | None, value: bytes, index: int, offset: int, l
 
 def key_value_of(key: bytes, record: bytes) -> KeyValue:
     """Decode a record into a `KeyValue`."""
+    return make(KeyValue, fields_in(key, record))
+
+
+def fields_in(key: bytes, record: bytes) -> KeyValueFields:
+    """Decode a record into the fields of a `KeyValue`."""
     if record[0] & LONG_FLAG:
-        _, modified, created, version, lease = _LONG_HEAD.unpack_from(record)
-        value = record[LONG_HEAD_BYTES:]
-        return KeyValue(key, value, created, modified, version, lease)
+        _, modified, created, version, lease = _long_head_of(record)
+        return key, record[LONG_HEAD_BYTES:], created, modified, version, lease
     index = int.from_bytes(record[:REVISION_BYTES])
-    return KeyValue(key, record[REVISION_BYTES:], index, index, version=1, lease=0)
+    return key, record[REVISION_BYTES:], index, index, 1, 0
 
 
 def checksum_with(checksum: int, item: KeyValue) -> int:
@@ -135,7 +145,7 @@ def version_of(record: bytes) -> int:
 
 def lease_of(record: bytes) -> int:
     """The ID of the key's lease; 0 if it has none."""
-    lease: int = _LONG_HEAD.unpack_from(record)[4] if record[0] & LONG_FLAG else 0
+    lease: int = _long_head_of(record)[4] if record[0] & LONG_FLAG else 0
     return lease
 
 

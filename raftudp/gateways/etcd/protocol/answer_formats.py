@@ -7,12 +7,13 @@ one buffer.
 
 from __future__ import annotations
 
-from binascii import b2a_base64
 from typing import Final, NamedTuple, Protocol, TypeAlias
 
-from raftudp.core.store.keys.records import KeyValue, key_value_of
+import msgspec
+
+from raftudp.core.store.keys.records import KeyValueFields, fields_in
 from raftudp.gateways.etcd.protocol.json_messages import compact_json, fields_of
-from raftudp.gateways.etcd.protocol.messages import Proto, pb
+from raftudp.gateways.etcd.protocol.messages import Proto
 from raftudp.gateways.etcd.protocol.streams import Encoded, JsonParts, Response
 
 Parts: TypeAlias = list[bytes]
@@ -23,6 +24,8 @@ _SEPARATOR: Final = b","
 class Field(NamedTuple):
     """A field of a response."""
 
+    kind: Proto
+    """The protobuf message class that has the field."""
     name: str
     number: int
     is_repeated: bool
@@ -30,17 +33,43 @@ class Field(NamedTuple):
 
 def field_of(kind: Proto, name: str, *, is_repeated: bool = True) -> Field:
     """Look up the field `name` in the protobuf message class `kind`."""
-    return Field(name, kind.DESCRIPTOR.fields_by_name[name].number, is_repeated)
+    return Field(kind, name, kind.DESCRIPTOR.fields_by_name[name].number, is_repeated)
 
 
-def fill_item(message: Proto, item: KeyValue) -> None:
-    """Copy `item` into the protobuf `KeyValue` message `message`."""
-    message.key = item.key
-    message.value = item.value
-    message.create_revision = item.create_revision
-    message.mod_revision = item.mod_revision
-    message.version = item.version
-    message.lease = item.lease
+def fill_item(message: Proto, item: KeyValueFields) -> None:
+    """Copy `item` into the empty protobuf `KeyValue` message `message`."""
+    key, value, created, modified, version, lease = item
+    message.key = key
+    message.value = value
+    message.create_revision = created
+    message.mod_revision = modified
+    message.version = version
+    if lease:
+        message.lease = lease
+
+
+class JsonItem(msgspec.Struct, omit_defaults=True, gc=False):
+    """A `KeyValue` in protobuf's JSON form. msgspec encodes the bytes in base64."""
+
+    key: bytes
+    create_revision: str | None = None
+    mod_revision: str | None = None
+    version: str | None = None
+    value: bytes | None = None
+    lease: str | None = None
+
+
+def json_item(item: KeyValueFields) -> JsonItem:
+    """Convert `item` for JSON, in which numbers are strings and empty fields are left out."""
+    key, value, created, modified, version, lease = item
+    return JsonItem(
+        key,
+        f"{created}" if created else None,
+        f"{modified}" if modified else None,
+        f"{version}" if version else None,
+        value or None,
+        f"{lease}" if lease else None,
+    )
 
 
 class Format(Protocol):
@@ -66,17 +95,6 @@ class Format(Protocol):
         """Wrap an encoded message of the class `kind` as a response that a call can send."""
 
 
-def encode_key_values(number: int, keys: tuple[bytes, ...], records: tuple[bytes, ...]) -> bytes:
-    """Encode keys and their records as protobuf KeyValue messages in the field `number`."""
-    parts: Parts = []
-    message = pb.KeyValue()
-    for item in map(key_value_of, keys, records):
-        fill_item(message, item)
-        encoded = message.SerializeToString()
-        parts += _head(number, len(encoded)), encoded
-    return b"".join(parts)
-
-
 def _head(number: int, size_bytes: int) -> bytes:
     """Encode the protobuf tag and length that precede a nested message. The field's `number` must
     be at most 15.
@@ -92,7 +110,12 @@ class _Protobuf(Format):
     # Fields may come in any order.
 
     def items(self, field: Field, keys: tuple[bytes, ...], records: tuple[bytes, ...]) -> bytes:
-        return encode_key_values(field.number, keys, records)
+        message = field.kind()
+        target = getattr(message, field.name)
+        add = target.add if field.is_repeated else lambda: target
+        for item in map(fields_in, keys, records):
+            fill_item(add(), item)
+        return self.elements(field, message)
 
     def elements(self, _field: Field, message: Proto, /) -> bytes:
         encoded: bytes = message.SerializeToString()
@@ -114,7 +137,8 @@ class _Json(Format):
     """
 
     def items(self, _field: Field, keys: tuple[bytes, ...], records: tuple[bytes, ...], /) -> bytes:
-        return b"".join(map(_item_in_json, map(key_value_of, keys, records)))
+        items = list(map(json_item, map(fields_in, keys, records)))
+        return _SEPARATOR + memoryview(msgspec.json.encode(items))[1:-1] if items else b""
 
     def elements(self, field: Field, message: Proto) -> bytes:
         return _SEPARATOR + compact_json(fields_of(message)[field.name])[1:-1].encode()
@@ -143,18 +167,6 @@ class _Json(Format):
 
     def response(self, _kind: Proto, message: Parts, /) -> JsonParts:
         return JsonParts(message)
-
-
-def _item_in_json(item: KeyValue) -> bytes:
-    key, value, created, modified, version, lease = item
-    return b',{"key":"%b"%b%b%b%b%b}' % (
-        b2a_base64(key, newline=False),
-        b',"create_revision":"%d"' % created if created else b"",
-        b',"mod_revision":"%d"' % modified if modified else b"",
-        b',"version":"%d"' % version if version else b"",
-        b',"value":"%b"' % b2a_base64(value, newline=False) if value else b"",
-        b',"lease":"%d"' % lease if lease else b"",
-    )
 
 
 PROTOBUF: Final[Format] = _Protobuf()

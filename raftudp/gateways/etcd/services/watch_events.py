@@ -9,9 +9,11 @@ from functools import cache
 from itertools import groupby
 from typing import Final, NamedTuple
 
+import msgspec
+
 from raftudp.client.keys import KeyValue
 from raftudp.core.store.keys.changes import KeyChange
-from raftudp.gateways.etcd.protocol.answer_formats import fill_item
+from raftudp.gateways.etcd.protocol.answer_formats import JsonItem, fill_item, json_item
 from raftudp.gateways.etcd.protocol.json_messages import compact_json, fields_of
 from raftudp.gateways.etcd.protocol.messages import Proto, pb
 from raftudp.gateways.etcd.protocol.streams import Encoded, JsonParts
@@ -19,6 +21,7 @@ from raftudp.gateways.shared.change_feed import Batch, bytes_of
 from raftudp.gateways.shared.turns import MESSAGE_WORK, Share, pieces, work_of
 from raftudp.limits import KIB, MIB
 
+_DELETE: Final = pb.EventType.DELETE
 FRAGMENT_BYTES: Final = MIB
 LARGE_BYTES: Final = 4 * KIB
 """Size at or above which an encoded event stays a separate buffer, so that watches of different key
@@ -110,14 +113,34 @@ def _joined(parts: list[bytes]) -> Iterator[bytes]:
         yield from neighbours if is_large else [b"".join(neighbours)]
 
 
+class _JsonEvent(msgspec.Struct, omit_defaults=True, kw_only=True, gc=False):
+    """An `Event` in protobuf's JSON form."""
+
+    type: str | None = None
+    kv: JsonItem
+    prev_kv: JsonItem | None = None
+
+
 def encode_event(change: KeyChange, before: KeyValue | None, *, is_json: bool) -> bytes:
     """Encode one change: as a JSON event object, or as a protobuf WatchResponse with only this
     event.
     """
     key, value, revision, created, version, lease, previous = change
+    item = (key, value or b"", created, revision, version, lease)
+    if previous is None:
+        before = None
+
+    if is_json:
+        kind = "DELETE" if value is None else None
+        earlier = None if before is None else json_item(before)
+        return msgspec.json.encode(_JsonEvent(type=kind, kv=json_item(item), prev_kv=earlier))
+
     response = pb.WatchResponse()
-    event = response.events.add(type=int(value is None))
-    fill_item(event.kv, KeyValue(key, value or b"", created, revision, version, lease))
-    if before is not None and previous is not None:
+    event = response.events.add()
+    if value is None:
+        event.type = _DELETE
+    fill_item(event.kv, item)
+    if before is not None:
         fill_item(event.prev_kv, before)
-    return compact_json(fields_of(event)).encode() if is_json else response.SerializeToString()
+    encoded: bytes = response.SerializeToString()
+    return encoded

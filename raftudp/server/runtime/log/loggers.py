@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import json
 import logging
 import os
 import sys
 from collections.abc import Mapping, MutableMapping
+from datetime import UTC, datetime
 from functools import partial
 from typing import Any, Final
+
+import msgspec
 
 from raftudp.server.runtime.file_worker import FileWorker
 from raftudp.server.runtime.log.line_writer import LineWriter, encoded
@@ -18,6 +22,9 @@ LOG_LINES_WAITING_MAXIMUM: Final = 4_096
 """The most lines that a replica keeps while its log is blocked. Further ones are lost."""
 FIRST_FIELDS: Final = ("timestamp", "event", "level", "server", "message")
 """The fields with which each JSON line begins, in this order."""
+_FIRST_PLACES: Final = dict.fromkeys(FIRST_FIELDS)
+_encode_json: Final = json.JSONEncoder(default=repr).encode
+"""Encodes like structlog's `JSONRenderer`, which would create an encoder for each line."""
 
 
 class LogOutput:
@@ -120,7 +127,7 @@ def _as_text(_logger: object, _method: str, fields: Mapping[str, Any], *, is_qui
 
 
 def _logging_settings(log_format: str, log_level: str, descriptor: int) -> dict[str, Any]:
-    processors: list[Any] = [_time_and_event_first, structlog.processors.JSONRenderer()]
+    processors: list[Any] = [_as_json]
     if log_format == "text":
         processors = [partial(_as_text, is_quiet=log_level.lower() != "debug")]
     elif is_console(log_format, descriptor):
@@ -130,9 +137,8 @@ def _logging_settings(log_format: str, log_level: str, descriptor: int) -> dict[
 
     return {
         "processors": [
-            structlog.contextvars.merge_contextvars,
             structlog.processors.add_log_level,
-            structlog.processors.TimeStamper(fmt="iso", utc=True),
+            _with_time,
             structlog.processors.format_exc_info,
             *processors,
         ],
@@ -143,12 +149,18 @@ def _logging_settings(log_format: str, log_level: str, descriptor: int) -> dict[
     }
 
 
-def _time_and_event_first(
-    _logger: object, _method: str, fields: MutableMapping[str, Any]
-) -> Mapping[str, Any]:
-    """Put the fields that a reader needs first at the beginning of the line."""
-    first = {name: fields.pop(name) for name in FIRST_FIELDS if name in fields}
-    return {**first, **fields}
+def _with_time(_logger: object, _method: str, fields: dict[str, Any]) -> dict[str, Any]:
+    """Add the time in the form of RFC 3339. structlog's `TimeStamper` takes five times as long."""
+    fields["timestamp"] = msgspec.to_builtins(datetime.now(UTC))
+    return fields
+
+
+def _as_json(_logger: object, _method: str, fields: dict[str, Any]) -> str:
+    """Format a line in JSON, beginning with the fields that a reader needs first."""
+    line = {**_FIRST_PLACES, **fields}
+    for name in _FIRST_PLACES.keys() - fields.keys():
+        del line[name]
+    return _encode_json(line)
 
 
 def _message_first(
