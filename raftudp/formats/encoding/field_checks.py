@@ -145,7 +145,7 @@ def _record(
                 values[place] = finish(values[place])
         return make(kind, values)
 
-    return Form(defstruct(kind.__name__, fields, array_like=True, **options), named)
+    return Form(defstruct(kind.__name__.lstrip("_"), fields, array_like=True, **options), named)
 
 
 def decoder(form: Form, rules: Decode[T] | None = None) -> Decode[Any]:

@@ -280,8 +280,9 @@ ERASE = (4, b"a", b"b")
     [
         (15, (1, 5_000), (0, 5_000), "0 is not the ID of a lease"),
         (13, ((0, 0, 1, 0), ERASE), ((0, 0, 0, 0), ERASE), "after the end of a transaction"),
-        (13, ((0, 0, 0, 1), ERASE), ((0, 0, 0, 2**60), ERASE), "is missing"),
-        (13, ((0, 0, 1, 0), ERASE), ((0, 0, 1, 0), ()), "is missing"),
+        (13, ((0, 0, 0, 1), ERASE), ((0, 0, 0, 2), ERASE), "is missing"),
+        (13, ((0, 0, 0, 1), ERASE), ((0, 0, 0, 2**60), ERASE), "not a valid Elements"),
+        (13, ((0, 0, 1, 0), ERASE), ((0, 0, 1, 0), ()), "not a valid Elements"),
         *(
             (
                 13,
@@ -292,7 +293,7 @@ ERASE = (4, b"a", b"b")
             for target, right, wrong in [(Target.VALUE, b"1", 1), (Target.VERSION, 1, b"1")]
         ),
     ],
-    ids=["lease 0", "extra step", "missing step", "empty step", "value", "version"],
+    ids=["lease 0", "extra step", "missing step", "huge count", "empty step", "value", "version"],
 )
 def test_a_keyspace_command_with_wrong_fields_is_refused(
     code: int, right: object, wrong: object, error: str
