@@ -200,7 +200,7 @@ class ReplicatedState:
             if len(data) > DECODED_BYTES_MAXIMUM:  # unless it is a put, it would be decoded twice
                 break
             try:
-                command = (decoded and decoded.pop(data, None)) or self._decode(data)
+                command = (decoded.pop(data, None) if decoded else None) or self._decode(data)
             except DecodeError:
                 break
             _, _, sequence, _, operation = command
