@@ -67,7 +67,8 @@ def array_of(check: Check, length_maximum: int) -> Form:
     """An array of at most `length_maximum` elements that each pass `check`."""
     element, finish = _form_of(check)
     array = GenericAlias(tuple, (element, ...))
-    annotation = Annotated[array, Meta(max_length=length_maximum)]  # type: ignore[valid-type]
+    limit = Meta(max_length=length_maximum)
+    annotation = Annotated[array, limit]  # type: ignore[valid-type]  # it is built at run time
     if finish is None:
         return Form(annotation)
     return Form(annotation, lambda elements: tuple(map(finish, elements)))
