@@ -209,7 +209,8 @@ def compare_on_random_log(seed: int) -> Counter[str]:
             advance()
         pair.compare()
 
-        batched, plain = pair.batched.freeze(), pair.plain.freeze()
+        batched = pair.batched.freeze()
+        plain = pair.plain.freeze()
         for _ in range(chance.randrange(6)):
             met["frozen"] += len(advance())
             assert batched.read() == plain.read()
