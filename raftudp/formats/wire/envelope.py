@@ -344,21 +344,33 @@ class DatagramDecryptor:
         bodies = []
         reasons = []
 
-        for datagram, address in datagrams:
-            prefix_bytes = datagram[1] if len(datagram) > 1 else 0
-            header_bytes = prefix_bytes + _COUNTER_BYTES
-            if len(datagram) < header_bytes:
-                reasons.append(_fault_of_form(datagram) or "short")
-                continue
+        # These describe the latest authentic datagram. The pieces of a run share them all.
+        source: tuple[Header, AddressT] | None = None
+        prefix = b""
+        counter_at = body_at = 0
 
-            prefix = datagram[:prefix_bytes]
-            counter = datagram[prefix_bytes:header_bytes]
-            known = self._known.get(prefix)
+        for datagram, address in datagrams:
             try:
-                cipher = self._cipher_for(datagram) if known is None else known[1]
-                nonce = _NONCE_HEAD + counter
-                body = cipher.decrypt(nonce, datagram[header_bytes:], prefix + counter)
-                header, _, window = known or self._store_sender(prefix, cipher)
+                if (
+                    source is None
+                    or source[1] is not address
+                    or len(datagram) < body_at
+                    or not datagram.startswith(prefix)
+                ):
+                    source = None
+                    counter_at = datagram[1] if len(datagram) > 1 else 0
+                    body_at = counter_at + _COUNTER_BYTES
+                    prefix = datagram[:counter_at]
+                    known = self._known.get(prefix) if len(datagram) >= body_at else None
+                    cipher = self._cipher_for(datagram) if known is None else known[1]
+
+                counter = datagram[counter_at:body_at]
+                body = cipher.decrypt(_NONCE_HEAD + counter, datagram[body_at:], prefix + counter)
+
+                if source is None:
+                    header, _, window = known or self._store_sender(prefix, cipher)
+                    self._processes.move_to_end(header.process)
+                    source = (header, address)
             except InvalidTag:
                 reasons.append("unauthenticated")
                 continue
@@ -366,9 +378,8 @@ class DatagramDecryptor:
                 reasons.append(error.reason)
                 continue
 
-            self._processes.move_to_end(header.process)
             if window.accept(int.from_bytes(counter)):
-                sources.append((header, address))
+                sources.append(source)
                 bodies.append(body)
             else:
                 reasons.append("replayed")
@@ -376,8 +387,13 @@ class DatagramDecryptor:
 
     def _cipher_for(self, datagram: bytes) -> Cipher:
         """The cipher for a datagram whose prefix is not cached. Raises EnvelopeError."""
-        if fault := _fault_of_form(datagram):
-            raise EnvelopeError(fault)
+        if len(datagram) < _PREFIX_BYTES_MINIMUM:
+            raise EnvelopeError("short")
+        if datagram[0] != _VERSION:
+            raise EnvelopeError("version")
+        if len(datagram) < datagram[1] + _COUNTER_BYTES:
+            raise EnvelopeError("short")
+
         cipher = _cipher(self._keys, datagram[KEY_ID], datagram[_PROCESS])
         if cipher is None:
             raise EnvelopeError("unknown-key")
@@ -402,13 +418,6 @@ class DatagramDecryptor:
     def _forget_prefixes(self, process: _Process) -> None:
         while process.prefixes:
             del self._known[process.prefixes.pop()]
-
-
-def _fault_of_form(datagram: bytes) -> str:
-    """The reason why these bytes can't be a datagram of this version, or an empty text."""
-    if len(datagram) < _PREFIX_BYTES_MINIMUM:
-        return "short"
-    return "" if datagram[0] == _VERSION else "version"
 
 
 def _cipher(keys: KeyRing | None, key_id: bytes, process: bytes) -> Cipher | None:
