@@ -10,7 +10,8 @@ from collections.abc import Sequence
 from typing import Final
 
 from raftudp.core.consensus.vocabulary import Entry, EntryKind
-from raftudp.core.store.commands import Command, Result
+from raftudp.core.store.commands import Command, Put, Result
+from raftudp.core.store.keys.commands import PlainPut
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.core.store.work import COMMAND_WORK, Stepwise
 from raftudp.server.replica.requests.write_requests import WriteRequests
@@ -123,8 +124,10 @@ class Applier:
             while self.work < allowance:
                 self.work += next(steps)
         except StopIteration as end:
-            self._snapshots.note_work(COMMAND_WORK + self.work - before)
             command, result = end.value
+            # The size of the log says enough about the time to apply puts again.
+            if command is None or type(command.operation) not in (Put, PlainPut):
+                self._snapshots.note_work(COMMAND_WORK + self.work - before)
             if command is not None and self._writes.pending:
                 self.work += self._writes.applied([(command, result)], now_us)
             return True

@@ -238,9 +238,8 @@ class SnapshotWork:
         ]
 
     def note_work(self, work: int) -> None:
-        """Count the work of a command that is not in a batch of puts, so that the next snapshot on
-        disk is due sooner. A restart would have to repeat that work. Nothing is counted during a
-        restore.
+        """Count the work of a command other than a put, so that the next snapshot on disk is due
+        sooner. A restart would have to repeat that work. Nothing is counted during a restore.
         """
         # The blocks of a restore count by their size. More snapshots would only slow it down.
         if self._files is not None and self._state_machine.restore is None:
