@@ -225,11 +225,12 @@ class FastPathSession(Session):
         """Mark the fast path's request as sent, and return the leader's address, the cluster to
         name, and the message. Returns None if there is no unsent request.
         """
-        path = self._path
         request = self._request
-        if path is None or request is None or self.awaits_answer:
+        if request is None or self.awaits_answer:
             return None
 
+        path = self._path
+        assert path is not None, "a request has a route"
         message = request.message
         if type(message) is not Read:
             assert request.number == path.writes.next_sequence, "no other write has begun"

@@ -17,8 +17,8 @@ RETRY_US_MAXIMUM: Final = 1_000_000
 that is not repeated within twice this time.
 """
 NEGLIGIBLE_US: Final = RETRY_US_MINIMUM // 10
-"""The time below which round trips and their estimate are too short to affect the timeout. The
-estimate is not updated while both are below it.
+"""The time below which round trips and their estimate are too short to affect the timeout. While
+both are below it, `note_unless_lost` leaves the estimate as it is.
 """
 UNUSED_TIMES_MAXIMUM: Final = 1_024
 """How far the heap of `Deadlines` may grow beyond twice the number of deadlines in use. A larger
@@ -70,6 +70,10 @@ class RoundTrips:
         the next repetition. Consecutive late answers must count, or the timeout would never adapt
         to a slow server.
         """
+        if round_trip_us < NEGLIGIBLE_US and self._wanted_us < NEGLIGIBLE_US:
+            self._was_late = False
+            return
+
         was_late = self._was_late
         self._was_late = round_trip_us > self.timeout_us
         if was_late or not self._was_late:
@@ -77,9 +81,6 @@ class RoundTrips:
 
     def note(self, round_trip_us: int) -> None:
         """Record a round-trip time, measured from the first transmission of a request."""
-        if round_trip_us < NEGLIGIBLE_US and self._wanted_us < NEGLIGIBLE_US:
-            return
-
         round_trip_us = min(round_trip_us, RETRY_US_MAXIMUM)  # so an overload is soon forgotten
         if self._smoothed_us is None:
             self._smoothed_us = round_trip_us

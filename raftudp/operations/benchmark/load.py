@@ -20,7 +20,6 @@ from typing import Final
 
 from raftudp.client.connection.link import Link
 from raftudp.client.requests import Get
-from raftudp.client.session.client_session import Completion
 from raftudp.common.clock import monotonic_us
 from raftudp.common.system import IS_LINUX
 from raftudp.diagnosis.environment import places_of
@@ -236,6 +235,7 @@ class LoadGenerator:
         self._is_woken = False
         for client in self._clients:
             if client.due_us == 0:
+                self._record(client, time_us)  # an operation can fail while it is sent
                 client.due_us = client.link.session.next_deadline()
             is_due = client.due_us is not None and client.due_us <= time_us
             if is_due or client.failed or is_woken:
@@ -247,24 +247,15 @@ class LoadGenerator:
         """Record the operations of a client that have ended, and submit its next ones. `time_us` is
         when its answers were received.
         """
-        link = client.link
-        session = link.session
-        completions = session.take_completions()
-        while True:
-            if completions:
-                self._record(client, completions)
-            if client.idle and not self._is_over:
-                self._submit(client)
-            link.send(time_us)
-            completions = session.take_completions()
-            if not completions:
-                break
-
+        self._record(client, time_us)
+        if not self._is_over:
+            self._submit(client, time_us)
+        client.link.send(time_us)
         client.due_us = 0
 
-    def _record(self, client: _Client, completions: list[Completion]) -> None:
-        time_us = monotonic_us()
-        for handle, value in completions:
+    def _record(self, client: _Client, time_us: int) -> None:
+        for handle, value in client.link.session.take_completions():
+            self._under_way -= 1
             began_us, tally = client.under_way.pop(handle)
             if isinstance(value, ClientError):
                 tally.errors[type(value).__name__] += 1
@@ -275,10 +266,8 @@ class LoadGenerator:
                 if not self._is_over:
                     tally.done += 1
                 client.idle += 1
-        self._under_way -= len(completions)
 
-    def _submit(self, client: _Client) -> None:
-        time_us = monotonic_us()
+    def _submit(self, client: _Client, time_us: int) -> None:
         while client.idle:
             operation = next(self._operations, None)
             if operation is None:
