@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import zlib
 from contextlib import suppress
-from dataclasses import replace
 from typing import Final
+
+from msgspec.structs import replace
 
 from raftudp.core.consensus import rollback_detection, transitions
 from raftudp.core.consensus.outputs import Outputs
