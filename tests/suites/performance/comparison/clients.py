@@ -26,12 +26,14 @@ LOADS = {
     "read-one": Load("read", 1, 1),
     "write-clients": Load("write", 64, 64),
     "read-clients": Load("read", 64, 64),
+    "write-crowd": Load("write", 1_000, 1_000),
     "write-64B": Load("write", 1, 64),
     "read-64B": Load("read", 1, 64),
     "read-1MB": Load("read", 1, 2, 1_000_000),
     # These come last, so that their data is not in the store for the others.
-    "write-20kB": Load("write", 1, 64, 20_000),
-    "write-1MB": Load("write", 1, 2, 1_000_000),
+    "write-4kB": Load("write", 16, 16, 4_000),
+    "write-20kB": Load("write", 16, 16, 20_000),
+    "write-1MB": Load("write", 4, 4, 1_000_000),
 }
 on_disk = partial(Raftudp, on_disk=True)
 
@@ -73,7 +75,16 @@ def _generated(prefix: str, *names: str) -> dict[str, Measure]:
     return {f"{prefix}-{name}": partial(_by_generator, LOADS[name]) for name in names}
 
 
-OWN = ("write-one", "read-one", "write-clients", "read-clients", "write-20kB", "write-1MB")
+OWN = (
+    "write-one",
+    "read-one",
+    "write-clients",
+    "read-clients",
+    "write-crowd",
+    "write-4kB",
+    "write-20kB",
+    "write-1MB",
+)
 GROUPS = (
     Group(lambda _: pair_of(on_disk(), EtcdTarget()), _generated("own", *OWN)),
     Group(

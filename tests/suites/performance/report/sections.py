@@ -57,6 +57,7 @@ SECTIONS = (
             Row("own-write-one", "median of writes from one client", "p50_ms"),
             Row("own-write-clients", "writes from 64 clients", headline="writes from 64 clients"),
             Row("own-write-clients", "p99 of writes from 64 clients", "p99_ms"),
+            Row("own-write-crowd", "writes from 1,000 clients"),
             Row("own-read-one", "reads from one client", headline="reads from one client"),
             Row("own-read-clients", "reads from 64 clients"),
             Row("footprint", "`raftudp get` against `etcdctl get`", "get_ms"),
@@ -87,8 +88,9 @@ SECTIONS = (
     ),
     Section(
         "Large values",
-        "One client of the same load generators has 64 requests at a time, or two with 1 MB.",
+        "The same load generators have 16 clients, or four with 1 MB.",
         (
+            Row("own-write-4kB", "writes of 4 kB"),
             Row("own-write-20kB", "writes of 20 kB"),
             Row("own-write-1MB", "writes of 1 MB"),
         ),
