@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import zlib
 from contextlib import suppress
+from dataclasses import replace
 from typing import Final
 
-from msgspec.structs import replace
+from msgspec import structs
 
 from raftudp.core.consensus import rollback_detection, transitions
 from raftudp.core.consensus.outputs import Outputs
@@ -75,7 +76,7 @@ def _writing_without_vote(outputs: Outputs, identity: ServerId) -> Writing:
     hard_state = outputs.hard_state
     if hard_state is not None and hard_state.voted_for not in (None, identity):
         hard_state = hard_state._replace(voted_for=None)
-    return writing_of(replace(outputs, hard_state=hard_state), identity)
+    return writing_of(structs.replace(outputs, hard_state=hard_state), identity)
 
 
 @bug(
