@@ -21,7 +21,7 @@ from raftudp.core.store.commands import (
     Transaction,
 )
 from raftudp.core.store.keys.commands import Failure, Increment, Receipt
-from raftudp.errors import OutcomeUnknown
+from raftudp.errors import ClientError, OutcomeUnknown
 from raftudp.formats.encoding.keyspace import encode_result
 from raftudp.formats.wire.client_messages import (
     Answer,
@@ -165,6 +165,17 @@ def test_a_write_without_a_caller_is_not_repeated(is_closed: bool) -> None:
     expect(world.outcome(handle), OutcomeUnknown)
     world.run_for(SECOND)
     assert world.state.machine.get(PUT.key) is None
+
+
+@pytest.mark.parametrize("operation", [PUT, RELEASE, Get(b"k")], ids=["put", "release", "get"])
+def test_a_request_is_repeated_after_the_leader_has_moved(operation: ClientOperation) -> None:
+    world = opened()
+    handle = world.submit(operation)
+    assert world.session.take_request(world.now_us)
+
+    world.session.note_moved(world["ss-0"].address, world.now_us)
+
+    assert not isinstance(world.outcome(handle), ClientError)
 
 
 def test_a_further_operation_ends_the_quiet() -> None:

@@ -317,6 +317,11 @@ class FastPathSession(Session):
             return timer_us
         return self._due_us if timer_us is None else min(self._due_us, timer_us)
 
+    def note_moved(self, address: str, now_us: int) -> None:
+        """Handle the change of a server's IP address, which may be the leader's."""
+        self._leave()
+        super().note_moved(address, now_us)
+
     def cancel(self, handle: int) -> None:
         """End an operation whose caller no longer waits."""
         self._leave()
