@@ -9,7 +9,8 @@ import pytest
 from raftudp.client.requests import Get
 from raftudp.core.store.commands import Put
 from raftudp.errors import NoAnswer, StoreFull
-from raftudp.limits import TRANSACTION_KEYS_MAXIMUM
+from raftudp.limits import LIST_BYTES_MAXIMUM, TRANSACTION_KEYS_MAXIMUM
+from tests.gateways.http.paging import pages_of
 from tests.gateways.http.world import GatewayWorld, Served
 from tests.in_memory_async_client import Pause, failing, no_fault
 
@@ -31,6 +32,16 @@ def test_lists_come_in_pages(http: Served) -> None:
     pages = [http(f"GET /v1/keys?limit=2&after={after}") for after in ("", "b")]
     found = [([item["key"] for item in page["items"]], page["more"]) for page in pages]
     assert found == [(["a", "b"], True), (["c", "d"], False)]
+
+
+def test_a_page_ends_with_the_key_that_reaches_its_size(http: Served, world: GatewayWorld) -> None:
+    """The gateway needs several reads for each page."""
+    for key in "abcde":
+        world.store.write(Put(key.encode(), b"v" * (LIST_BYTES_MAXIMUM * 2 // 3)))
+
+    pages = pages_of(http, "/v1/keys", "")
+    found = [[item["key"] for item in page["items"]] for page in pages]
+    assert found == [["a", "b"], ["c", "d"], ["e"]]
 
 
 @pytest.mark.parametrize("form", ['"{}"', 'W/"{}"', '"{}-gzip"', '"{}-br"', '"{}--gzip"', "{}"])

@@ -1,4 +1,4 @@
-"""The leader proposes only commands that every version of Python decodes."""
+"""Which writes the leader proposes, and whom it answers."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from raftudp.core.consensus.outputs import Refusal
 from raftudp.core.store.commands import Command, Delete, OpenSession, Put, RestoreMachine
 from raftudp.core.store.keys.commands import PlainPut
 from raftudp.core.store.state_machine import ReplicatedState
@@ -21,9 +22,11 @@ from raftudp.formats.wire.client_messages import (
 )
 from raftudp.server.replica.received import Origin, ReceivedRequest
 from raftudp.server.replica.requests import write_requests
+from raftudp.server.replica.requests.group_commit import WAIT_US_MAXIMUM
 from raftudp.server.replica.requests.write_requests import WriteRequests
 from tests.client.world import Counter
 from tests.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
+from tests.server.replica.client_requests import parts_of
 
 CLIENT = b"c" * 16
 PROCESS = b"p" * 16
@@ -118,3 +121,39 @@ def test_a_probe_is_answered_only_if_no_write_waits_for_its_turn(
     _arrive_together(cluster, (client, write), (client, probe))
     cluster.run(0)
     assert {type(answer) for answer in client.take(leader)} == {WriteAnswer}
+
+
+def test_a_repeated_write_is_answered_at_its_latest_address(
+    cluster: InMemoryCluster, client: InMemoryClient, leader: Node
+) -> None:
+    write = client.write(leader, {1: Put(b"k", b"v")})
+    _arrive_together(cluster, (client, write))
+
+    client.origin = client.origin._replace(address=("10.0.0.10", 50_000))
+    only(client.send(leader, write), WriteAnswer)
+
+
+def test_a_refused_proposal_spares_a_repeated_write_that_is_in_the_log(
+    cluster: InMemoryCluster, client: InMemoryClient, leader: Node
+) -> None:
+    put = Put(b"k", b"v")
+    _arrive_together(cluster, (client, client.write(leader, {1: put})))
+    writes = leader.replica.service.writes
+
+    writes.receive(client.origin, client.write(leader, {1: put, 2: put}), cluster.now_us)
+    assert writes.core_inputs()
+    writes.handle_core_answer(Refusal.NOT_LEADER)
+    cluster.deliver()
+
+    answers = {type(answer): answer for answer in client.take(leader)}
+    assert [result.sequence for result in answers[WriteAnswer].results] == [1]
+    assert list(answers[WriteRefused].sequences) == [2]
+
+
+def test_a_write_whose_last_part_had_to_wait_needs_no_further_request(
+    cluster: InMemoryCluster, client: InMemoryClient, leader: Node
+) -> None:
+    write = client.write(leader, {1: Put(b"k", bytes(1_000_000))})
+    answers = client.send(leader, *parts_of(write, 1_200))
+    cluster.run(WAIT_US_MAXIMUM)
+    assert WriteAnswer in map(type, answers + client.take(leader))
