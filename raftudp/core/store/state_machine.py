@@ -336,12 +336,16 @@ class ReplicatedState:
         self._keep_decoded(data, command)
         return command
 
+    def forget_decoded(self) -> None:
+        """Drop the commands from `read_command`. A refused or changed one is never taken."""
+        self._decoded.clear()
+        self._decoded_bytes = 0
+
     def _keep_decoded(self, data: bytes, command: Command) -> None:
         if len(data) <= DECODED_BYTES_MAXIMUM:
+            if self._decoded_bytes + len(data) > DECODED_TOTAL_BYTES_MAXIMUM:
+                self.forget_decoded()
             self._decoded_bytes += len(data)
-            if self._decoded_bytes > DECODED_TOTAL_BYTES_MAXIMUM:
-                self._decoded.clear()  # refused commands are never taken
-                self._decoded_bytes = len(data)
             self._decoded[data] = command
 
     def _take_decoded(self, data: bytes) -> Command | None:

@@ -228,6 +228,8 @@ class WriteRequests:
         """Update what holds for all writes of an iteration, before its first `receive`."""
         self.data_limit.begin_iteration(leads=leads)
         self._refusal_of_new = self._keyspace.refusal_of_all()
+        if not self.pending:
+            self._state_machine.forget_decoded()
 
     def receive(
         self,
