@@ -230,7 +230,7 @@ SNAPSHOT_LOG_BYTES = 48 * MIB
 """The growth of the log on disk after which a snapshot is saved, unless a quarter of the latest
 snapshot's size is more. The entries after a snapshot are applied again after a restart.
 """
-DISK_ENTRY_COST_BYTES = 100
+DISK_ENTRY_COST_BYTES = 250
 """The bytes added to each entry's size for `SNAPSHOT_LOG_BYTES`, because small entries also take
 time to apply.
 """
