@@ -184,11 +184,16 @@ class WatchedStateMachine(LongSwitchState):
         allowance: int,
         applied: list[tuple[Command, Result]] | None,
     ) -> tuple[int, int]:
-        """Apply only one put, so that the checks can compare replicas between any two."""
-        count, work = super().apply_puts(
-            entries, position, command_kind, min(allowance, 1), applied
-        )
-        if count:
+        """Apply puts one at a time, so that the checks can compare replicas between any two."""
+        count = work = 0
+        while work < allowance:
+            is_applied, one_work = super().apply_puts(
+                entries, position + count, command_kind, 1, applied
+            )
+            if not is_applied:
+                break
+            count += 1
+            work += one_work
             self._checks.after_apply(self.identity, self)
         return count, work
 
