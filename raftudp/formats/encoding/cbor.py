@@ -87,7 +87,7 @@ def decode_each(items: Sequence[bytes | memoryview]) -> tuple[Any, ...]:
     """
     # cbor2 doesn't report trailing bytes, unless it reads from a stream, which takes twice as long.
     # So the items are decoded as an array, in which each stands between two copies of a random
-    # value that nobody else knows. If bytes are missing or left over, a copy is not in its place.
+    # secret. Missing or trailing bytes shift the copies, which shows the error.
     count = len(items)
     head = _ARRAY_HEAD + (1 + 2 * count).to_bytes(4)
     try:
