@@ -4,8 +4,6 @@
 It needs `helm` and the package PyYAML.
 """
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path

@@ -6,8 +6,6 @@ with Client() as client:
     client.put("a", "1")
 """
 
-from __future__ import annotations
-
 import sys
 from importlib import import_module
 from typing import TYPE_CHECKING

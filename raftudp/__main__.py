@@ -1,7 +1,5 @@
 """The command `raftudp`."""
 
-from __future__ import annotations
-
 from typing import NoReturn
 
 from raftudp.common.start import start

@@ -5,8 +5,6 @@ from a peer that sent bytes that are not a valid message. Decoding an invalid da
 raises only a `RemoteError`.
 """
 
-from __future__ import annotations
-
 from typing import Protocol, Self
 
 

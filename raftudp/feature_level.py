@@ -10,8 +10,6 @@ A level that only changes what a command means has no such request: `raftudp lev
 what changes. A new cluster starts at the highest level that all its members support.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 FLOOR: Final = 10

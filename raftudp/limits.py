@@ -5,8 +5,6 @@ Limits that concern only one module are in that module. Sizes are in bytes unles
 otherwise.
 """
 
-from __future__ import annotations
-
 KIB = 1024
 MIB = 1024 * KIB
 

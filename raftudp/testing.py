@@ -5,8 +5,6 @@ whole package in every project that has raftudp installed. A program may import 
 pytest does. The word PYTEST_DONT_REWRITE in this docstring keeps pytest from warning about that.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 import warnings

@@ -1,7 +1,5 @@
 """Which version of raftudp this is."""
 
-from __future__ import annotations
-
 __version__ = "0.12.0"
 """The version of raftudp, which the build reads here. `importlib.metadata` would slow down the
 start of each program.

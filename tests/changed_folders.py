@@ -1,7 +1,5 @@
 """A plugin for `tox -e quick`: without paths, pytest runs the tests of the changed folders."""
 
-from __future__ import annotations
-
 import ast
 import shutil
 import subprocess

@@ -4,8 +4,6 @@ A plain `tox` tries few examples of each property (`--hypothesis-profile few`), 
 marked `thorough` or `release`. tests/README.md says what runs when.
 """
 
-from __future__ import annotations
-
 import pkgutil
 import signal
 import sys

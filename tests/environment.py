@@ -4,8 +4,6 @@ Some libraries read their variables when they are imported. So pyproject.toml lo
 before any `conftest.py`, and it imports nothing of raftudp. A test that needs a variable sets it.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Shortens the collection of tests, and keeps its objects away from the garbage collector."""
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Generator
 

@@ -3,8 +3,6 @@
 The clock of the cluster stands still, so no key expires before `InMemoryCluster.run`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any

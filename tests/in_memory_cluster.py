@@ -13,8 +13,6 @@ Messages and answers are kept until they are delivered. Time jumps from deadline
 client, see `tests/in_memory_async_client.py`.
 """
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """What the machine offers to the tests: processors, memory and IPv6."""
 
-from __future__ import annotations
-
 import math
 import socket
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Lets the tasks of the event loop run, without waiting for a timer."""
 
-from __future__ import annotations
-
 import asyncio
 
 

@@ -1,7 +1,5 @@
 """Puts the gateways and their clients on a simulated clock."""
 
-from __future__ import annotations
-
 import pkgutil
 import threading
 import time

@@ -4,8 +4,6 @@ Such a skip is recognised by its reason: "NAME is not installed", or that of `im
 same holds for what whole suites need: network namespaces, the git history, and three nodes.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Generator

@@ -4,8 +4,6 @@ It sees sleeps, and waits that end by their timeout. It does not see other threa
 the timers that raftudp sets in an event loop, or a `time.sleep` that was bound during an import.
 """
 
-from __future__ import annotations
-
 import asyncio
 import select
 import sys

@@ -1,7 +1,5 @@
 """The version that a replica reports, and the systems on which the package can be imported."""
 
-from __future__ import annotations
-
 import runpy
 import sys
 

@@ -3,8 +3,6 @@
 All run in one event loop. Its clock is theirs too, and jumps to the next timer.
 """
 
-from __future__ import annotations
-
 import asyncio
 import selectors
 from collections.abc import Callable, Coroutine, Sequence

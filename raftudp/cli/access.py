@@ -1,7 +1,5 @@
 """`raftudp access`: manage access tokens, hash passwords, and check the file that lists users."""
 
-from __future__ import annotations
-
 import json
 import math
 import shlex

@@ -1,7 +1,5 @@
 """Options, questions and results that `init`, `recover`, `backup` and `restore` share."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Iterator, Sequence

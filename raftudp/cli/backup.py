@@ -1,7 +1,5 @@
 """`raftudp backup`: save the data of a cluster to a file."""
 
-from __future__ import annotations
-
 import json
 import os
 from contextlib import nullcontext

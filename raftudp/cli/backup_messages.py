@@ -1,7 +1,5 @@
 """Keeps a command's messages out of the backup that it writes to standard output."""
 
-from __future__ import annotations
-
 import io
 import os
 import stat
@@ -49,7 +47,7 @@ def are_outputs_joined() -> bool:
         output = os.fstat(sys.stdout.fileno())
         errors = os.fstat(sys.stderr.fileno())
         nowhere = Path(os.devnull).stat()
-    except (OSError, ValueError):  # a program may have replaced the streams
+    except OSError, ValueError:  # a program may have replaced the streams
         return False
     return os.path.samestat(output, errors) and not os.path.samestat(output, nowhere)
 

@@ -1,7 +1,5 @@
 """`raftudp benchmark`: measure how many operations a cluster does, and how fast."""
 
-from __future__ import annotations
-
 import gc
 import json
 import sys
@@ -160,7 +158,7 @@ def benchmark(
     try:
         with ending_by_signals():
             run.run()
-    except (KeyboardInterrupt, Ended):
+    except KeyboardInterrupt, Ended:
         run.tell_interrupted()
     finally:
         load.close()

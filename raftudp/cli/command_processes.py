@@ -5,8 +5,6 @@ process the parent of its children (PR_SET_CHILD_SUBREAPER). Such an orphan stil
 command, unless it has its own session: then it is a daemon, and is left running.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 from collections import defaultdict

@@ -7,8 +7,6 @@ colons and commas.
 Users save the scripts, so the hidden options that they call must keep working in later releases.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

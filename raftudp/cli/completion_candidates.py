@@ -1,7 +1,5 @@
 """Finds tab completions for the last word of a `raftudp` or `raftudp-shell` command line."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from contextlib import suppress

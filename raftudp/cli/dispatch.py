@@ -2,8 +2,6 @@
 only the code that is needed.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """`raftudp disruption-budget`: make evictions on Kubernetes stop one replica at a time."""
 
-from __future__ import annotations
-
 import sys
 
 import click

@@ -1,7 +1,5 @@
 """`raftudp etcd`: run an etcd gateway."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from pathlib import Path

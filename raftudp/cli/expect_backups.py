@@ -1,7 +1,5 @@
 """`raftudp expect-backups`: record that a regular backup job is set up."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

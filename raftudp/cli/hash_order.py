@@ -4,8 +4,6 @@ A simulation can't detect this: its replicas run in one process, and so share on
 module executes the same random commands in new processes, with different hash seeds.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

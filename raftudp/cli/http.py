@@ -1,7 +1,5 @@
 """`raftudp http`: run an HTTP gateway."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

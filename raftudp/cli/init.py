@@ -1,7 +1,5 @@
 """`raftudp init`: create a cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path

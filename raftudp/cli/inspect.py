@@ -1,7 +1,5 @@
 """`raftudp inspect`: show what a data directory or a backup contains."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

@@ -1,7 +1,5 @@
 """What `raftudp inspect` shows for a backup, or a snapshot of etcd."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """What `raftudp inspect` shows for a data directory."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`raftudp inspect --keys`, and the errors of `inspect`."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterable
 from functools import partial

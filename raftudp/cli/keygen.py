@@ -1,7 +1,5 @@
 """`raftudp keygen`: create the key of a cluster."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`raftudp lease run`: run a command with a lease, and revoke the lease when the command ends."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Callable

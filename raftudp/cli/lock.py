@@ -1,7 +1,5 @@
 """`raftudp lock`: run a command while holding a lock."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Where `logs` and `timeline` find their files."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import select

@@ -1,7 +1,5 @@
 """`raftudp logs`: print the logs of several servers as one text."""
 
-from __future__ import annotations
-
 import io
 import math
 import os
@@ -149,7 +147,7 @@ def logs(
     except KubectlError as error:
         problems = [str(error)]
         has_lines = False
-    except (KeyboardInterrupt, Ended):
+    except KeyboardInterrupt, Ended:
         _write(merger, math.inf)
         sys.exit(130)
 

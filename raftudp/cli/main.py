@@ -1,7 +1,5 @@
 """The command `raftudp`, and the list of its subcommands."""
 
-from __future__ import annotations
-
 import os
 import sys
 from difflib import get_close_matches

@@ -1,7 +1,5 @@
 """Finds misspelt `RAFTUDP_` environment variables, which would otherwise be silently ignored."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final

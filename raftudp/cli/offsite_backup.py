@@ -1,7 +1,5 @@
 """`raftudp offsite-backup`: make a backup, and upload it with restic."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

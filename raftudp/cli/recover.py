@@ -1,7 +1,5 @@
 """`raftudp recover`: continue after a lost quorum with the data of one replica."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

@@ -1,7 +1,5 @@
 """`raftudp restore`: load a backup into a cluster."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

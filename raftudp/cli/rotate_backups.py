@@ -1,7 +1,5 @@
 """`raftudp rotate-backups`: delete the old files of a nightly backup job."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

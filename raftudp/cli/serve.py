@@ -1,7 +1,5 @@
 """`raftudp serve`: run one replica."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """What `raftudp http` and `raftudp etcd` share: most options, and how they run."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import logging

@@ -1,7 +1,5 @@
 """`raftudp setup`: set up a replica as a service of systemd."""
 
-from __future__ import annotations
-
 import errno
 import re
 import socket

@@ -1,7 +1,5 @@
 """`raftudp simulate`: test simulated clusters under faults."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

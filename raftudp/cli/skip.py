@@ -1,7 +1,5 @@
 """`raftudp skip`: continue after a command for which no replica has enough memory."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

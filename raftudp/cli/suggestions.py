@@ -1,7 +1,5 @@
 """Adds the user's connection options to the commands that messages suggest."""
 
-from __future__ import annotations
-
 import os
 import shlex
 

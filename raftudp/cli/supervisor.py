@@ -10,8 +10,6 @@ The supervisor is forked while the holder has no open client. So nothing is impo
 held, and the command inherits the holder's environment and open files.
 """
 
-from __future__ import annotations
-
 import errno
 import mmap
 import os

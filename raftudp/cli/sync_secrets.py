@@ -1,7 +1,5 @@
 """`raftudp sync-secrets`: keep the Secrets for clients on Kubernetes up to date."""
 
-from __future__ import annotations
-
 import time
 from typing import Final
 

@@ -1,7 +1,5 @@
 """`raftudp timeline`: show what the replicas did, from their logs."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import BinaryIO, cast
 

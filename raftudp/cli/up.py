@@ -1,7 +1,5 @@
 """`raftudp up`: run a whole cluster on this machine."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import sys
@@ -165,7 +163,7 @@ def up(
         raise click.ClickException(f"{error}\nThe logs are in {directory.path}") from error
     except OSError as error:
         raise click.ClickException(f"the replicas can't run ({_why(error)})") from error
-    except (KeyboardInterrupt, Ended):
+    except KeyboardInterrupt, Ended:
         if not no_shell:
             raise click.ClickException(
                 "interrupted before the shell was ready; all replicas are stopped"

@@ -2,8 +2,6 @@
 occasional lines.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The client for asyncio. It runs the session in the thread of the event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import builtins
 import threading

@@ -1,7 +1,5 @@
 """How the blocking client passes operations to the thread of its session, and waits for them."""
 
-from __future__ import annotations
-
 import sys
 import threading
 import warnings

@@ -1,7 +1,5 @@
 """The blocking client. Any thread can call it, and a thread of its own runs the session."""
 
-from __future__ import annotations
-
 import builtins
 import threading
 import time

@@ -3,8 +3,6 @@
 A request that only one method needs is built there, in `methods`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from datetime import timedelta
 from enum import Enum

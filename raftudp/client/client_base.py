@@ -3,8 +3,6 @@
 Users derive classes from both. So each new private name of a client begins with `_raftudp_`.
 """
 
-from __future__ import annotations
-
 import builtins
 import sys
 from abc import abstractmethod

@@ -9,8 +9,6 @@ The loop takes the time, random numbers and pauses only from its `WaitingClient`
 can run it.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable

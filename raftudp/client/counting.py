@@ -6,8 +6,6 @@ as in `update`, if a subclass of the client must see the values (it overrides `g
 digits or with white space.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from datetime import timedelta

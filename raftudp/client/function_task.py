@@ -5,8 +5,6 @@ The task's own `cancelling()` does not show whether the function was told to end
 `TaskGroup` raises it for ever.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Coroutine

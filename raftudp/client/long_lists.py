@@ -3,8 +3,6 @@
 They can't use `list`, because they keep only one page in memory, or read several prefixes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import TypeVar

@@ -1,7 +1,5 @@
 """Reads and changes many single keys at a time, for the shell."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import deque
 from collections.abc import Iterable, Iterator

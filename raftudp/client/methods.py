@@ -3,8 +3,6 @@
 These coroutines use no asyncio, and wait only through the client that they are given.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """Prevents the copying and pickling of objects that use a client's connection."""
 
-from __future__ import annotations
-
 from typing import NoReturn, SupportsIndex
 
 

@@ -6,8 +6,6 @@ match those of the original. Some subclasses filter or cache the answers of serv
 The manual allows both.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Awaitable, Callable, Mapping
 from contextvars import ContextVar

@@ -2,8 +2,6 @@
 which allows no administration.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Sequence
 from threading import Event

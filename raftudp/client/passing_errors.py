@@ -1,7 +1,5 @@
 """Distinguishes transient errors, which long-running loops retry, from permanent errors."""
 
-from __future__ import annotations
-
 from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown
 
 

@@ -1,7 +1,5 @@
 """Sends the commands of a restore. It is for `raftudp restore`, not for applications."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial

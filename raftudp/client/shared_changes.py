@@ -1,7 +1,5 @@
 """Turns stored changes into the `Change` objects of users, once for all watches that get them."""
 
-from __future__ import annotations
-
 from raftudp.client.results import Change
 from raftudp.core.store.keys.changes import KeyChange
 

@@ -2,8 +2,6 @@
 next.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict
 from typing import Final

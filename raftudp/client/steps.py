@@ -4,8 +4,6 @@ Sending them in the wrong order can lose data. `raftudp.operations.administratio
 safe order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 

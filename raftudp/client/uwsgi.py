@@ -4,8 +4,6 @@ uWSGI forks without holding the GIL. If another thread holds the GIL at that mom
 deadlocks before any Python code runs. No hook runs before such a fork.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Makes the C library reuse the memory of large messages."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Final
 

@@ -4,8 +4,6 @@ They use `clock_gettime` and not `time.monotonic`, which libraries such as freez
 tests. With a stopped clock, no call would reach its timeout.
 """
 
-from __future__ import annotations
-
 import time
 
 _MONOTONIC_CLOCK: int = getattr(time, "CLOCK_UPTIME_RAW", time.CLOCK_MONOTONIC)

@@ -7,8 +7,6 @@ it runs. The kernel releases the lock when the process ends, so the record of a 
 used. A record gets its name only when it is complete and locked.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shlex

@@ -1,7 +1,5 @@
 """Finds the Linux control groups that can limit this process's memory and processor time."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -2,8 +2,6 @@
 PyPI, so the command must name the installation's source.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 import sys

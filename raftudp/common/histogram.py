@@ -1,7 +1,5 @@
 """Counts how long requests or writes to a disk took, in the buckets of a histogram."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from typing import Final, NamedTuple
 

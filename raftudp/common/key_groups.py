@@ -1,7 +1,5 @@
 """Groups keys by their first part, for `du` and for previews of changes."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final

@@ -1,7 +1,5 @@
 """How much memory this process may use, and how much of it the data may take."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator
@@ -78,5 +76,5 @@ def _number_in(path: Path) -> int | None:
     """The number in a file. None if there is no such file, or no limit (`max`)."""
     try:
         return int(path.read_text())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None

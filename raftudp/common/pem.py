@@ -4,8 +4,6 @@ OpenSSL and `cryptography` skip what they don't recognise, so they would silentl
 damaged file.
 """
 
-from __future__ import annotations
-
 import re
 from base64 import b64decode, b64encode
 from collections.abc import Collection

@@ -1,7 +1,5 @@
 """Common parts of all commands: options, standard streams and exit status."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial, reduce
 from pathlib import Path

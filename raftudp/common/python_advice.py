@@ -2,8 +2,6 @@
 in its place.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 NOT_BEGUN: Final = (

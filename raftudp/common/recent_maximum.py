@@ -1,7 +1,5 @@
 """The highest recent value of a measurement, such as the time of an event-loop iteration."""
 
-from __future__ import annotations
-
 from typing import Final
 
 WINDOW_US: Final = 10_000_000

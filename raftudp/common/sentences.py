@@ -1,7 +1,5 @@
 """Formats lists of names for use in the sentences of messages."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 

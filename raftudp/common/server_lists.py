@@ -1,7 +1,5 @@
 """Splits a list of servers into names and addresses. `system/network/addresses.py` checks them."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from raftudp.common.user_text import split_list

@@ -1,7 +1,5 @@
 """Sizes of data in bytes, as people write and read them."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

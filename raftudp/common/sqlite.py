@@ -1,7 +1,5 @@
 """Helpers for SQLite, which `import` and etcd's snapshots need. Python can be built without it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from importlib import import_module
 from itertools import chain

@@ -1,7 +1,5 @@
 """Runs a program whose standard streams may be closed, full, non-blocking or a broken pipe."""
 
-from __future__ import annotations
-
 import errno
 import io
 import os

@@ -1,7 +1,5 @@
 """Starts a program. While it loads, a signal ends it at once and without a traceback."""
 
-from __future__ import annotations
-
 import gc
 import os
 import signal

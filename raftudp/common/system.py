@@ -3,8 +3,6 @@
 See raftudp/operations/local/README.md for what differs without Linux.
 """
 
-from __future__ import annotations
-
 import os
 from typing import Final
 

@@ -5,8 +5,6 @@ A shell removes quotation marks and comments, and replaces `~` and `$NAME`. File
 the working directory.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re
@@ -126,7 +124,7 @@ def _file_type(name: str | os.PathLike[str]) -> int | None:
     # The file is not opened, because opening a named pipe waits for its writer.
     try:
         found = os.stat(sys.stdin.fileno() if name == "-" else name)
-    except (AttributeError, OSError, ValueError):  # a program may have replaced `sys.stdin`
+    except AttributeError, OSError, ValueError:  # a program may have replaced `sys.stdin`
         return None
     return stat.S_IFMT(found.st_mode)
 

@@ -126,7 +126,7 @@ def is_encoding(name: str) -> bool:
     """Whether this is the name of an encoding of text."""
     try:
         bytes(4).decode(name, "surrogateescape")
-    except (LookupError, ValueError):
+    except LookupError, ValueError:
         return False
     return True
 

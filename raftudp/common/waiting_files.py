@@ -4,8 +4,6 @@ The flag belongs to all processes that share a pipe or terminal. Node and trio s
 it, so it must stay. Python's own files take a pause in such an input for its end.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import select

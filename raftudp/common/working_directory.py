@@ -3,8 +3,6 @@
 The system's error for it is "No such file or directory", which does not show that cause.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterator

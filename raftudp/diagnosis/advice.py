@@ -4,8 +4,6 @@
 `{cluster}` is "the cluster" with its ID, and `{file}` is the marker file.
 """
 
-from __future__ import annotations
-
 from raftudp.common.python_advice import REPEAT_CALL
 from raftudp.diagnosis import commands
 from raftudp.diagnosis.commands import CommandLine, Subject

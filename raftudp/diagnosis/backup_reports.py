@@ -4,8 +4,6 @@ The job writes its report into a key, so that it outlasts restarts of the replic
 and the replicas' metric all read it there.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from contextlib import suppress

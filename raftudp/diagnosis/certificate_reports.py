@@ -4,8 +4,6 @@ The replicas don't know which gateways exist. So each gateway writes its report 
 time to live.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from contextlib import suppress

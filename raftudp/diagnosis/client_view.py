@@ -2,8 +2,6 @@
 answers and one trial read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 

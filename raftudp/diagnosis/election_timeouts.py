@@ -1,7 +1,5 @@
 """Chooses the election timeouts that `why` and the log advise."""
 
-from __future__ import annotations
-
 from typing import Final
 
 ADVISED_MS_MAXIMUM: Final = 5_000

@@ -1,7 +1,5 @@
 """Finds out from the environment of this process where its user types commands."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterable, Mapping

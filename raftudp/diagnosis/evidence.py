@@ -1,7 +1,5 @@
 """What is known about a cluster: answers, silence, the marker file, pods and local processes."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property

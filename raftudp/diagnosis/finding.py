@@ -1,7 +1,5 @@
 """The result of a diagnosis, and its text for the shell, errors, logs and `/readyz`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ any replica that answers.
 Each of these sources can be out of date, so a recovery must hear from the servers of all three.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import replace
 

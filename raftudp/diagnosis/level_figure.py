@@ -1,7 +1,5 @@
 """The feature levels that a replica reports as named values (figures) in a `DiagnosisAnswer`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 

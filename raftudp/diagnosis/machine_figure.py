@@ -1,7 +1,5 @@
 """How a server reports that it runs a user's state machine, and an empty server which one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Collects what one replica knows, for its log and `/readyz`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Final, Protocol
 

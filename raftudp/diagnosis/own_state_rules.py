@@ -1,7 +1,5 @@
 """Explains a replica's own state, for its log and `/readyz`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from raftudp.diagnosis import advice

@@ -2,8 +2,6 @@
 (figures) in a `DiagnosisAnswer`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING, Final
 

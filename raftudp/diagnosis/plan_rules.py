@@ -1,7 +1,5 @@
 """Objects to a repair plan that could lose data, or that does not fit the cluster's state."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import assert_never
 

@@ -1,7 +1,5 @@
 """What an administrator is about to do. `plan_rules.py` finds the objection, if any."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import NamedTuple, TypeAlias
 

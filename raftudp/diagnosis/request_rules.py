@@ -1,7 +1,5 @@
 """Explains why a request of a client failed."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from raftudp.common.sentences import Names

@@ -1,7 +1,5 @@
 """The report on an unfinished restore that a replica includes in its `DiagnosisAnswer`."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from raftudp.limits import STATUS_TEXT_BYTES_MAXIMUM

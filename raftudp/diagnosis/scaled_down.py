@@ -1,7 +1,5 @@
 """Accounts for servers that don't answer because their Kubernetes StatefulSet was scaled down."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Describes each server in one line, for `why`, `explain()` and `status`."""
 
-from __future__ import annotations
-
 from raftudp.common.sentences import Names, listed
 from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.diagnosis import advice, versions

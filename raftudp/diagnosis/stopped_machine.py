@@ -1,7 +1,5 @@
 """Explains a user's state machine that has not enough memory for a command."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 

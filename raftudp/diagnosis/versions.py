@@ -1,7 +1,5 @@
 """Finds replicas whose version is too old."""
 
-from __future__ import annotations
-
 import re
 
 from raftudp.diagnosis import advice

@@ -1,7 +1,5 @@
 """Counts majorities, and the failures that a cluster still tolerates."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

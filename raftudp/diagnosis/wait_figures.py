@@ -1,7 +1,5 @@
 """The named values (figures) in a `DiagnosisAnswer` that say what a replica is waiting for."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from typing import Final
 

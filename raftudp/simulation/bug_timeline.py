@@ -1,7 +1,5 @@
 """Builds the timeline that `raftudp simulate --plant BUG --timeline FILE` shows."""
 
-from __future__ import annotations
-
 from raftudp.simulation.checks.figure_3 import MEANINGS
 from raftudp.simulation.planted_bugs.planting import PlantedBug, planted
 from raftudp.simulation.schedules.scenes import BUG_SCENES

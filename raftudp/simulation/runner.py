@@ -3,8 +3,6 @@
 The result does not depend on the number of processes.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import signal

@@ -1,7 +1,5 @@
 """Settings of a simulated run: its size, its load, and the faults that its seed draws."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Formats the events of a run as lines: time, process, event, term and index."""
 
-from __future__ import annotations
-
 from typing import NamedTuple, TypeAlias
 
 from raftudp.core.consensus.messages import AddressedMessage

@@ -6,8 +6,6 @@ healed phase all faults have ended. Then there must be a leader, every request m
 the last write of every client must succeed, and the replicas must be equal.
 """
 
-from __future__ import annotations
-
 import sys
 from array import array
 from collections import deque

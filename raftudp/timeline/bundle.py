@@ -1,7 +1,5 @@
 """Joins a template, styles and scripts to one HTML page that loads no other file."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Orders the events of an election by cause and effect, despite inexact timestamps."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from operator import attrgetter

@@ -1,7 +1,5 @@
 """Converts events to the JSON that `web/chart.js` draws."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from raftudp.timeline.events import OBSERVED, Event, kind_of

@@ -1,7 +1,5 @@
 """Estimates from the logs when servers crashed, because a crash itself is not logged."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Mapping, Sequence
 from operator import attrgetter

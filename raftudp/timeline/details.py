@@ -1,7 +1,5 @@
 """The timeline data that only a simulation has: messages, election timers and Raft logs."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Literal, NamedTuple, TypeAlias
 

@@ -1,7 +1,5 @@
 """The events of a timeline: from the logs of replicas, a simulation, or the live page."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 

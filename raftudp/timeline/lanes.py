@@ -1,7 +1,5 @@
 """Finds out which role each server had, and when."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 

@@ -5,8 +5,6 @@ before and after its JSON object (`kubectl logs --prefix`), or be text in anothe
 (`journalctl -o json`, `stern -o json`, files of Docker).
 """
 
-from __future__ import annotations
-
 import gzip
 import io
 import json
@@ -162,7 +160,7 @@ def fields_of(text: str, depth: int = 0, *, needs_server: bool = True) -> Mappin
             return None
         try:
             found = _DECODER.raw_decode(text, start)[0]
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             found = {}
         if (facts := _log_fields(found, depth, needs_server)) is not None:
             return facts
@@ -203,7 +201,7 @@ def time_of(facts: Mapping[str, Any]) -> datetime | None:
     try:
         at = datetime.fromisoformat(facts["timestamp"])
         return at.astimezone(UTC) if at.tzinfo else at.replace(tzinfo=UTC)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
 
 

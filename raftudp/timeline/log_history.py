@@ -1,7 +1,5 @@
 """Joins the events of several logs into one history, with the pauses and crashes that they show."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from operator import attrgetter
 from typing import Final

@@ -1,7 +1,5 @@
 """Renders a timeline as a self-contained HTML page, which loads no other files."""
 
-from __future__ import annotations
-
 import html
 import json
 from collections.abc import Sequence

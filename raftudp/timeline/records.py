@@ -3,8 +3,6 @@
 Only this module follows the events one by one. `crashes.py` and `story.py` read its records.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

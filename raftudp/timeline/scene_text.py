@@ -1,7 +1,5 @@
 """Formats a scripted scene of the simulator as text for a terminal."""
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Iterable, Iterator
 

@@ -1,7 +1,5 @@
 """Summarises events as sentences: elections, failures, times without a leader, recoveries."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """How long replicas wait before they log that something is wrong."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 SILENT_US: Final = 2_000_000

@@ -4,8 +4,6 @@ A method imports its code when it runs, because imports take most of the time of
 Its docstring is its `help`. The arguments and options are declared in `parsing.command_table`.
 """
 
-from __future__ import annotations
-
 import cmd
 import inspect
 import select
@@ -829,7 +827,7 @@ class Shell(cmd.Cmd):
             # Ctrl-C is the normal end of an endless `watch`, but not of the lines after it.
             seems_done = self._runner.was_interrupted and self.exit_status is ExitStatus.DONE
             is_unfinished = seems_done and not is_typed and self._has_work(rest)
-        except (KeyboardInterrupt, Ended):
+        except KeyboardInterrupt, Ended:
             is_unfinished = not is_typed and not self._is_signal_normal_end(rest)
 
         if is_unfinished:

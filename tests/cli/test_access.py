@@ -1,7 +1,5 @@
 """`raftudp access`: where `sign-in` sends a token, and the removal of a token from a full store."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from pathlib import Path
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """A backup is written neither among messages nor over a link of the system."""
 
-from __future__ import annotations
-
 import io
 from contextlib import redirect_stderr, redirect_stdout
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The processes of a command that holds a lock."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """What `raftudp completion` offers without a cluster."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

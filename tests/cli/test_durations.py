@@ -1,7 +1,5 @@
 """Each option and variable that takes seconds also takes units."""
 
-from __future__ import annotations
-
 from unittest.mock import ANY, Mock
 
 import click

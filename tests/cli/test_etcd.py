@@ -1,7 +1,5 @@
 """`raftudp etcd`: settings with which the gateway does not start."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.cli.etcd import etcd

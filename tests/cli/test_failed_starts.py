@@ -1,7 +1,5 @@
 """If raftudp can't start another program, it says which one and why, without a traceback."""
 
-from __future__ import annotations
-
 import errno
 import os
 import signal

@@ -2,8 +2,6 @@
 printed where, and exit statuses.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

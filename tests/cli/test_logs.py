@@ -1,7 +1,5 @@
 """`raftudp logs`, with files and with a pipe."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import os

@@ -1,7 +1,5 @@
 """What `raftudp --help` and the help of each subcommand say."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import sys

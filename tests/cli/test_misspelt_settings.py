@@ -1,7 +1,5 @@
 """Variables that look like a misspelt setting."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

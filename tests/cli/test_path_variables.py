@@ -1,7 +1,5 @@
 """A path from a variable that no shell has expanded gets a hint."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

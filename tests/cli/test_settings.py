@@ -1,7 +1,5 @@
 """Settings in the environment, as files of settings give them."""
 
-from __future__ import annotations
-
 import click
 import pytest
 

@@ -1,7 +1,5 @@
 """`simulate --machine` warns about a `read` that fails."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.cli.simulate import simulate

@@ -1,7 +1,5 @@
 """The commands that write a timeline."""
 
-from __future__ import annotations
-
 import gzip
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What `raftudp up` prints when it has created a cluster."""
 
-from __future__ import annotations
-
 import shlex
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """A session with replicas that need time for their work, and make requests wait in a queue."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from typing import Final

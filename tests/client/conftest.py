@@ -3,8 +3,6 @@
 Both must give the same results.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

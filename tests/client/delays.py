@@ -1,7 +1,5 @@
 """Delays one kind of message on a `TimedNetwork`, or the reader of a watch."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """Attempts to take a lock in a session with scripted replicas."""
 
-from __future__ import annotations
-
 from raftudp.client.locks.lock_attempt import LockAttempt, LockWanted
 from raftudp.client.locks.lock_progress import LockProgress
 from raftudp.client.locks.new_lock import new_lock

@@ -1,7 +1,5 @@
 """Creates classes of the four kinds that a view can store."""
 
-from __future__ import annotations
-
 import dataclasses
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ The tests of name resolution with real sockets must allow for a busy machine, so
 that comes late.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """Names are resolved without blocking the session."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable
 from typing import Any

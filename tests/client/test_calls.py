@@ -1,7 +1,5 @@
 """Commands and queries for a user's own state machine."""
 
-from __future__ import annotations
-
 from hashlib import sha256
 
 import pytest

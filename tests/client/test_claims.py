@@ -1,7 +1,5 @@
 """Only the valid claim ends a job, also if a transaction of the queue arrives late or twice."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any

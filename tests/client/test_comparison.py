@@ -2,8 +2,6 @@
 mean.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.client.inspection.comparison import Comparison, ComparisonProgress

@@ -1,7 +1,5 @@
 """The loop of `increment` counts once, whatever happens between its read and its write."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """What a client remembers about the servers that it asked for their status."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.client.inspection.directory import SILENT_TIMEOUT_S, Directory

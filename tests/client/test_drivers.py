@@ -1,7 +1,5 @@
 """The logic of a call exists once. `Client` and `AsyncClient` only forward to it."""
 
-from __future__ import annotations
-
 import ast
 import asyncio
 import pydoc

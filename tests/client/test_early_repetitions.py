@@ -7,8 +7,6 @@ The tests run on the simulated clock of a `TimedNetwork`, whose `sent` lists the
 in each datagram. `follow` reads a watch until a key gets the value "last".
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager, suppress

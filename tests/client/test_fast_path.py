@@ -1,7 +1,5 @@
 """The fast path accepts only the answer to its request, and passes all else to the session."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

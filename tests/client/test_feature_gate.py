@@ -1,7 +1,5 @@
 """A write that needs a feature level is sent only to a cluster that has it."""
 
-from __future__ import annotations
-
 from raftudp.core.store.commands import Put
 from raftudp.core.store.restores.commands import CancelRestore
 from raftudp.errors import ClientError, NotDone

@@ -1,7 +1,5 @@
 """Which run of `raftudp up` a client follows."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A program loads only what it uses, and still finds every released name."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pkgutil import iter_modules

@@ -1,7 +1,5 @@
 """One worker runs all waiting jobs, the oldest first, whatever IDs their producer has chosen."""
 
-from __future__ import annotations
-
 import asyncio
 from itertools import count
 from random import Random

@@ -1,7 +1,5 @@
 """The keys of a client, and the errors if they can't be read."""
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import Callable

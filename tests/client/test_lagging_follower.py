@@ -1,7 +1,5 @@
 """Watches leave a follower that gets the leader's heartbeats, but not its entries."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Answers that arrive late or repeatedly, while the client waits for another one."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

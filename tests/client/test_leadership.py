@@ -1,7 +1,5 @@
 """Which server the client takes for the leader, and when it looks for another one."""
 
-from __future__ import annotations
-
 from itertools import count
 from random import Random
 

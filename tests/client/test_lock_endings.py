@@ -1,7 +1,5 @@
 """What a session does for a lock whose caller waits no longer."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.client import calls

@@ -2,8 +2,6 @@
 one, and so are the store and the queues of the leader.
 """
 
-from __future__ import annotations
-
 from itertools import count
 from random import Random
 

@@ -2,8 +2,6 @@
 lock is lost.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from random import Random
 

@@ -3,8 +3,6 @@
 `pytest -s` prints the highest cost of each kind of datagram.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A worker lists a limited number of due retries at a time, and still reaches each of them."""
 
-from __future__ import annotations
-
 import asyncio
 from itertools import count
 from math import inf

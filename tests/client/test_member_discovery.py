@@ -1,7 +1,5 @@
 """A client that was given few servers finds the others before it needs them."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.client.requests import Get, Question

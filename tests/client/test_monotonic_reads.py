@@ -1,7 +1,5 @@
 """A stale read never returns older data than its client has already seen."""
 
-from __future__ import annotations
-
 from typing import get_args
 
 import pytest

@@ -1,7 +1,5 @@
 """A request for a named replica accepts an answer only from that replica."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp import NoAnswer, NotDone, OutcomeUnknown

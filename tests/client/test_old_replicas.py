@@ -1,7 +1,5 @@
 """A session at replicas of 0.11, and at replicas that are too old for it."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.client import admin_calls, calls

@@ -1,7 +1,5 @@
 """A client and replicas that have too much work. Time is simulated, and messages are counted."""
 
-from __future__ import annotations
-
 import gc
 import weakref
 from collections import Counter

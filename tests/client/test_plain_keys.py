@@ -1,7 +1,5 @@
 """The client's shorter ways for small calls of etcd's API have the same results."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

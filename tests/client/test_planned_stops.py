@@ -3,8 +3,6 @@
 `pytest -s` prints the longest delay of each operation.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from pathlib import Path

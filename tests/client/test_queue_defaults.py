@@ -1,7 +1,5 @@
 """The defaults of a job queue."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

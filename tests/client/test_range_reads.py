@@ -1,7 +1,5 @@
 """Lists and ranges show one revision."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import count
 from random import Random

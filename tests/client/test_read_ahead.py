@@ -1,7 +1,5 @@
 """The session reads the changes of a watch while its consumer does not."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.client.requests import ListKeys, ReadChanges, WatchKey

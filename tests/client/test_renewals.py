@@ -1,7 +1,5 @@
 """Renewals of many callers share requests."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

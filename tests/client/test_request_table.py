@@ -1,7 +1,5 @@
 """What holds for every row of the table of requests."""
 
-from __future__ import annotations
-
 from typing import get_args
 
 import pytest

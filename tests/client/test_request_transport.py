@@ -1,7 +1,5 @@
 """Messages in parts: which parts are repeated, and when."""
 
-from __future__ import annotations
-
 from raftudp.client.session.request_transport import (
     RequestTransport,
 )

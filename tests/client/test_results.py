@@ -1,7 +1,5 @@
 """What the results of conditional calls say, and what can't be copied."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import math

@@ -2,8 +2,6 @@
 the client's session.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import Callable, Iterator

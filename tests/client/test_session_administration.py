@@ -1,7 +1,5 @@
 """The outcome of administrative requests: done, not done or unknown, and never a wrong one."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.client import admin_calls, calls

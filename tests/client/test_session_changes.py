@@ -1,7 +1,5 @@
 """Requests for changes: which replica is asked, and what happens if changes are lost."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

@@ -2,8 +2,6 @@
 happens to the operations under way.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.client import admin_calls, calls

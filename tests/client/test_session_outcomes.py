@@ -3,8 +3,6 @@
 Also the errors of reads that were not answered.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import count, product
 

@@ -1,7 +1,5 @@
 """Reads, lists, status and administration."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.client.requests import Administer, Get, ListKeys, Question

@@ -1,7 +1,5 @@
 """Writes are sent to the leader, run exactly once, and need few datagrams."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

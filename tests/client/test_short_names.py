@@ -1,7 +1,5 @@
 """A short host name can match several members, or lead to the wrong one while DNS is outdated."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.client.inspection.directory import Directory

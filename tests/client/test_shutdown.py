@@ -1,7 +1,5 @@
 """Calls while Python shuts down. The client's thread does not run any more then."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

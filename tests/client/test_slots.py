@@ -1,7 +1,5 @@
 """The order in which long calls get their slots."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

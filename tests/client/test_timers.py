@@ -1,7 +1,5 @@
 """Timers of a client: for one answer, for repetitions, and for the whole operation."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

@@ -1,7 +1,5 @@
 """Transactions in a session."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.client import calls

@@ -1,7 +1,5 @@
 """`update` neither deletes a key nor removes its expiry, unless the caller says so."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """What a watch yields, and where it can be continued."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.client.keys.watches import Position, WatchProgress, new_watch

@@ -1,7 +1,5 @@
 """Both clients refuse wrong arguments before they send anything."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import reduce

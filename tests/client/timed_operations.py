@@ -1,7 +1,5 @@
 """Each kind of operation on a `TimedNetwork`, for tests that disturb it."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Awaitable, Callable

@@ -2,8 +2,6 @@
 clock that jumps from one event to the next.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field

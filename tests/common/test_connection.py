@@ -1,7 +1,5 @@
 """Options come first, then the environment, then a running `raftudp up` of the same user."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """The hint about a missing extra fits the installation."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Durations: each request is counted in one bucket."""
 
-from __future__ import annotations
-
 from raftudp.common.histogram import BOUNDS_US, Durations
 
 

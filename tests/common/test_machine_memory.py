@@ -1,7 +1,5 @@
 """The memory that a replica may use, from the files of the kernel."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

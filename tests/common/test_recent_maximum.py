@@ -1,7 +1,5 @@
 """The longest iteration is remembered for a while."""
 
-from __future__ import annotations
-
 from raftudp.common.recent_maximum import WINDOW_US, RecentMaximum
 
 

@@ -1,7 +1,5 @@
 """All who read a list of servers find the same addresses in it."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.client.connection.server_addresses import parse_servers

@@ -1,7 +1,5 @@
 """Signals and the garbage collector at the start and at the end of the programs."""
 
-from __future__ import annotations
-
 import signal
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """Paths that a user can't have meant, and files that are larger than they may be."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Reading text in the encodings that editors use, and the errors for other bytes."""
 
-from __future__ import annotations
-
 import codecs
 import io
 from collections.abc import Iterable

@@ -3,8 +3,6 @@
 Only the requests for a status get answers, so no command can change anything.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import socket

@@ -56,8 +56,6 @@ The options describe the cluster and the user:
     lines, init          `test_situations.py` also records the servers' lines, or what `init` says.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from raftudp.client.inspection.directory import Directory

@@ -1,7 +1,5 @@
 """A new name can't join while a member is down, so the advice names `member remove`."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.diagnosis.cluster_rules.order import diagnose_cluster

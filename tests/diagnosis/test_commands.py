@@ -1,7 +1,5 @@
 """The form of the advised commands: for this machine, or for a pod of Kubernetes."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

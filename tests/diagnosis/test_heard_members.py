@@ -1,7 +1,5 @@
 """A firewall hides members from the administrator, but another member hears them."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

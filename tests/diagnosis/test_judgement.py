@@ -1,7 +1,5 @@
 """Rules that hold for all evidence, also for answers that contradict each other."""
 
-from __future__ import annotations
-
 from itertools import combinations_with_replacement, product
 from typing import NamedTuple
 

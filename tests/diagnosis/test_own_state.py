@@ -1,7 +1,5 @@
 """A replica's advice depends on how long a state has lasted."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -3,8 +3,6 @@
 The search begins with what a user types, and follows the printed commands through their refusals.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """What `why` says if five replicas are scaled down while ss-0 is down."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import replace
 

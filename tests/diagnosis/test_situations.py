@@ -3,8 +3,6 @@
 `REWRITE_SCENARIOS=1` writes the present texts into that file. Then read the difference.
 """
 
-from __future__ import annotations
-
 import operator
 import os
 import re

@@ -1,7 +1,5 @@
 """Asks the shell for the completions of a line."""
 
-from __future__ import annotations
-
 from raftudp_shell.parsing.command_table import command_tree
 from raftudp_shell.reading.line_completion import complete
 from tests.shell.fakes import FakeCluster, context_for

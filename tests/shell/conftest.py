@@ -1,7 +1,5 @@
 """Settings for the tests of the shell."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.client import many_keys

@@ -1,7 +1,5 @@
 """A cluster of three servers in one dict, and ways to run the shell on it."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

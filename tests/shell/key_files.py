@@ -1,7 +1,5 @@
 """Writes and reads the files of `export` and `import`."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.store.keys.items import Item

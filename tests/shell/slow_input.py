@@ -1,7 +1,5 @@
 """Inputs that are slow enough for a progress message, without a real wait."""
 
-from __future__ import annotations
-
 import io
 import os
 import sys

@@ -1,7 +1,5 @@
 """A command gives no advice that only a Python program can follow."""
 
-from __future__ import annotations
-
 import re
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """Lines become commands. Words can be shortened to unique prefixes."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import pytest

@@ -1,7 +1,5 @@
 """`status` and `why` tell what the regular backup jobs have recorded."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The code that each command declares fits the command's row in the table."""
 
-from __future__ import annotations
-
 import inspect
 from unittest import mock
 

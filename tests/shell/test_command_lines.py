@@ -1,7 +1,5 @@
 """Commands with several lines, from a pipe or a file."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

@@ -1,7 +1,5 @@
 """The command `compare`."""
 
-from __future__ import annotations
-
 import json
 
 from raftudp_shell.printing.command_results import ExitStatus

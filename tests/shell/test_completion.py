@@ -1,7 +1,5 @@
 """Completion with the Tab key."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from unittest import mock
 

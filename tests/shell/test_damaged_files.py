@@ -1,7 +1,5 @@
 """`import` names the cause of an error, in the same words on each version of Python."""
 
-from __future__ import annotations
-
 import json
 from itertools import permutations
 

@@ -1,7 +1,5 @@
 """`status` shows the size of the data and its limit."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.client.inspection.data_use import DataUse

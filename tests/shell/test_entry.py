@@ -1,7 +1,5 @@
 """Commands from a file or pipe, in the encodings that editors use."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.errors import ConfigurationError

@@ -1,7 +1,5 @@
 """`submit read --raw` and `submit write --file`: values are read and written without changes."""
 
-from __future__ import annotations
-
 import io
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The help of a command is its method's docstring."""
 
-from __future__ import annotations
-
 import errno
 import inspect
 import re

@@ -1,7 +1,5 @@
 """What the shell says to a user who types as in bash, Redis or SQL."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """The table of keys and values."""
 
-from __future__ import annotations
-
 from textwrap import dedent
 
 import pytest

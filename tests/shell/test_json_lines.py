@@ -1,7 +1,5 @@
 """The exact fields that programs rely on. See raftudp/docs/reference/json-output.md."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

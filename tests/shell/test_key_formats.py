@@ -1,7 +1,5 @@
 """The formats of `export` and `import`."""
 
-from __future__ import annotations
-
 import json
 import os
 from contextlib import suppress

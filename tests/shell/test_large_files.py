@@ -1,7 +1,5 @@
 """`import`, `export` and lists keep only a part of the keys in memory."""
 
-from __future__ import annotations
-
 import sqlite3
 import subprocess
 import sys

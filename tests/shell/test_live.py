@@ -1,7 +1,5 @@
 """`status --live` without a suitable terminal, and its colours."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp_shell.parsing.arguments import WrongUsage

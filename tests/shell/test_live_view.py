@@ -1,7 +1,5 @@
 """The contents of `status --live`."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 import pytest

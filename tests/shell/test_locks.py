@@ -1,7 +1,5 @@
 """Locks in the shell: their holders, and the keys that store them."""
 
-from __future__ import annotations
-
 from textwrap import dedent
 
 import pytest

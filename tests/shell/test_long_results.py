@@ -1,7 +1,5 @@
 """Results with many keys are printed while they are read."""
 
-from __future__ import annotations
-
 import json
 from itertools import count, islice
 

@@ -3,8 +3,6 @@
 A recovery is reported once.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -2,8 +2,6 @@
 tells it.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp_shell.printing.live_view import LiveView

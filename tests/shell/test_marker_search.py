@@ -1,7 +1,5 @@
 """The shell finds a marker file that the user did not name, if it is that of the servers."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

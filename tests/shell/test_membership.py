@@ -1,7 +1,5 @@
 """`members` and `member`: show and change the membership."""
 
-from __future__ import annotations
-
 import json
 from contextlib import nullcontext
 from textwrap import dedent

@@ -1,7 +1,5 @@
 """What the shell adds to its results on standard error."""
 
-from __future__ import annotations
-
 from queue import SimpleQueue
 from threading import Event, Thread, current_thread
 from unittest.mock import Mock

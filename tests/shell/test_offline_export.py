@@ -1,7 +1,5 @@
 """`export --from` reads a backup or a snapshot of etcd, and needs no cluster."""
 
-from __future__ import annotations
-
 import io
 import json
 import sys

@@ -1,7 +1,5 @@
 """The width and height of a terminal."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """A subclass can override `run_all` with the signature of any release."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Iterable
 from typing import NoReturn

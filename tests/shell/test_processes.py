@@ -1,7 +1,5 @@
 """`stop` and `start`. If a stop would lose data, the shell says so and asks first."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """The spinner shares the terminal with notes."""
 
-from __future__ import annotations
-
 import io
 import threading
 from contextlib import redirect_stderr

@@ -1,7 +1,5 @@
 """No progress is shown while a pipe or a terminal is read, because it would erase a question."""
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Mistakes with quotes are reported with the line that works."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp_shell.printing.command_results import ExitStatus

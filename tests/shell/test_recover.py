@@ -1,7 +1,5 @@
 """The advice after data loss contains commands that work where the user types them."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """The exact texts that a user sees."""
 
-from __future__ import annotations
-
 import io
 from textwrap import dedent
 

@@ -1,7 +1,5 @@
 """The cluster was replaced by another one. The shell says so, and continues with the new one."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

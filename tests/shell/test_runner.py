@@ -1,7 +1,5 @@
 """Running lines: the two outputs and the exit status."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

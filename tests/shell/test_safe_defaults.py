@@ -1,7 +1,5 @@
 """Empty input, a failed command of a script and a line that a terminal has cut lose no data."""
 
-from __future__ import annotations
-
 import codecs
 import io
 import json

@@ -1,7 +1,5 @@
 """Finding servers by their names."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.client.results import ServerReport

@@ -1,7 +1,5 @@
 """Stored text, as it is printed."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

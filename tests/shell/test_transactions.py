@@ -1,7 +1,5 @@
 """`submit transaction`, and the options of `submit write`."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """The command `why`."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

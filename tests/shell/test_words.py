@@ -1,7 +1,5 @@
 """Lines are split into words."""
 
-from __future__ import annotations
-
 import shlex
 
 import pytest

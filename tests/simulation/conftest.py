@@ -1,7 +1,5 @@
 """Most tests of the simulator are `thorough`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from unittest import mock

@@ -1,7 +1,5 @@
 """A user's own state machine for the simulator."""
 
-from __future__ import annotations
-
 from random import Random
 
 from raftudp import Rejected

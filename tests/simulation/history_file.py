@@ -15,8 +15,6 @@ Each line is one operation with exactly these fields, so that other checkers can
   if the outcome is unknown: the operation took effect at any time after `invoked`, or never.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """Builds the operations of a history."""
 
-from __future__ import annotations
-
 from raftudp.simulation.checks.history import KnownEffect, OperationKind, Recorded
 
 READ, WRITE, DELETE, COMPARE = OperationKind

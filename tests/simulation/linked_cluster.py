@@ -1,7 +1,5 @@
 """A simulated cluster without faults on links with a rate and a delay, to measure it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import Final

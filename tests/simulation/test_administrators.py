@@ -1,7 +1,5 @@
 """The simulated administrators give their commands all that these need."""
 
-from __future__ import annotations
-
 from raftudp.system.marker.content import MarkerState
 from tests.simulation.schedules.world_schedules import ScriptedWorld
 

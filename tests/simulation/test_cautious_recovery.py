@@ -1,7 +1,5 @@
 """Without `--gone`, `recover` replaces no working cluster, and loses no write of a silent disk."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.diagnosis.evidence import Evidence

@@ -1,7 +1,5 @@
 """`raftudp simulate`: reports, exit statuses, replays and messages about failures."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from concurrent.futures.process import BrokenProcessPool

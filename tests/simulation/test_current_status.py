@@ -1,7 +1,5 @@
 """A replica's status follows its core, also after changes that leave no trace event."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.consensus.vocabulary import Role

@@ -1,7 +1,5 @@
 """One seed always gives the same run, also in another process and with another hash seed."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

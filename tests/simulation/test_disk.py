@@ -3,8 +3,6 @@
 A server that restarts with wrong data must be detected.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

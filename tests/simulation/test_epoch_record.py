@@ -1,7 +1,5 @@
 """The order of clusters and epochs, and the membership changes between them."""
 
-from __future__ import annotations
-
 from itertools import combinations, product
 
 from raftudp.core.consensus.vocabulary import Cluster, Entry, EntryKind, Member, Membership

@@ -1,7 +1,5 @@
 """Every planted bug is caught by a check that is meant for it."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.simulation.planted_bugs.planting import Caught, PlantedBug, run_planted_bug

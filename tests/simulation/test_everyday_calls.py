@@ -4,8 +4,6 @@ Here, work takes no time and a datagram a microsecond. So all requests of a call
 than the shortest timer.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """The real client counts each increment once, and ends only its own claims."""
 
-from __future__ import annotations
-
 from tests.simulation.schedules import service_schedules as schedules
 
 

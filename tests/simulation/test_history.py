@@ -1,7 +1,5 @@
 """Histories: recording them, and their format as JSON lines."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

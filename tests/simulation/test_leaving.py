@@ -1,7 +1,5 @@
 """Simulated replicas that leave the cluster."""
 
-from __future__ import annotations
-
 from tests.simulation.schedules.world_schedules import ScriptedWorld
 
 

@@ -1,7 +1,5 @@
 """The linearizability search, tested with histories that are known to be valid or invalid."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from random import Random

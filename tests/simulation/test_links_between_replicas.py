@@ -2,8 +2,6 @@
 ordinary assertions. The limits are those of one TCP stream on the same link.
 """
 
-from __future__ import annotations
-
 from random import Random
 from statistics import median, quantiles
 from typing import cast

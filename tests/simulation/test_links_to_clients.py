@@ -1,7 +1,5 @@
 """How fast clients are on links with a rate, a delay and loss. Simulated time is exact."""
 
-from __future__ import annotations
-
 import math
 import statistics
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Clients that wait for a lock keep their places, with whole simulated replicas."""
 
-from __future__ import annotations
-
 from functools import partial
 from itertools import product
 

@@ -1,7 +1,5 @@
 """Long times to live end within their bounds, and the simulator would notice otherwise."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.simulation.planted_bugs.planting import Caught, PlantedBug, run_planted_bug

@@ -1,7 +1,5 @@
 """A recovery can lose the entry in which a write had a conflict, and keep another copy of it."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.consensus.vocabulary import Role

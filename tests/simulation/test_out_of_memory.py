@@ -1,7 +1,5 @@
 """Commands that raise MemoryError are skipped on all replicas or on none, under all faults."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from random import Random

@@ -1,7 +1,5 @@
 """Mistakes in users' own state machines are found, each by its check."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from itertools import count

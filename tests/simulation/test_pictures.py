@@ -1,7 +1,5 @@
 """What scenes and runs record for their pages is what happened in them."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.consensus.vocabulary import Entry, EntryKind

@@ -1,7 +1,5 @@
 """Random runs really meet the situations in which an entry is incomplete."""
 
-from __future__ import annotations
-
 from itertools import count, islice
 from random import Random
 

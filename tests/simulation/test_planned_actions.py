@@ -1,7 +1,5 @@
 """Overlapping rollouts, drains and scaling lose no data, and the search would notice otherwise."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

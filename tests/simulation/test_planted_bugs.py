@@ -1,7 +1,5 @@
 """Planted bugs: they are removed after a run, and only the intended check counts."""
 
-from __future__ import annotations
-
 import inspect
 from contextlib import ExitStack
 

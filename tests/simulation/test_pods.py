@@ -1,7 +1,5 @@
 """The end of the faults must not itself lose data."""
 
-from __future__ import annotations
-
 from tests.simulation.schedules.world_schedules import ScriptedWorld
 
 

@@ -1,7 +1,5 @@
 """The commands of the simulator that users try first pass as printed, with all of their seeds."""
 
-from __future__ import annotations
-
 import shlex
 import subprocess
 import sys

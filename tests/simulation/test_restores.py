@@ -1,7 +1,5 @@
 """Restores are all or nothing in simulated clusters, and the simulator would notice otherwise."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from itertools import count

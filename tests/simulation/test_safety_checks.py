@@ -1,7 +1,5 @@
 """The safety checks must find violations. Each rule is broken once."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import pytest

@@ -2,8 +2,6 @@
 meant for. See raftudp/simulation/schedules/README.md#tests.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The real queue, `increment` and `update` survive restores, recoveries and new clusters."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

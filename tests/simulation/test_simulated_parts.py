@@ -1,7 +1,5 @@
 """The parts of the simulation: clock, event queue, network, and the faults that a seed draws."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from random import Random
 

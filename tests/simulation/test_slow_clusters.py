@@ -1,7 +1,5 @@
 """Administration with slow disks and long round trips. The elections are in `slow_schedules`."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.simulation.settings import Settings

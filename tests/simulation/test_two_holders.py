@@ -1,7 +1,5 @@
 """A clock jump excuses two holders of a lock only if it may have shortened the time to live."""
 
-from __future__ import annotations
-
 from random import Random
 from unittest.mock import Mock
 

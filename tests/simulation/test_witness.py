@@ -1,7 +1,5 @@
 """Wrong answers to clients are found when they are compared with the committed log."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Work takes simulated time, and runs reach the states that only a limited budget causes."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """Replicas and gateways start from fork servers, also those of a `LocalCluster`."""
 
-from __future__ import annotations
-
 import atexit
 import os
 from collections.abc import Iterator

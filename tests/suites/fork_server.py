@@ -6,8 +6,6 @@ its server ends, and the server ends with the tests. The fork server of `multipr
 live as long as its children, and they would skip Python's normal exit.
 """
 
-from __future__ import annotations
-
 import gc
 import importlib
 import json

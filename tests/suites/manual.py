@@ -3,8 +3,6 @@
 A page is a path below raftudp/docs, such as "guides/kubernetes/helm.md", or an absolute path.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from textwrap import dedent

@@ -1,7 +1,5 @@
 """Runs a program at a pseudo-terminal."""
 
-from __future__ import annotations
-
 import pexpect
 
 

@@ -1,7 +1,5 @@
 """Builds log lines and events for timelines."""
 
-from __future__ import annotations
-
 import json
 
 from raftudp.timeline.events import Event

@@ -3,8 +3,6 @@
 The simulator knows what really happened, so tests can compare that with the story of the logs.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import defaultdict
 from datetime import UTC, datetime

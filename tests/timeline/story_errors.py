@@ -3,8 +3,6 @@
 `python -m tests.timeline.story_errors FIRST COUNT` counts the errors of COUNT seeds from FIRST on.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import sys

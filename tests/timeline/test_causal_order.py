@@ -1,7 +1,5 @@
 """An election is drawn in the order in which it happened."""
 
-from __future__ import annotations
-
 from raftudp.timeline.causal_order import in_causal_order
 from tests.timeline.example_logs import events
 

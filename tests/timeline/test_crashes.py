@@ -1,7 +1,5 @@
 """Crashes, which no log line tells."""
 
-from __future__ import annotations
-
 from raftudp.timeline.crashes import with_crashes
 from raftudp.timeline.events import Event
 from tests.timeline.example_logs import events

@@ -1,7 +1,5 @@
 """The roles of servers."""
 
-from __future__ import annotations
-
 from raftudp.timeline.events import Event
 from raftudp.timeline.lanes import (
     CANDIDATE,

@@ -1,7 +1,5 @@
 """Logs as people have them: from files, collectors of logs, and editors."""
 
-from __future__ import annotations
-
 import gzip
 import io
 import json

@@ -1,7 +1,5 @@
 """The story of the logs of ordinary failures."""
 
-from __future__ import annotations
-
 import io
 
 import pytest

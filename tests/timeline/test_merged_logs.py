@@ -1,7 +1,5 @@
 """Logs as one text: its lines, their order, and how long they wait."""
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The page is one file that loads nothing, and text in it stays text."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

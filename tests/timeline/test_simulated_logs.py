@@ -1,7 +1,5 @@
 """The story of a simulated run's logs agrees with what really happened."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.marks import thorough

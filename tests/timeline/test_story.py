@@ -1,7 +1,5 @@
 """The sentences about elections, failures and recoveries."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.timeline.story import Outage, duration_text, story

@@ -2,8 +2,6 @@
 without its old data.
 """
 
-from __future__ import annotations
-
 import logging
 import sys
 import threading

@@ -1,7 +1,5 @@
 """The shared keys of a client. A key file is read again when it changes."""
 
-from __future__ import annotations
-
 import logging
 import os
 from typing import Final

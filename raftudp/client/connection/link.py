@@ -4,8 +4,6 @@ A link has no thread and no event loop. The client calls `turn` when the socket 
 operation was submitted, or when a deadline has passed.
 """
 
-from __future__ import annotations
-
 import encodings.idna  # noqa: F401  # or the resolver's thread would import it
 import logging
 import os

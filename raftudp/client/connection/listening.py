@@ -1,7 +1,5 @@
 """Checks whether any process listens on the UDP port of a server that does not answer."""
 
-from __future__ import annotations
-
 import errno
 import selectors
 import socket

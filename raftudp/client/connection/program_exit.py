@@ -1,7 +1,5 @@
 """What happens to the threads of blocking clients when the program ends."""
 
-from __future__ import annotations
-
 import atexit
 import threading
 import time

@@ -4,8 +4,6 @@ pytest imports a program's modules before any fixture runs. So environment varia
 fixture would come too late for a module-level client, which would then use the real cluster.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from typing import Final, Protocol

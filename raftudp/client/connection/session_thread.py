@@ -8,8 +8,6 @@ session, hands out the results, and runs the keeper. The special cases come last
 and `program_exit.py`.
 """
 
-from __future__ import annotations
-
 import _thread
 import queue
 import selectors

@@ -6,8 +6,6 @@ is the last committed index. With writes, replicas are past it before they are a
 names a later one, further ahead each time.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple

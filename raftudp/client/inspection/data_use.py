@@ -1,7 +1,5 @@
 """How much data the servers hold, and how much they may hold."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from raftudp.common.sizes import size_text

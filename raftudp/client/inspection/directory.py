@@ -1,7 +1,5 @@
 """The names and addresses of the servers, from their own answers, and the reports of `status`."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 
 from raftudp.client.connection.server_addresses import parse_servers

@@ -2,8 +2,6 @@
 client loads this module on first use.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 See raftudp/docs/reference/json-output.md.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 if TYPE_CHECKING:

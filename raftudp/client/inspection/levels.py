@@ -1,7 +1,5 @@
 """The feature level of a cluster, from the answers of its servers."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from raftudp.client.results import FeatureLevel, ServerReport

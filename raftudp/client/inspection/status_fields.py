@@ -1,7 +1,5 @@
 """The status of a server as JSON, for the shell and the gateway."""
 
-from __future__ import annotations
-
 from raftudp.client.inspection.data_use import DataUse, data_use
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.client.results import ServerReport

@@ -1,7 +1,5 @@
 """Converts the failure codes of key and lease commands to exceptions."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.core.store.keys.commands import Failure

@@ -1,7 +1,5 @@
 """etcd's ranges, transactions and leases, as coroutines that `Client` and `AsyncClient` share."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress

@@ -4,8 +4,6 @@ As for a lock, the time to live is counted from before the request was sent. So 
 that its lease may have ended before the leader deletes the keys.
 """
 
-from __future__ import annotations
-
 import threading
 from datetime import timedelta
 from math import inf
@@ -184,7 +182,7 @@ class _LeaseJob(KeeperJob):
         self._must_revoke = True
         try:
             _receipt((yield AskCluster(GrantLease(lease.id, lease.ttl * 1_000), self.timeout_s)))
-        except (NotDone, InvalidRequest):
+        except NotDone, InvalidRequest:
             self._must_revoke = False
             raise
         yield from self._confirm_first(sent_us)

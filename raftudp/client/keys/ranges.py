@@ -4,8 +4,6 @@ Replicas only list keys in order. Filtering and sorting are done here, so that t
 replica's event loop.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from operator import itemgetter
 from typing import NamedTuple

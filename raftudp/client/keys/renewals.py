@@ -1,7 +1,5 @@
 """Merges the renewals of all callers into few requests."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from typing import Final

@@ -1,7 +1,5 @@
 """Builds transactions, and makes their receipts into results. It has no I/O."""
 
-from __future__ import annotations
-
 from typing import TypeAlias
 
 from raftudp.client.calls import (

@@ -4,8 +4,6 @@ A range is a key and an end that is not included. An empty end means only this k
 means all keys from it on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -5,8 +5,6 @@ are read. Their position names the cluster, its recovery epoch and the revision,
 may undo changes, and the revisions of another cluster mean something else.
 """
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from typing import Final, NamedTuple, TypeAlias

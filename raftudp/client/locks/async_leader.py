@@ -2,8 +2,6 @@
 unless it awaits that loss.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import signal

@@ -1,7 +1,5 @@
 """What `AsyncClient.lock` returns."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import sys
@@ -48,7 +46,7 @@ class _Optional(Coroutine[Any, Any, None]):
     def _started(self) -> Coroutine[Any, Any, None]:
         return self._start()
 
-    def __await__(self) -> Generator[Any, None, None]:
+    def __await__(self) -> Generator[Any]:
         return self._started.__await__()
 
     def send(self, value: Any, /) -> Any:

@@ -5,8 +5,6 @@ They don't use `contextlib`, whose context managers exit when they are garbage-c
 before Python 3.15 its decorators exit before a decorated generator or coroutine runs.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Generator
 from contextlib import (

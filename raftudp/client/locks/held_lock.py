@@ -2,8 +2,6 @@
 either client. See also `async_lock`.
 """
 
-from __future__ import annotations
-
 import inspect
 import sys
 import threading

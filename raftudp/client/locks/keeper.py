@@ -8,8 +8,6 @@ depend on the keeper: a holder learns of its loss from the clock. `thread_keeper
 for `Client`, and `task_keeper` for `AsyncClient`.
 """
 
-from __future__ import annotations
-
 import logging
 from abc import ABC, abstractmethod
 from collections import deque

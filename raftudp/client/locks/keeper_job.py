@@ -57,7 +57,7 @@ class Pause(NamedTuple):
 
 
 JobStep: TypeAlias = AskCluster | Renew | Pause
-JobSteps: TypeAlias = Generator[JobStep, Any, None]
+JobSteps: TypeAlias = Generator[JobStep, Any]
 
 
 class KeeperJob(ABC):

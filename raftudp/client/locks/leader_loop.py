@@ -3,8 +3,6 @@
 `Candidate` has the loop. Its driver for asyncio is in `async_leader`.
 """
 
-from __future__ import annotations
-
 import inspect
 import logging
 import time

@@ -1,7 +1,5 @@
 """What both clients do to get a lock within a timeout. It has no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, NamedTuple
 

@@ -19,8 +19,6 @@ revision is not enough, because after a recovery that lost data it can belong to
 lock. Until the token is known, the revision is used, but only within its own recovery epoch.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 from random import Random
 from typing import Final, NamedTuple, TypeAlias

@@ -2,8 +2,6 @@
 name and random number generator.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from datetime import timedelta

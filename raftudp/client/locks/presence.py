@@ -7,8 +7,6 @@ The final deletion checks the revision too. During a restart, the new process ma
 and value before the old process ends, and the old process must not delete that key.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from datetime import timedelta

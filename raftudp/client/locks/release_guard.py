@@ -13,8 +13,6 @@ exists for these released promises (raftudp/docs/reference/locks.md#threads-and-
   same job. Python offers no way to identify that job, so `_pool_job` walks through the stack.
 """
 
-from __future__ import annotations
-
 import inspect
 import sys
 import threading

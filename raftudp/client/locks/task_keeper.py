@@ -4,8 +4,6 @@ A task would not do: `asyncio.run` cancels all tasks when it ends, and `async wi
 need the keeper after that.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

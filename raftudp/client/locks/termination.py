@@ -8,8 +8,6 @@ A forked child holds no lock and no job, so it gets the program's handler back. 
 Python, it could miss the signal of `multiprocessing.Pool.terminate`, which then waits for ever.
 """
 
-from __future__ import annotations
-
 import _thread
 import os
 import queue

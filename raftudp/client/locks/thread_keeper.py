@@ -1,7 +1,5 @@
 """Runs the keep-alive loop (the keeper) of a `Client`, in the thread of its session."""
 
-from __future__ import annotations
-
 import queue
 import threading
 from collections.abc import Callable

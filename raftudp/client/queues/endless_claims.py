@@ -2,8 +2,6 @@
 claimed jobs would otherwise never run again.
 """
 
-from __future__ import annotations
-
 from math import inf
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """A queue's failed jobs, and the records that say why they failed."""
 
-from __future__ import annotations
-
 import json
 import logging
 from contextlib import suppress

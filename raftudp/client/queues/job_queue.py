@@ -1,7 +1,5 @@
 """The queue of the blocking client."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final, Generic, TypeVar

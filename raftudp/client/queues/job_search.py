@@ -3,8 +3,6 @@
 This only decides which job is tried. The transaction of the claim decides who gets it.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from contextlib import suppress

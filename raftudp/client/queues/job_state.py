@@ -2,8 +2,6 @@
 `Client` and `AsyncClient`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Final, Generic, TypeVar
 

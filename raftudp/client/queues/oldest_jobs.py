@@ -1,7 +1,5 @@
 """Finds the oldest waiting jobs, although the store lists keys only by name. It has no I/O."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final

@@ -4,8 +4,6 @@ Programs of several versions share a queue, so the layout of the keys must stay 
 raftudp/docs/reference/queues.md#keys.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import timedelta

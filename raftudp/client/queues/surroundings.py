@@ -2,8 +2,6 @@
 that a run can be repeated.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import time

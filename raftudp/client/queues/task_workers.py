@@ -1,7 +1,5 @@
 """Drives the workers of `AsyncJobQueue.work`, each in a task."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import Awaitable, Callable

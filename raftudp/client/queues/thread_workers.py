@@ -1,7 +1,5 @@
 """Drives the workers of `JobQueue.work`: one in the caller's thread, or several in their own."""
 
-from __future__ import annotations
-
 import contextvars
 import inspect
 import logging
@@ -123,7 +121,7 @@ class BlockingWork(Generic[T]):
         try:
             _start(run_all)
             ended.get()
-        except (KeyboardInterrupt, SystemExit):  # Python can't interrupt another thread
+        except KeyboardInterrupt, SystemExit:  # Python can't interrupt another thread
             signals = StopSignals()
             signals.accept()
             self.group.stop()

@@ -5,8 +5,6 @@ the new workers are busy. So the old worker retries the job only when every othe
 chance to claim it, and none is seen running a job that the old worker can't decode.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from math import inf
 from typing import Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """The loop in which a queue's worker claims and runs jobs, for both `Client` and `AsyncClient`."""
 
-from __future__ import annotations
-
 import logging
 import traceback
 from abc import ABC, abstractmethod

@@ -1,7 +1,5 @@
 """The workers of one call of `work`, and how they are stopped."""
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Callable

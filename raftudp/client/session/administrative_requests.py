@@ -11,8 +11,6 @@ such an attempt is unresolved, its process is asked again until the call times o
 outcome is *unknown*.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple

@@ -21,8 +21,6 @@ key cost the replica as much as one. If the first request is cancelled, the othe
 themselves.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from copy import copy
 from random import Random

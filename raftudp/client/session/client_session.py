@@ -13,8 +13,6 @@ Times are microseconds of one monotonic clock. Servers are identified by the add
 gave, as text.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from itertools import count
 from random import Random

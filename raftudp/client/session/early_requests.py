@@ -4,8 +4,6 @@ The repetition does not count as a timeout: no window shrinks, and no server is 
 failed. See raftudp/core/congestion/README.md#early-repetitions.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from dataclasses import dataclass
 from typing import Final, TypeGuard

@@ -9,8 +9,6 @@ The leader reports both conditions when it opens a session. So an extra request 
 the cluster's first use of a state machine, or after an upgrade.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from raftudp.client.results import Value

@@ -6,8 +6,6 @@ known and the previous leader names it. If the server is not the leader after al
 request.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable, Iterator
 from random import Random

@@ -8,8 +8,6 @@ a recovery the revision may belong to another client's lock.
 A write that releases a lock also continues after its caller has given up.
 """
 
-from __future__ import annotations
-
 from typing import Final, TypeGuard
 
 from raftudp.client.requests import Release

@@ -8,8 +8,6 @@ Acting on those changes would cost the client its position in the queue. So an a
 is used only after its sender has confirmed that it is the leader.
 """
 
-from __future__ import annotations
-
 from raftudp.client.requests import ReadChanges
 from raftudp.client.results import Changes
 from raftudp.client.session.change_requests import MARGIN_US, is_later

@@ -12,8 +12,6 @@ A server that reports an outage may only be cut off from the others. So the clie
 members that are missing from its roster who leads.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.client.session.pending import PendingRequests

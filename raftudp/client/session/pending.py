@@ -4,8 +4,6 @@ An answer finds its request by its number. Only the results of writes name a rep
 a sequence number instead: see `writes`.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
 from typing import Final

@@ -4,8 +4,6 @@ A question keeps its request number when it is repeated, even to another server.
 to any copy completes it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 

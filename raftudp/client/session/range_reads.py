@@ -1,7 +1,5 @@
 """Reads a range of keys at one revision, page by page. Lists and etcd's ranges both use this."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from raftudp.client.requests import NO_KEYS, ListKeys, ReadRange

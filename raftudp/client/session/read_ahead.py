@@ -4,8 +4,6 @@ Replicas keep only the latest changes. If nobody read on while a consumer is bus
 keys could push the watch's own changes out of that history.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 from weakref import ref

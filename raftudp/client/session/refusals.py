@@ -1,7 +1,5 @@
 """What each refusal means: its text, and whether to ask again."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.client.session.roster import KnownServer

@@ -1,7 +1,5 @@
 """Sends requests and receives answers, in parts if one datagram is too small."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from itertools import count
 from typing import Final, NamedTuple

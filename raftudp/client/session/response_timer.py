@@ -1,7 +1,5 @@
 """Timers for answers: a request is repeated if its answer does not come in time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import Final, NamedTuple

@@ -3,8 +3,6 @@
 See raftudp/client/README.md#monotonic-reads.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Timers and deadlines of a session. The caller passes the time."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable, Iterator
 from itertools import count

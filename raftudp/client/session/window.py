@@ -10,8 +10,6 @@ A window limits three things:
 - Which of the waiting requests is next. Normally it is the oldest one. See `_take_next`.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from typing import Final, Generic, TypeVar
 

@@ -9,8 +9,6 @@ server process, which accepts it at most once. So a refusal by that process is f
 another process is not, because the addressed process may have accepted the original.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict, deque
 from collections.abc import Iterator, Sequence
 from functools import partial

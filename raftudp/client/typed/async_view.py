@@ -1,7 +1,5 @@
 """Typed views and their mirrors for `AsyncClient`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from datetime import timedelta
 from typing import TypeVar, overload

@@ -3,8 +3,6 @@
 An instance of such a class is called a record. Neither attrs nor pydantic has to be installed.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections import deque
 from collections.abc import Callable, Mapping

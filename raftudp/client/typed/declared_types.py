@@ -1,7 +1,5 @@
 """Finds the type that the annotations declare for one part of a value."""
 
-from __future__ import annotations
-
 import typing
 from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache

@@ -4,8 +4,6 @@
 itself.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections import Counter, defaultdict
 from collections.abc import Iterable
@@ -179,7 +177,7 @@ def is_equal(value: Any, copy: Any) -> bool:
     """`==`, or False if that raises an error."""
     try:
         return bool(value == copy)
-    except (ArithmeticError, TypeError, ValueError):  # a signalling NaN, or an array of numpy
+    except ArithmeticError, TypeError, ValueError:  # a signalling NaN, or an array of numpy
         return False
 
 

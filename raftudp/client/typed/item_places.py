@@ -4,8 +4,6 @@ Positions are not reliable: a set has no order, and a class may sort or filter a
 is decoded again without the class that owns it, and items are matched by equality.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import defaultdict
 from collections.abc import Callable, Iterator

@@ -4,8 +4,6 @@ Libraries return such instances, as Django does for the text of a template. msgs
 them. The conversions call only methods of the plain type, because a subclass may override its own.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from typing import Any, Final

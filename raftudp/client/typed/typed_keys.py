@@ -1,7 +1,5 @@
 """Converts between short keys with typed values, and the bytes in the store. It has no I/O."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The mirrors of typed views. A value is decoded once, when it arrives."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Mapping
 from typing import Final, TypeVar

@@ -1,7 +1,5 @@
 """The watches of typed views."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Generic, NamedTuple, Self, TypeVar
 
 from raftudp.client.results import Change

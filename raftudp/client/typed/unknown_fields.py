@@ -5,8 +5,6 @@ field name or dict key, and items of collections by identity or equality. An unm
 as new, and gets no unknown fields.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from contextlib import suppress
 from dataclasses import dataclass
@@ -256,7 +254,7 @@ def _unknown(value: Any, parsed: Any) -> dict[Any, Any]:
 def _written(items: Any) -> object:
     try:
         return set(map(plain_json, items)) if isinstance(items, SETS) else plain_json(list(items))
-    except (TypeError, ValueError):  # only their model can write them
+    except TypeError, ValueError:  # only their model can write them
         return repr(items)
 
 

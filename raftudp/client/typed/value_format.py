@@ -4,8 +4,6 @@ A write that would lose data is refused. raftudp/docs/reference/typed-values.md 
 differences that are allowed.
 """
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Callable, Iterator
@@ -292,7 +290,7 @@ def _is_plain_json_of(written: Any, read: Any, *, is_key: bool) -> bool:
             return isinstance(read, dict | list) or is_root_model(written)
         data = msgspec.json.encode(written, enc_hook=plain_value)
         return bool(msgspec.json.decode(data) == read)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return False
 
 
@@ -336,7 +334,7 @@ def _unwritable(value: Any) -> tuple[PathStep, ...]:
                 value.__pydantic_serializer__.to_json(value, include={name}, warnings=False)
             elif part is not ABSENT:
                 msgspec.json.encode(part, enc_hook=_by_alias)
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             return (PathStep(value, name), *(() if is_model(type(value)) else _unwritable(part)))
     return ()
 

@@ -1,7 +1,5 @@
 """Typed views of a prefix: the logic that both clients share, and the blocking `TypedView`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import timedelta
 from typing import Any, Generic, TypeVar, overload

@@ -1,7 +1,5 @@
 """Watches and mirrors for `AsyncClient`."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import Awaitable, Callable, Generator, Iterator

@@ -2,8 +2,6 @@
 share, and the blocking `Mirror`.
 """
 
-from __future__ import annotations
-
 import copy
 import inspect
 import logging

@@ -1,7 +1,5 @@
 """The form in which a mirror keeps keys and values."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from enum import Enum
 from typing import Final, Generic, TypeVar

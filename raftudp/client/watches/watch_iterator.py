@@ -1,7 +1,5 @@
 """Watches of a prefix: the logic that both clients share, and the blocking `Watch`."""
 
-from __future__ import annotations
-
 import copy
 import threading
 from abc import ABC, abstractmethod

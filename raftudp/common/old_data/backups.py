@@ -1,7 +1,5 @@
 """The formats of backup files. The feature level of the cluster decides which one is written."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from typing import Final
 

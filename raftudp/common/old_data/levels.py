@@ -1,7 +1,5 @@
 """The feature levels up to 6. Old logs, snapshots and backups have them."""
 
-from __future__ import annotations
-
 from typing import Final
 
 TRANSACTIONS: Final = 1

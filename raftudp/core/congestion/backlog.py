@@ -5,8 +5,6 @@ they time out. So a job may have about as much unanswered as it has finished in 
 which is several round trips.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Final
 

@@ -4,8 +4,6 @@
 A `Flight` holds no data and sends nothing. Its owner decides what to send again.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 from collections.abc import Iterable, Iterator
 from operator import attrgetter

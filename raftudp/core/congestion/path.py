@@ -9,8 +9,6 @@ raftudp/core/congestion/README.md explains the rules.
 This module has no clock and no I/O. All times are microseconds.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.limits import DATAGRAM_BYTES_MINIMUM, GSO_BYTES_MAXIMUM, IN_FLIGHT_BYTES_MAXIMUM

@@ -7,8 +7,6 @@ This module records which pieces were sent, lost and received. The fragments of 
 (`formats.wire.parts`) use it too.
 """
 
-from __future__ import annotations
-
 from raftudp.core.congestion.ranges import Ranges
 
 

@@ -1,7 +1,5 @@
 """A set of integers that is kept as ranges, such as the pieces that have arrived or are lost."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 

@@ -4,8 +4,6 @@ before the timeout because the answer is late.
 raftudp/core/congestion/README.md has the rule. This module has no clock and no I/O.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 ROUND_TRIPS: Final = 2

@@ -5,8 +5,6 @@ clients at once, its network queue would delay heartbeats. So only a few paths s
 waiting path may have only one datagram in flight.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.core.congestion.path import QUEUE_US_MINIMUM, Path

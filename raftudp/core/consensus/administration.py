@@ -5,8 +5,6 @@ The concerns, such as `membership_change` and `levels`, have the rules, and this
 them. A leader also appends memberships and skips without a request, through the same functions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import assert_never
 

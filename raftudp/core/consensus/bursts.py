@@ -6,8 +6,6 @@ answer. Messages that follow a gap in the log are not merged, because the leader
 each of them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any
 

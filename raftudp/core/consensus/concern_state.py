@@ -2,8 +2,6 @@
 this state, and it survives a change of role.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from raftudp.core.congestion.path import NEVER

@@ -1,7 +1,5 @@
 """The settings of a server."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from raftudp.core.consensus.vocabulary import (

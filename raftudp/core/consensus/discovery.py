@@ -7,8 +7,6 @@ answers, an empty server learns that a cluster exists, and a removed server that
 Surviving members learn which members lost their data.
 """
 
-from __future__ import annotations
-
 from raftudp.core.consensus import rollback_detection
 from raftudp.core.consensus.messages import DiscoveryMessage, DiscoveryResponse, Removed
 from raftudp.core.consensus.quorum import quorum_size

@@ -5,8 +5,6 @@ leader may send a heartbeat at any time, so nothing here affects safety. See
 raftudp/core/congestion/README.md#early-repetitions.
 """
 
-from __future__ import annotations
-
 from raftudp.core.congestion.path import NEVER
 from raftudp.core.congestion.repetitions import RepetitionBudget
 

@@ -9,8 +9,6 @@ its pre-vote or term, and only if the sender is in the candidate's latest member
 still count if it arrives after the election timeout.
 """
 
-from __future__ import annotations
-
 from raftudp.core.consensus.messages import (
     RequestPreVote,
     RequestPreVoteResponse,

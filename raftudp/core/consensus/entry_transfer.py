@@ -9,8 +9,6 @@ the message is complete. So the leader knows which datagrams are missing, and re
 Nothing here affects safety: only acceptances move the match index.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from typing import Final
 

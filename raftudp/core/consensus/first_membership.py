@@ -6,8 +6,6 @@ The first membership lists the instances that join the cluster. Members forward 
 may not have received it.
 """
 
-from __future__ import annotations
-
 from raftudp.core.consensus.log import entry_bytes
 from raftudp.core.consensus.messages import FirstMembership
 from raftudp.core.consensus.outputs import Refusal

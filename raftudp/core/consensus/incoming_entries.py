@@ -5,8 +5,6 @@ reported, and the leader then sends them again. Only a whole entry leaves this m
 AppendEntries that the leader would have sent in a larger datagram.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from itertools import chain
 from typing import Final

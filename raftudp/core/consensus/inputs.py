@@ -3,8 +3,6 @@
 `Server.step` takes them together with the current time, which is also an input.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple, TypeAlias

@@ -4,8 +4,6 @@ They are always checked, because they are cheap: the cost is constant or grows w
 members, but not with the log. Invariants *between* servers are checked by the simulator.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from raftudp.core.consensus.role_state import Leadership

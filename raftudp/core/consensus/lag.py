@@ -3,8 +3,6 @@
 A copy that is always a few entries behind a busy log has a short lag, although it never catches up.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Final
 

@@ -4,8 +4,6 @@ The leader accepts no new commands, waits until the target has its whole log, an
 TimeoutNow.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.core.consensus.messages import TimeoutNow

@@ -3,8 +3,6 @@
 See raftudp/core/consensus/README.md#feature-levels.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.core.consensus.outputs import Refusal

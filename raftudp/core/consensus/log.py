@@ -8,8 +8,6 @@ the OPEN entry that admits clients. If a truncation removes such an entry, the p
 kind is in force again.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Sequence
 

@@ -6,8 +6,6 @@ No change replaces one instance by another in one step. So any two quorums of su
 have a server in common. `membership_change` decides *when* a change is made.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from raftudp.core.consensus.vocabulary import Member, Membership, ServerId

@@ -17,8 +17,6 @@ after it has committed an entry of its own term. The other conditions, on which 
 and caught up, keep the cluster available.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ The leader sends a challenge, a new random number, to one instance. The answer p
 instance was running after the challenge was sent. A replayed discovery message can't prove that.
 """
 
-from __future__ import annotations
-
 from raftudp.core.consensus.messages import Challenge, ChallengeResponse, DiscoveryMessage
 from raftudp.core.consensus.progress import Mode
 from raftudp.core.consensus.role_state import Newcomer

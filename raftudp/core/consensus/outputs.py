@@ -7,8 +7,6 @@ AppendEntries is one of them, because a leader counts itself only after `Entries
 apply `committed` to the store in index order, and answer the clients.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
 from enum import IntEnum

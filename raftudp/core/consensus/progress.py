@@ -7,8 +7,6 @@ There are three modes:
   snapshot.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 
 from raftudp.core.congestion.path import Path

@@ -4,8 +4,6 @@ A quorum is a majority of *all* members. A vacant member (one whose instance was
 replaced) counts in that total, but can't be part of a quorum.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from itertools import repeat
 

@@ -6,8 +6,6 @@ committed an entry of its own term. The read can be answered when a quorum has a
 was *sent after* the read arrived. All reads of a step share one round.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Hashable
 from typing import Final
 

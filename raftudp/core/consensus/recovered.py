@@ -1,7 +1,5 @@
 """The state of an instance that was restored from disk after a restart."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Why a server refuses a request of a client or an administrator."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from raftudp.core.consensus import reading, skipping

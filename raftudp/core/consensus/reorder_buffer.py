@@ -6,8 +6,6 @@ gap is closed, each buffered message passes the usual consistency check. This is
 network could also have delayed it for that time.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from raftudp.core.consensus.log import entry_bytes

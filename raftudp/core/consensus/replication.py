@@ -24,8 +24,6 @@ An entry that does not fit into a datagram travels in pieces, which `incoming_en
 AppendEntries again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import TypeAlias
 

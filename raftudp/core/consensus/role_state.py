@@ -4,8 +4,6 @@
 A field that must outlast the role belongs in `concern_state`.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Hashable
 from dataclasses import dataclass, field

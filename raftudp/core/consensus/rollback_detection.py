@@ -11,8 +11,6 @@ the disk was rolled back, and the server restarts empty. Until it has asked, it 
 elections nor votes.
 """
 
-from __future__ import annotations
-
 from raftudp.core.consensus.messages import RequestPreVoteResponse, RequestVote, RequestVoteResponse
 from raftudp.core.consensus.quorum import quorum_size
 from raftudp.core.consensus.state import State

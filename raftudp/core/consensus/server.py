@@ -9,8 +9,6 @@ To understand the code, read `step`, then `_receive_message` and the handler of 
 `_finish`. The section "elections" has the steps of an election in their order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Hashable, Iterable, Sequence
 from random import Random
 from typing import assert_never

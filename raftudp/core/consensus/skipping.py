@@ -5,8 +5,6 @@ first, and reports only applied entries as committed. So it can still append a S
 command fails. See raftudp/core/state_machines/README.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

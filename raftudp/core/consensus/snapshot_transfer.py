@@ -4,8 +4,6 @@ has received.
 The follower reports the pieces that have arrived, and the leader sends only the lost ones again.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Final, NamedTuple
 

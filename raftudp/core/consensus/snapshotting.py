@@ -5,8 +5,6 @@ which follower. They are sent after all other messages. The follower's runtime j
 Once the snapshot is complete, the core replaces store and log by it.
 """
 
-from __future__ import annotations
-
 from raftudp.core.congestion.runs import Run, only, piece_of
 from raftudp.core.consensus.inputs import SnapshotArrived, SnapshotDamaged, SnapshotProduced
 from raftudp.core.consensus.messages import Message

@@ -4,8 +4,6 @@ Only `transitions` assigns `role`, `leadership`, `candidacy`, `current_term`, `v
 `cluster`. Invariants are documented at their fields and checked in `invariants`.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from random import Random
 

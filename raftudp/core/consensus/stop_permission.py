@@ -8,8 +8,6 @@ quorum answers and is caught up, not counting this server and those that already
 if two of three servers are told to stop at once, the second stops only when the first is back.
 """
 
-from __future__ import annotations
-
 from raftudp.core.consensus.messages import MayStop, Stopping
 from raftudp.core.consensus.quorum import is_quorum
 from raftudp.core.consensus.state import NEVER, State

@@ -6,8 +6,6 @@ A follower always waits for its leader as long as the settings say, because hear
 for a disk nor for an answer. So a dead leader is noticed equally fast, whatever was before.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.core.consensus.quorum import quorum_value

@@ -5,8 +5,6 @@ The runtime writes them to the log. The simulator passes them to its checkers an
 core itself writes no log lines.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final

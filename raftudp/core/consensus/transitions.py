@@ -17,8 +17,6 @@ back. A recovery changes every role except EMPTY to FOLLOWER. Terms never decrea
 higher term resets the vote.
 """
 
-from __future__ import annotations
-
 from raftudp.core.consensus import rollback_detection, timeouts
 from raftudp.core.consensus.concern_state import QuorumLossState, RollbackCheck
 from raftudp.core.consensus.membership import allowed

@@ -1,7 +1,5 @@
 """Finds a user's class by its name, such as `bank:Bank`, and checks it."""
 
-from __future__ import annotations
-
 import sys
 import traceback
 from collections.abc import Callable

@@ -2,8 +2,6 @@
 to the leader.
 """
 
-from __future__ import annotations
-
 from zlib import crc32
 
 from raftudp.limits import INTEGER_MAXIMUM, MACHINE_VERSION_MAXIMUM

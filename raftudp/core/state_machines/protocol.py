@@ -1,7 +1,5 @@
 """What a user's own state machine must have. See raftudp/docs/guides/python/state-machines.md."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Protocol
 

@@ -2,8 +2,6 @@
 result of replaying existing logs.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.core.store import commands

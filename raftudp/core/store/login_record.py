@@ -4,8 +4,6 @@ A record only grows, and merging copies (`merged`) gives the same result in any 
 can change their copies without a quorum, and write them back after the cluster has lost data.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Mapping
 from contextlib import suppress

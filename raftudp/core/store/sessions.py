@@ -3,8 +3,6 @@
 All decisions depend only on the log, so all replicas keep and drop the same sessions and results.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Iterable, Iterator
 

@@ -4,8 +4,6 @@ The data limit leaves enough memory for two copies of the data. A pending restor
 second, so there is no room for a snapshot as a further copy.
 """
 
-from __future__ import annotations
-
 from itertools import islice
 
 from raftudp.core.store.keys.key_value_store import KeyValueStore

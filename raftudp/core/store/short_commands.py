@@ -8,8 +8,6 @@ They differ from a `Txn` in three ways, which logs and clients depend on:
 - An expected revision may be a log index: see `Revisions.is_of`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
@@ -29,7 +27,7 @@ from raftudp.core.store.keys.key_value_store import KeyValueStore
 from raftudp.core.store.work import CHANGE_WORK, Stepwise
 
 if TYPE_CHECKING:
-    from typing_extensions import TypeIs
+    from typing import TypeIs
 
 ShortCommand: TypeAlias = (
     Put | PlainPut | Delete | CompareAndSet | Transaction | PutWithTtl | RenewTtl | ExpireKey

@@ -4,8 +4,6 @@ write of keys.
 See raftudp/core/state_machines/README.md#sessions.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.core.store.commands import (

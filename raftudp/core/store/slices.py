@@ -8,8 +8,6 @@ its commands, all keys in order, the times to live of keys, leases, a pending re
 its blocks, the log's clock, revisions, then the parts of an incomplete large command.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple, TypeAlias
 

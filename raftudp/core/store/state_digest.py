@@ -4,8 +4,6 @@ It depends on the content only, and not on how a store or a snapshot divides it.
 that have applied the same index have the same digest, in every version of raftudp.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Sequence
 from itertools import chain

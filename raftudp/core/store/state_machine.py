@@ -1,7 +1,5 @@
 """The replicated state machine: applies the log's commands in order to the keys and sessions."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager

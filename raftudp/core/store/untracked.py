@@ -5,8 +5,6 @@ with a million keys for about 100 ms. Python before 3.14 tracks no dict whose ke
 simple objects. Later versions track every dict.
 """
 
-from __future__ import annotations
-
 import sys
 
 

@@ -4,8 +4,6 @@ One unit is about the cost of reading one key and adding it to an answer. Work i
 with a clock, so the simulator runs the same steps as a real process.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from typing import Final, TypeAlias, TypeVar
 

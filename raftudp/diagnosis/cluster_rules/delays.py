@@ -1,7 +1,5 @@
 """The rules for slow disks, processes and networks, which delay writes or cause elections."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The rules that use what `raftudp up` knows about its processes."""
 
-from __future__ import annotations
-
 from raftudp.diagnosis import advice
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding

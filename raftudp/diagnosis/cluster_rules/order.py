@@ -1,7 +1,5 @@
 """Diagnoses a cluster. This module has the order in which the rules apply."""
 
-from __future__ import annotations
-
 from raftudp.diagnosis import versions
 from raftudp.diagnosis.cluster_rules import (
     local_processes,

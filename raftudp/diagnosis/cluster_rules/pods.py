@@ -1,7 +1,5 @@
 """The rules that use what Kubernetes reports about the replicas' pods."""
 
-from __future__ import annotations
-
 from functools import reduce
 
 from raftudp.diagnosis import advice

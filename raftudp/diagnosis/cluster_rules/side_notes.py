@@ -1,7 +1,5 @@
 """The rules for what is worth a note, although it is no failure."""
 
-from __future__ import annotations
-
 from functools import reduce
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The rules that say why servers do not hear each other."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.diagnosis import advice

@@ -1,7 +1,5 @@
 """Builds the findings about servers that do not answer, with the advice on how to start them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from functools import reduce
 

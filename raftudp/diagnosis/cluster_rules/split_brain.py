@@ -1,7 +1,5 @@
 """The rule for servers that belong to different clusters or recovery epochs."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from raftudp.common.sentences import Names

@@ -1,7 +1,5 @@
 """The rules for the replicated state: a stopped or differing machine, a restore, a full store."""
 
-from __future__ import annotations
-
 from raftudp.common.sentences import Names
 from raftudp.common.sizes import size_text
 from raftudp.diagnosis import advice

@@ -1,7 +1,5 @@
 """The rules for a cluster that has a leader and a majority."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import reduce
 from itertools import groupby

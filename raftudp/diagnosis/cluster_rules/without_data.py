@@ -1,7 +1,5 @@
 """The rules for a cluster in which no server with data answers."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from raftudp.core.consensus.vocabulary import FIRST_EPOCH

@@ -1,7 +1,5 @@
 """The rules for a cluster that has data, but lacks a majority or a leader that answers."""
 
-from __future__ import annotations
-
 from raftudp.common.sentences import Names
 from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.diagnosis import advice

@@ -9,8 +9,6 @@ here would need a second pass over each message. They still end in a `DecodeErro
 `formats.encoding.fields` checks the exact type of every field.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping, Sequence
 from typing import Any, NoReturn

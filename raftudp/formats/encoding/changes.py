@@ -6,8 +6,6 @@ deletion), the revisions, the create revisions, the versions and the leases. Suc
 checked without a Python loop over the changes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import repeat
 from types import NoneType

@@ -4,8 +4,6 @@ msgspec checks the numbers, byte strings and arrays of a whole message in one ca
 to make named tuples, and for rules that msgspec can't express.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from functools import reduce
 from operator import or_

@@ -4,8 +4,6 @@ Each function returns the decoded value if it is valid, and raises `DecodeError`
 match exactly (`type(value) is int`), so True is not accepted as a number, nor a float as an index.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Any, TypeVar

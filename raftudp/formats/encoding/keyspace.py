@@ -8,8 +8,6 @@ element, in this order.
 The prefixes of `within` are a last field, which is left out if it is None.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import Any, Final, NamedTuple

@@ -5,8 +5,6 @@ entries. The last record is the log index before the first entry. Unless that in
 of the state at that index follows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

@@ -30,8 +30,6 @@ The rest depends on the operation:
 - the commands of a restore: see `formats.encoding.restores`; the key is empty
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 from typing import Annotated, Any, Final, NamedTuple

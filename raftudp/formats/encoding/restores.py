@@ -7,8 +7,6 @@ number. Each slice is an array of its kind and its fields, like a record of a sn
 Replicas check thousands of keys for each block, so the checks work on whole arrays.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from operator import lt
 from typing import Any, Final

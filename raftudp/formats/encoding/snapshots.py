@@ -28,8 +28,6 @@ The decoder accepts bytes as they arrive and returns slices for a new state mach
 what a store can contain, in the store's order.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterator, Sequence
 from itertools import pairwise

@@ -3,8 +3,6 @@
 Gateways read it to check tokens, and the leader reads it for the audit log.
 """
 
-from __future__ import annotations
-
 import json
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
@@ -69,7 +67,7 @@ def decode_tokens(value: bytes) -> StoredTokens | None:
                 return StoredTokens(read, write, others, tuple(map(_decode_hash, tokens)))
             case _:
                 return None
-    except (ValueError, TypeError, RecursionError):
+    except ValueError, TypeError, RecursionError:
         return None
 
 

@@ -1,7 +1,5 @@
 """Decoders for `admin_messages`, in the same form as `client_decoders`."""
 
-from __future__ import annotations
-
 from raftudp.core.store.restores.commands import LeaseRule
 from raftudp.errors import DecodeError
 from raftudp.formats.encoding.field_checks import (

@@ -1,7 +1,5 @@
 """The complete tables that map type codes to message classes and their decoders."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

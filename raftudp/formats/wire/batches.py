@@ -4,8 +4,6 @@ A `Run`, which stands for consecutive pieces of one large message, is cut for se
 receipt.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import repeat
 from typing import Any
@@ -137,7 +135,7 @@ def _data_of_run(pieces: Sequence[Any], number_at: int) -> list[bytes]:
         expected[number_at] += 1
         try:
             *fields, data = piece
-        except (TypeError, ValueError):  # it is no array, or an empty one
+        except TypeError, ValueError:  # it is no array, or an empty one
             break
         if fields != expected or type(data) is not bytes:
             break

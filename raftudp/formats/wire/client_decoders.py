@@ -4,8 +4,6 @@ They check the number, types and ranges of all fields, and raise `DecodeError` i
 The tables at the end have a row for each type code. Fields that a row does not name are integers.
 """
 
-from __future__ import annotations
-
 from raftudp.core.store.commands import CallStatus, Outcome
 from raftudp.core.store.keys.changes import Loss, Place
 from raftudp.core.store.keys.commands import Failure, StoredEvent

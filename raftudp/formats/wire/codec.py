@@ -4,8 +4,6 @@ Encoding is one call of cbor2, because NamedTuples are tuples. Decoding checks t
 ranges of the fields: any bytes give a valid message or a `DecodeError`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final, TypeVar, cast
 

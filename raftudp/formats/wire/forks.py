@@ -5,8 +5,6 @@ process ID is not enough either: a child can have the ID of an ancestor that has
 in another PID namespace. So each process also marks a page of memory that Linux clears in a child.
 """
 
-from __future__ import annotations
-
 import mmap
 import os
 import sys

@@ -5,8 +5,6 @@ key is derived from a shared key and these bytes (HKDF-SHA256, RFC 5869). So no 
 with the same nonce, although the counter is not stored.
 """
 
-from __future__ import annotations
-
 import re
 import zlib
 from collections.abc import Sequence

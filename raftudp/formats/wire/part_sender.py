@@ -4,8 +4,6 @@
 again. There is no I/O, and the caller passes the time.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Final

@@ -8,8 +8,6 @@ This module joins and acknowledges parts, for clients and replicas. It does no I
 passes the time.
 """
 
-from __future__ import annotations
-
 from collections import Counter, OrderedDict
 from collections.abc import Iterable, Iterator
 from typing import Final, Generic, TypeAlias, TypeVar

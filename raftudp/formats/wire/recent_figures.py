@@ -5,8 +5,6 @@ The measurements of pauses and elections are absent if there were none. They are
 be left out if an answer has no room for all.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 RECENT_US: Final = 300_000_000

@@ -1,7 +1,5 @@
 """Decoders for `core.consensus.replication_messages`, in the same form as `server_decoders`."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from raftudp.core.consensus.replication_messages import (

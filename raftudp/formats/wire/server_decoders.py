@@ -3,8 +3,6 @@
 They check the number, types and ranges of all fields, and raise `DecodeError` if anything is wrong.
 """
 
-from __future__ import annotations
-
 from raftudp.core.consensus import messages
 from raftudp.core.consensus.messages import Message
 from raftudp.core.consensus.vocabulary import MembershipPosition, ObservedState

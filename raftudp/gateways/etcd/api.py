@@ -1,7 +1,5 @@
 """Handles the token, errors, metrics and log lines of each call, and routes etcd's JSON API."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import MutableMapping
 from contextlib import closing, nullcontext

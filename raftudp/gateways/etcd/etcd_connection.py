@@ -1,7 +1,5 @@
 """A connection to the gateway. Its first bytes show whether it has HTTP/1.1 or HTTP/2."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import socket

@@ -1,7 +1,5 @@
 """The etcd metrics that common alert rules use, and that have the same meaning in raftudp."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Iterator

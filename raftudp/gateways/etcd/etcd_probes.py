@@ -1,7 +1,5 @@
 """etcd's `/version`, `/health`, and single checks below `/livez` and `/readyz`."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

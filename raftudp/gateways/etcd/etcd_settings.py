@@ -1,7 +1,5 @@
 """The settings that only the etcd gateway has."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from typing import Final

@@ -2,8 +2,6 @@
 would not enforce.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from pathlib import Path
@@ -45,7 +43,7 @@ def variables_in(path: Path) -> dict[str, str]:
     """The variables in a file of settings for systemd. There are none if it can't be read."""
     try:
         text = "".join(decode_chunks([path.read_bytes()], errors="replace"))
-    except (OSError, TextError):
+    except OSError, TextError:
         return {}
     return dict(_VARIABLE.findall(text))
 

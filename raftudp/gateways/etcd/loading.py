@@ -2,8 +2,6 @@
 `raftudp[etcd]`.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """The gateway's routes as an ASGI application."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The cluster operations that are available to an HTTP request, with their checks of rights."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Final, Literal, NamedTuple

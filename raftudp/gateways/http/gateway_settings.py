@@ -2,8 +2,6 @@
 extra `http`.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 PORT: Final = 8080

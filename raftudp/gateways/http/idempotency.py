@@ -6,8 +6,6 @@ return the stored response. A later attempt never takes over a record that lacks
 the first gateway may only be paused and could still execute the request.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hashlib
@@ -125,7 +123,7 @@ class RequestRecords:
             swapped = await self._client.compare_and_set(
                 key, None, claim, ttl=HTTP_REQUEST_RECORD_S
             )
-        except (OutcomeUnknown, asyncio.CancelledError):
+        except OutcomeUnknown, asyncio.CancelledError:
             # A leftover claim would block all retries.
             self._start_task(self._replace(attempt, None))
             raise

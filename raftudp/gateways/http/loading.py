@@ -2,8 +2,6 @@
 `raftudp[http]`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, TypeAlias
 

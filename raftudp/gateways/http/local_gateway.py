@@ -1,7 +1,5 @@
 """The gateway of a `LocalCluster`."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final

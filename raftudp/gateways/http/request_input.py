@@ -1,7 +1,5 @@
 """Reads and checks the parts of a request: path, query and body."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """The forms of the gateway's answers: values, events and errors."""
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

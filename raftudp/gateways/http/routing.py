@@ -1,7 +1,5 @@
 """Connects a path to its handlers, and gives them the `Caller` of the request."""
 
-from __future__ import annotations
-
 from base64 import b64decode
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """What all requests of one gateway share."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.client.slots import Slots

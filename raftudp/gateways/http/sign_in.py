@@ -1,7 +1,5 @@
 """One-time codes, and the signed cookies that browsers get for them."""
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 import re

@@ -1,7 +1,5 @@
 """Asks a gateway for a sign-in link. This module works without the extra `http`."""
 
-from __future__ import annotations
-
 import json
 import ssl
 from contextlib import closing
@@ -21,7 +19,7 @@ def request_link(url: str, token: str) -> str:
         parts = urlsplit(url)
         is_valid = parts.hostname and parts.port != 0  # `port` raises ValueError above 65,535
         connection = _connection(parts.scheme, parts.netloc)
-    except (ValueError, HTTPException):
+    except ValueError, HTTPException:
         is_valid = False
     if not is_valid:
         raise ConfigurationError(f"--url {url!r} is not valid: write http://HOST:PORT")
@@ -47,7 +45,7 @@ def request_link(url: str, token: str) -> str:
             f"{url} can't be reached ({error.strerror or error}): start the gateway, or give its"
             " address with --url"
         ) from None
-    except (ValueError, OverflowError, RecursionError, HTTPException):
+    except ValueError, OverflowError, RecursionError, HTTPException:
         answer = None
 
     match answer:

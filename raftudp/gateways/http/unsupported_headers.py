@@ -1,7 +1,5 @@
 """Refuses headers that change the meaning of a request, if the gateway can't do what they ask."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from starlette.requests import Request

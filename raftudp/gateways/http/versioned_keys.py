@@ -7,8 +7,6 @@ A returned version carries the epoch that was current *before* the request. If a
 during the request, conditions on that version fail, which is safe.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import AsyncIterator, Awaitable, Iterable, Mapping, Sequence
 from functools import partial

@@ -3,8 +3,6 @@
 All watchers of the same keys share one change feed, so each change is read and encoded once.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence

@@ -2,8 +2,6 @@
 names have belonged to a user or token.
 """
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from typing import Final

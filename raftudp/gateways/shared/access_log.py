@@ -1,7 +1,5 @@
 """Logs refused requests, and callers that still use the older token of a rotation."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.client.inspection.json_fields import text_or_base64

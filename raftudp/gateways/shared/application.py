@@ -2,8 +2,6 @@
 responses and metrics.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Callable, Iterable, Mapping

@@ -1,7 +1,5 @@
 """Identifies callers by token, password or certificate, and rechecks their rights later."""
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 import shlex

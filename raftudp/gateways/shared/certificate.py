@@ -1,7 +1,5 @@
 """The files for TLS, which can be replaced while the gateway runs."""
 
-from __future__ import annotations
-
 import ssl
 import sys
 import warnings
@@ -205,7 +203,7 @@ def _fault_of_key(key: bytes, certificate: bytes) -> str | None:
         public_key = load_der_private_key(key, None).public_key()
         if any(each.public_key() != public_key for each in _parsed([certificate])):
             return "the key does not belong to the first certificate in the file"
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         return "the key is damaged, or of an unknown type"
     return None
 

@@ -4,8 +4,6 @@ A watch reads by itself until it has caught up, and then joins a feed. If its ca
 slowly, it leaves the feed. So a feed never waits for a caller, and keeps no changes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Hashable

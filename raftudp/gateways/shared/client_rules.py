@@ -4,8 +4,6 @@ OpenSSL's own revocation check is not used. Unlike etcd, OpenSSL refuses all cli
 whose revocation list is missing or overdue for an update.
 """
 
-from __future__ import annotations
-
 import warnings
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The log line and the metric for connections that the gateway ends for a limit or an error."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from typing import Literal, TypeAlias, get_args

@@ -3,8 +3,6 @@
 httptools parses the requests. This module decides when to read, answer and close.
 """
 
-from __future__ import annotations
-
 import asyncio
 import select
 import socket

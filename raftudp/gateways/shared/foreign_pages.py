@@ -1,7 +1,5 @@
 """Refuses requests that a web page of another site makes a browser send."""
 
-from __future__ import annotations
-
 import re
 import socket
 from functools import lru_cache

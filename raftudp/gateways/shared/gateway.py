@@ -1,7 +1,5 @@
 """What all requests of one gateway share, whichever API it serves."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Coroutine, Sequence

@@ -1,7 +1,5 @@
 """The log of a gateway, with its audit lines."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from select import PIPE_BUF
 from typing import Final

@@ -1,7 +1,5 @@
 """A gateway for a `LocalCluster`. It runs in a thread, so its routes can control the replicas."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from contextlib import suppress

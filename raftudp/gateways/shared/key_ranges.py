@@ -1,7 +1,5 @@
 """Finds the watched key ranges that contain a key. A range includes its start but not its end."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import TypeAlias
 

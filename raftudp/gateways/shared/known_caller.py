@@ -1,7 +1,5 @@
 """Represents an authenticated caller: rechecks its token, and writes audit lines for its writes."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AbstractAsyncContextManager
 from typing import Final

@@ -4,8 +4,6 @@ of unknown callers.
 Each fact is stored as a key with an empty value, called a mark. Marks are never deleted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from raftudp.client.async_client import AsyncClient

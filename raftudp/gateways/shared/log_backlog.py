@@ -1,7 +1,5 @@
 """Writes a gateway's log, and buffers its lines while the output is blocked."""
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import select

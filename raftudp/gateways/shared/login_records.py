@@ -4,8 +4,6 @@ Users and the administrator must be able to authenticate while the cluster has n
 cluster does not answer in time, a request uses the local copy instead of failing.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Coroutine

@@ -13,8 +13,6 @@ An attempt passes up to three queues, one after the other. Each lets in one atte
 Failures are never counted per user alone, so a guesser can't lock a user out.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 from collections import OrderedDict, deque

@@ -1,7 +1,5 @@
 """`/livez`, `/readyz` and `/metrics`. They need no token, and name no key, token or server."""
 
-from __future__ import annotations
-
 import os
 import time
 from bisect import bisect_left

@@ -2,8 +2,6 @@
 Expiring certificates are also logged.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Mapping

@@ -5,8 +5,6 @@ trusted proxy. The other headers are accepted from anyone, because they affect o
 cookie in the caller's own answer.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from ipaddress import IPv4Address, IPv6Address, ip_address

@@ -1,7 +1,5 @@
 """Limits the resources that a gateway's requests use, both in total and per token."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter, OrderedDict
 from collections.abc import Hashable, Iterator

@@ -1,7 +1,5 @@
 """The rules for the head of a request (RFC 9112) that httptools leaves to the server."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

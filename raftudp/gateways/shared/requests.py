@@ -1,7 +1,5 @@
 """Reads the headers, the address and the body of a request."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from starlette.requests import ClientDisconnect, Request

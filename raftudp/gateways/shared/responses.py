@@ -1,7 +1,5 @@
 """Answers in JSON, and the error with which a request ends."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """Connects a path to a handler for each method."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import TypeAlias

@@ -1,7 +1,5 @@
 """Runs a gateway, from its start to its graceful stop."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import resource

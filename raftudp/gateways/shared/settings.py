@@ -2,8 +2,6 @@
 optional dependencies of `raftudp[http]`.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Lets equal reads that arrive together share one request to the cluster."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable
 from typing import Generic, TypeAlias, TypeVar

@@ -1,7 +1,5 @@
 """A timeout for slow callers, which does not count long pauses of the gateway's own process."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, Final
 

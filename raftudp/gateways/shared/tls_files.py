@@ -1,7 +1,5 @@
 """Reads the files for TLS once and completely, and gives their checked contents to OpenSSL."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager

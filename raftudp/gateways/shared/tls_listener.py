@@ -4,8 +4,6 @@ The servers of asyncio and uvloop can't do that. After a failed handshake, they 
 without sending OpenSSL's alert, and report neither the error nor the address.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl
@@ -152,7 +150,7 @@ class TlsListener:
         """Accept one connection per event-loop iteration, so handshakes don't delay requests."""
         try:
             tcp, address = self._listener.accept()
-        except (BlockingIOError, ConnectionError):
+        except BlockingIOError, ConnectionError:
             return
         except OSError as error:  # such as too many open files
             message = "The gateway can't accept connections. It tries again."

@@ -1,7 +1,5 @@
 """Why callers are refused by TLS: the reasons, their metric and their lines in the log."""
 
-from __future__ import annotations
-
 import ssl
 from collections import defaultdict
 from enum import StrEnum, auto

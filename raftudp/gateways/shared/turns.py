@@ -7,8 +7,6 @@ piece is that of the caller with the least total work, including that piece (sel
 queueing). So a caller that asks for little waits for an iteration or two.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Iterator
 from heapq import heappop, heappush

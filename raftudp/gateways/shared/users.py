@@ -1,7 +1,5 @@
 """The users from a running gateway's users file, and their signed login tokens."""
 
-from __future__ import annotations
-
 import hmac
 import re
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Notices when files that a gateway has read get new contents."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Sequence
 from pathlib import Path

@@ -2,8 +2,6 @@
 until a condition holds or its timeout passes, and then opens the cluster to clients.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence

@@ -6,8 +6,6 @@ by block. If the replica stops, or needs the memory to update a follower, the cl
 backup from the present leader.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Callable, Iterator

@@ -6,8 +6,6 @@ left out. Most slices (groups of consecutive keys) have no such key, so they nee
 again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import repeat

@@ -5,8 +5,6 @@ The last record of the stream is a digest of everything before it, so a reader c
 backup from a part of one.
 """
 
-from __future__ import annotations
-
 import codecs
 import json
 import zlib
@@ -469,7 +467,7 @@ def _read_line(path: BackupSource, file: BinaryIO) -> tuple[str, str, str]:
     try:
         facts = json.loads(line)
         written = facts[_NAME]
-    except (ValueError, KeyError, TypeError, RecursionError):
+    except ValueError, KeyError, TypeError, RecursionError:
         raise BackupError(
             f"{path} is not a backup. Give a file that `raftudp backup` made, a snapshot of etcd,"
             " or the file member/snap/db in etcd's data directory."

@@ -1,7 +1,5 @@
 """Opens a backup in either format: raftudp's own, or a snapshot of etcd."""
 
-from __future__ import annotations
-
 import fcntl
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager

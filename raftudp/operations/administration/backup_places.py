@@ -1,7 +1,5 @@
 """Destinations and sources of backups: a file, a standard stream, or a temporary copy."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import io

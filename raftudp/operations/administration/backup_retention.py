@@ -4,8 +4,6 @@ A later backup supersedes an earlier one only if both have the same cluster ID a
 After a total loss or a recovery, the earlier one may be the only copy of the lost data.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable, Collection, Iterable

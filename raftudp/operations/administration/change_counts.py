@@ -1,7 +1,5 @@
 """Counts the keys that a restore or an import would change, by the first part of the key."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from itertools import repeat

@@ -10,8 +10,6 @@ If a run ends between two steps, the next run continues from the marker file. If
 an administrator can replace the cluster by a new one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from typing import Final, NamedTuple
 

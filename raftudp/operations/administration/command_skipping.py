@@ -2,8 +2,6 @@
 to execute.
 """
 
-from __future__ import annotations
-
 from raftudp.client.blocking_client import Client
 from raftudp.client.steps import AdminSteps
 from raftudp.diagnosis.evidence import Evidence

@@ -9,8 +9,6 @@ A key can expire in two ways. It has a *lease*, which other keys may share, or a
 its own. A lease is *living* if the cluster has it now.
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Mapping, Sequence

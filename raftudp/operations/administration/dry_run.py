@@ -1,7 +1,5 @@
 """Implements `restore --dry-run`, which runs a restore but stops before the first change."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, NoReturn, TypeAlias

@@ -1,7 +1,5 @@
 """A backup in which single keys are added, replaced or left out, without a copy of its file."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterator, Mapping
 from functools import cached_property

@@ -2,8 +2,6 @@
 leaves these keys unchanged.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_left
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Decides which leases of a backup are restored, and explains why the others are not."""
 
-from __future__ import annotations
-
 from enum import StrEnum, auto
 from heapq import merge
 from itertools import pairwise

@@ -5,8 +5,6 @@ memory, and writes the result as an ordinary backup. This backup is not reported
 it does not silence the alert for overdue backups.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Makes a backup in a directory, and uploads it to a restic repository."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Writes the lines that tell the administrator what a restore would do."""
 
-from __future__ import annotations
-
 from raftudp.limits import ACCESS_PREFIX
 from raftudp.operations.administration.comparison import BackupComparison, ExpiringKeys
 from raftudp.operations.administration.restored_tokens import names_in

@@ -7,8 +7,6 @@ automatically. They are sent as part of the backup, so they take effect together
 data.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple

@@ -2,8 +2,6 @@
 the keys with these prefixes unchanged during a restore.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect
 from collections.abc import Collection, Iterator, Sequence

@@ -14,8 +14,6 @@ If a run ends between two steps, the next run continues from the marker file. If
 server is lost too, another recovery with a higher epoch replaces this one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 

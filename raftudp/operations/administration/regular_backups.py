@@ -1,7 +1,5 @@
 """Records the runs of a regular backup job in the cluster, for `status`, `why` and the metric."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

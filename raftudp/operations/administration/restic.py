@@ -5,8 +5,6 @@ snapshot gets the cluster ID as its host name, because the names of pods change,
 machines may back up one cluster.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re
@@ -255,7 +253,7 @@ def _plain_text(line: str) -> str:
     """
     try:
         return str(json.loads(line)["message"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return line
 
 

@@ -2,8 +2,6 @@
 in `restore_steps`. After a failure it says in which state the cluster is.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing
 from functools import partial

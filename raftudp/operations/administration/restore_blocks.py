@@ -1,7 +1,5 @@
 """Packs the slices of a backup into the blocks of a restore."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

@@ -3,8 +3,6 @@
 See raftudp/operations/administration/README.md#a-blocked-command.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress

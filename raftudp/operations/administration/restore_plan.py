@@ -4,8 +4,6 @@ The replicas never see this plan. They receive only a rule for leases, the key p
 the blocks of data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final, NamedTuple
 

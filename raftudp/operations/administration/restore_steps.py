@@ -3,8 +3,6 @@
 See raftudp/operations/administration/README.md#restore.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator, Sequence
 from enum import Enum, auto
 from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
@@ -289,7 +287,7 @@ class RestoreSteps:
         )
         try:
             outcome = yield command
-        except (NotDone, BackupError):
+        except NotDone, BackupError:
             self.stage = before
             raise
 

@@ -5,8 +5,6 @@ Tokens are stored below `raftudp/`, where the replicas ignore --keep. To keep to
 command therefore sends the cluster's current tokens in place of the backup's.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final

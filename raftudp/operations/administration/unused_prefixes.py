@@ -1,7 +1,5 @@
 """Finds the values of --keep that match no key, and the prefixes that were probably meant."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence
 from difflib import get_close_matches

@@ -5,8 +5,6 @@ with a fixed number of significant bits. Its Python library is not used, because
 with it costs more than everything here.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Sequence

@@ -6,8 +6,6 @@ together get one time stamp, and the next operations are sent at once, in as few
 possible.
 """
 
-from __future__ import annotations
-
 import resource
 import select
 from collections import Counter

@@ -1,7 +1,5 @@
 """Prints the results as a table and histograms, or as JSON."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from typing import Final, TypeAlias

@@ -1,7 +1,5 @@
 """The operations of a benchmark: writes and reads of its own keys."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import cycle, islice
 from random import Random

@@ -1,7 +1,5 @@
 """Causes and ends failures in `raftudp up`, for the buttons of the live page and for the shell."""
 
-from __future__ import annotations
-
 import threading
 from collections import deque
 from collections.abc import Callable, Sequence

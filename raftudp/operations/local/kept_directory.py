@@ -8,8 +8,6 @@ ss-0.log, ...        the logs of this run; ss-0.log.before: of the previous run
 lock                 locked by the `raftudp up` that uses the directory
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil
@@ -208,7 +206,7 @@ def _read(path: Path) -> Layout | None:
         facts = json.loads(text)
         written = facts["format"]
         layout = Layout(facts["replicas"], facts["base_port"], facts.get("machine"))
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         raise ConfigurationError(
             f"its file {_CLUSTER} is damaged; write"
             f' {{"format": {FORMAT}, "replicas": {REPLICAS}, "base_port": {BASE_PORT}}} into it,'

@@ -1,7 +1,5 @@
 """A cluster on this machine for tests and experiments; `raftudp up` runs on it too."""
 
-from __future__ import annotations
-
 import os
 import time
 import weakref

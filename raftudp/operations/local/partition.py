@@ -5,8 +5,6 @@ Each replica has a UDP socket. The process that started the replicas takes a cop
 no root, changes no firewall, and ends with the replica.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import socket

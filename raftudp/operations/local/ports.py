@@ -1,7 +1,5 @@
 """Ports for the replicas of a cluster on this machine."""
 
-from __future__ import annotations
-
 import random
 import socket
 from typing import Final
@@ -38,7 +36,7 @@ class ReservedPorts:
         try:
             reservation.bind((HOST, port))
             require_free(port)
-        except (OSError, ConfigurationError):
+        except OSError, ConfigurationError:
             reservation.close()
         else:
             self._sockets.append(reservation)

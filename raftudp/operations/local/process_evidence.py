@@ -1,7 +1,5 @@
 """Collects the facts for a diagnosis that only the replicas' parent process knows."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from raftudp.diagnosis.evidence import LocalProcesses

@@ -1,7 +1,5 @@
 """Finds out why the process of a replica failed: from its exit status and the end of its log."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path
@@ -70,6 +68,6 @@ def _event(line: str) -> dict[str, object] | None:
     """Parse a log line. None if the line is other output of a process that fails."""
     try:
         event = json.loads(line)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return event if isinstance(event, dict) else None

@@ -1,7 +1,5 @@
 """The administration of a `LocalCluster`, for the shell and the live page of `raftudp up`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 
 from raftudp.client.blocking_client import Client

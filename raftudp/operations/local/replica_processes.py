@@ -1,7 +1,5 @@
 """Runs replica processes on 127.0.0.1 that start and end together."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

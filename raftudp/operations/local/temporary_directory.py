@@ -6,8 +6,6 @@ for whatever reason. The file gets that name only when it is locked, so a direct
 created is never taken for an abandoned one.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shutil

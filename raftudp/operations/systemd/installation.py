@@ -1,7 +1,5 @@
 """Changes a machine: creates the user, writes the files, and starts the services."""
 
-from __future__ import annotations
-
 import grp
 import os
 import pwd

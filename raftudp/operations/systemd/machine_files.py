@@ -1,7 +1,5 @@
 """Computes the contents of the files that `raftudp setup` installs. This module writes nothing."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 import secrets

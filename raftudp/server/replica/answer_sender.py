@@ -1,7 +1,5 @@
 """Sends the answers of an event-loop iteration, each in one datagram or in parts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -4,8 +4,6 @@ A long command continues in later iterations. Readers still see it as one step, 
 read while it has made only some of its changes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -2,8 +2,6 @@
 changes of the store.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from raftudp.core.consensus.inputs import (

@@ -1,7 +1,5 @@
 """Passes each request of a client to the component that handles it."""
 
-from __future__ import annotations
-
 from typing import assert_never
 
 from raftudp.core.congestion.runs import Run

@@ -4,8 +4,6 @@ Summaries omit values, lease and session IDs, and system keys, because people pa
 reports.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

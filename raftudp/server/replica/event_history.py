@@ -1,7 +1,5 @@
 """The latest events of a replica, for clients that ask what happened."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.core.consensus.trace import Action, TraceEvent

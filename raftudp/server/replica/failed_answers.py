@@ -1,7 +1,5 @@
 """Builds the log report and the substitute answer for an answer that can't be encoded."""
 
-from __future__ import annotations
-
 from raftudp.core.store.commands import CallStatus
 from raftudp.errors import EncodeError
 from raftudp.formats.wire.admin_messages import AdminAnswer

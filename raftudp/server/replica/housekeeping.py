@@ -4,8 +4,6 @@ For example, no client asks for the end of a lease. The leader's housekeeping no
 has passed, and proposes the command that ends it. The kinds of work take turns.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from itertools import cycle
 

@@ -2,8 +2,6 @@
 while a command lacks memory. See raftudp/core/state_machines/README.md.
 """
 
-from __future__ import annotations
-
 from raftudp.core.consensus.inputs import EntriesApplied, Input, TransferRequested
 from raftudp.core.consensus.server import Server
 from raftudp.core.consensus.skipping import Applicable

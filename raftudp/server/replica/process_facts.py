@@ -2,8 +2,6 @@
 to stop, and repeats them to each new instance.
 """
 
-from __future__ import annotations
-
 from raftudp.core.consensus.inputs import Input, LeaveRequested, PathMeasured, StopRequested
 
 

@@ -1,7 +1,5 @@
 """Types that the components of a replica share: requests, their origin, answers and reports."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple, Protocol
 

@@ -6,8 +6,6 @@ It has no socket, clock or randomness of its own, so the real event loop and the
 same class.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 

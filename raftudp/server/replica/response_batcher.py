@@ -1,7 +1,5 @@
 """Combines the answers of one iteration by receiver, so that few datagrams carry many results."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, TypeVar

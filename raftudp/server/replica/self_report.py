@@ -1,7 +1,5 @@
 """What a replica says about itself: its state, and the answers to questions that need no leader."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple, assert_never
 

@@ -3,8 +3,6 @@
 Requests come in through `Dispatcher`, and answers leave through `AnswerSender`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Final

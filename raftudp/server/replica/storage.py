@@ -1,7 +1,5 @@
 """The interface of a replica's storage, and the storage of a replica without a disk."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from raftudp.core.consensus.outputs import Outputs

@@ -2,8 +2,6 @@
 depends on is durable.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from typing import Final, NamedTuple

@@ -3,8 +3,6 @@ the log, and snapshots as files. The event loop syncs the log itself if the disk
 that to another thread otherwise.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import cached_property
 from pathlib import Path

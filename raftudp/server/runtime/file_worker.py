@@ -2,8 +2,6 @@
 usually take microseconds, but a busy disk or a full pipe can block them for seconds.
 """
 
-from __future__ import annotations
-
 import threading
 import traceback
 from collections import deque

@@ -2,8 +2,6 @@
 that has arrived.
 """
 
-from __future__ import annotations
-
 import logging
 import select
 from collections.abc import Callable

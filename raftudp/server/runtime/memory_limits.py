@@ -6,8 +6,6 @@ the process, as for a pod that was resized in place. The next process could then
 that had grown meanwhile.
 """
 
-from __future__ import annotations
-
 import logging
 from pathlib import Path
 

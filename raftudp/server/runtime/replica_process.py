@@ -1,7 +1,5 @@
 """Runs a replica: builds its parts from the settings, and ends when it is told to stop."""
 
-from __future__ import annotations
-
 import atexit
 import errno
 import faulthandler

@@ -6,8 +6,6 @@ heartbeats. So a second thread runs the loop until that sync returns. Only one o
 an iteration at any time.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from typing import Final

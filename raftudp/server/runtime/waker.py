@@ -1,7 +1,5 @@
 """Lets other threads and signal handlers wake the event loop."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 

@@ -5,8 +5,6 @@ Ordinary runs hardly cover these cases. The network's duplicates rarely arrive w
 next request is its only pending one, and no run is long enough for a replica to forget a receipt.
 """
 
-from __future__ import annotations
-
 from random import Random
 from typing import Final
 

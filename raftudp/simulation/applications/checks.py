@@ -2,8 +2,6 @@
 counter have recorded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 
 from raftudp.core.consensus.vocabulary import Cluster

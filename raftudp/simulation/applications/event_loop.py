@@ -1,7 +1,5 @@
 """An event loop of asyncio whose iterations are events of the simulation."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

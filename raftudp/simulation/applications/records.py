@@ -2,8 +2,6 @@
 that their programs have seen.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from enum import StrEnum, auto
 from typing import Final

@@ -2,8 +2,6 @@
 injects faults into their processes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from contextlib import suppress

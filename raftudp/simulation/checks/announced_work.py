@@ -4,8 +4,6 @@ Other traffic would wake the replica and so hide a forgotten alarm. Therefore th
 checked after each event-loop iteration.
 """
 
-from __future__ import annotations
-
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.server.replica.replica import Replica
 from raftudp.simulation.checks.violations import Violation

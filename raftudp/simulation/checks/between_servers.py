@@ -7,8 +7,6 @@ are checked here again, with separate records, so that a bug planted in the core
 own check.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
 

@@ -1,7 +1,5 @@
 """Checks that the status by which a replica serves its clients agrees with its Raft core."""
 
-from __future__ import annotations
-
 from raftudp.core.consensus.outputs import ServerStatus
 from raftudp.core.consensus.state import State
 from raftudp.simulation.checks.violations import Violation

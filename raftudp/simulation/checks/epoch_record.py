@@ -4,8 +4,6 @@ members.
 The checks use it, and build it without the core's code.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple

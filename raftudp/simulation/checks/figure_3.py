@@ -4,8 +4,6 @@ The other checks stop a run at the first wrong step, often before any property i
 the checks of this module, a scripted scene goes on until a property is broken.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import combinations
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """The history of client operations: recording, and the meaning of each operation."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from enum import Enum, StrEnum
 from typing import Final, Literal, NamedTuple, TypeAlias, assert_never

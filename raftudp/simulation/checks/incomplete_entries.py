@@ -4,8 +4,6 @@ that interrupt the transfer of such an entry.
 What the joined entries contain is checked like any entry, in `between_servers`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 from raftudp.core.congestion.runs import Run, message_of

@@ -2,8 +2,6 @@
 term, vote and log entries that it has made durable.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple

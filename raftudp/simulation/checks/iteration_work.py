@@ -1,7 +1,5 @@
 """Checks that each event-loop iteration of a replica stays within its work budget."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.core.store.work import STEP_WORK

@@ -27,8 +27,6 @@ These rules shorten the search without missing a valid order:
    operations and more.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from enum import StrEnum

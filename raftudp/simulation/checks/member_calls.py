@@ -5,8 +5,6 @@ change the membership and never will. If it ends as *done*, the membership was a
 moment during the call.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass

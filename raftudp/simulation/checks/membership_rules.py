@@ -7,8 +7,6 @@ a broken rule, if the run has any. A schedule that demonstrates why a rule exist
 checks of the rules off.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Checks the answers to all kinds of clients for revisions that decrease or are used twice."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

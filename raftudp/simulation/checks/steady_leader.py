@@ -1,7 +1,5 @@
 """Checks that a healthy majority keeps its leader in spite of slowness and load."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

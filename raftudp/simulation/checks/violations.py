@@ -1,7 +1,5 @@
 """The exceptions with which a run can end."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 

@@ -1,7 +1,5 @@
 """A simulated client whose program is a coroutine. The simulator's events run it, not asyncio."""
 
-from __future__ import annotations
-
 import types
 from abc import abstractmethod
 from collections.abc import Coroutine, Generator

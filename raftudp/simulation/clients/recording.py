@@ -2,8 +2,6 @@
 checkers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from raftudp.client.requests import AskMachine, Get

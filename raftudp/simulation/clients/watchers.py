@@ -1,7 +1,5 @@
 """Simulated clients that watch keys. They record everything that a watch yields."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Final
 

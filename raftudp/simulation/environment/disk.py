@@ -3,8 +3,6 @@
 It simulates lost and torn writes, changed bits, misplaced data, and failing operations.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import Final

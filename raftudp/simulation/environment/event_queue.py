@@ -3,8 +3,6 @@
 Times are in microseconds; events with equal times run in the order in which they were added.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from heapq import heappop, heappush
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Links with a rate, a queue and a delay. Each host has one uplink, which all its packets share."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from random import Random

@@ -3,8 +3,6 @@
 It starts at any value, has its own rate, and may jump ahead but never back.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 MILLION: Final = 1_000_000

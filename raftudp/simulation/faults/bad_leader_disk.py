@@ -3,8 +3,6 @@ make the leader transfer its leadership. In some runs, a follower's disk then ha
 shared storage.
 """
 
-from __future__ import annotations
-
 from random import Random
 from typing import Final
 

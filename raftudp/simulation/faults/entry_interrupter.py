@@ -3,8 +3,6 @@
 Faults at random times rarely meet this moment, because it usually lasts a millisecond.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import Final

@@ -4,8 +4,6 @@ No replica serves clients at such a level, so the fault appends commands directl
 log. These entries are replicated, stored, compacted and applied like all others.
 """
 
-from __future__ import annotations
-
 from random import Random
 from typing import Final
 

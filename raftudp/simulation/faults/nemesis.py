@@ -4,8 +4,6 @@ It uses only the kinds of faults that were chosen from the run's seed, and stays
 model that the product is designed for.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from random import Random
 from typing import Final

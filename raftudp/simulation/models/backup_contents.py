@@ -1,7 +1,5 @@
 """Collects the data of a backup from its slices (decoded parts) into plain containers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """A model of what etcd's clients see. It shares no code with the store, and keeps every state."""
 
-from __future__ import annotations
-
 import operator
 from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence

@@ -2,8 +2,6 @@
 for old data, which the simulator checks.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.core.store.commands import (

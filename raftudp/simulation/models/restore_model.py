@@ -2,8 +2,6 @@
 store.
 """
 
-from __future__ import annotations
-
 import json
 from bisect import bisect_right
 from collections.abc import Callable, Collection, Container

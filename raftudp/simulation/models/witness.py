@@ -15,8 +15,6 @@ It replays the log on a simple model of its own, and looks up each operation:
 - No read or watch is answered while a restore has closed the store.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import groupby

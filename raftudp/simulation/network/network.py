@@ -3,8 +3,6 @@
 It loses, repeats, delays and reorders messages, and may deliver them after their sender has ended.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from operator import itemgetter
 from random import Random

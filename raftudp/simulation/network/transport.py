@@ -2,8 +2,6 @@
 encrypted as in the product. The run's seed decides which transport is used.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple, cast
 

@@ -1,7 +1,5 @@
 """Short texts for messages and log entries."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.core.consensus import messages

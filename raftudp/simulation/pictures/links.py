@@ -1,7 +1,5 @@
 """Turns cut links into the events that the timeline draws."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 
 from raftudp.common.sentences import listed

@@ -2,8 +2,6 @@
 because the run's trace events lack them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Samples the election timer and the last log entries of each server, for the timeline."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from raftudp.core.consensus.state import NEVER, State

@@ -1,7 +1,5 @@
 """Converts the events of a run for `raftudp.timeline`."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Follows each message between servers, and finds out what became of it."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Hashable
 from dataclasses import dataclass, field

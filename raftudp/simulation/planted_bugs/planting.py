@@ -7,8 +7,6 @@ bug by chance.
 A bug is a function with the decorators `bug` and `replaces`. Its docstring describes the mistake.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager

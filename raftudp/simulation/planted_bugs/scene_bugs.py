@@ -1,7 +1,5 @@
 """The bugs of `raftudp simulate --plant`. Each leaves out one rule of Raft, and has a scene."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final
 

@@ -3,8 +3,6 @@
 A restore runs the real `RestoreSteps`. Each command records what it was told, for `checks`.
 """
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Callable, Sequence
 from contextlib import suppress

@@ -2,8 +2,6 @@
 before applying them, while it is switching to a restored store.
 """
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Awaitable, Callable
 from functools import partial

@@ -2,8 +2,6 @@
 log at the end of the run.
 """
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Callable
 from functools import partial

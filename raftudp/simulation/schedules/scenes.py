@@ -1,7 +1,5 @@
 """Scenes for people who learn Raft: scripts that `raftudp simulate --scene` shows."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from raftudp.core.consensus.log import entry_bytes

@@ -3,8 +3,6 @@
 See raftudp/simulation/schedules/README.md#commands.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from itertools import groupby
 from pathlib import Path

@@ -7,8 +7,6 @@ its own clock, which can be set ahead, so that only one server times out.
 A machine has the name of its server. A second machine with that name has a number, as in `c'2`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterator, Sequence
 from random import Random
 from types import UnionType

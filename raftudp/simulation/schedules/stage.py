@@ -4,8 +4,6 @@ The servers in a script share no clock. The times on the timeline are artificial
 the events, and leave room to draw an arrow for each message.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from operator import attrgetter
 from typing import Final

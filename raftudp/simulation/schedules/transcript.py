@@ -1,7 +1,5 @@
 """The output of scripts: messages, steps and states as lines of text."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from raftudp.core.consensus import messages

@@ -2,8 +2,6 @@
 for a small store as for a large one.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.core.store.commands import Outcome

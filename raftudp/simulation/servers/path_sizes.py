@@ -4,8 +4,6 @@ the path to have.
 Path MTU discovery is not simulated. A sender is simply told the new size some time after a change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import Final

@@ -3,8 +3,6 @@
 This module also knows which data may be lost under the fault model.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 

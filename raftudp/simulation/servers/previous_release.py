@@ -4,8 +4,6 @@ Its replicas run the current code, and support the feature levels up to `FLOOR`.
 protocol, so its clients need no imitation.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.errors import DamageError

@@ -5,8 +5,6 @@ Each event-loop iteration runs at a single instant of simulated time. The proces
 busy for as long as that work would have taken.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ batch at a time, and writes that wait together are written together. The process
 of these operations, with or without a power failure.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable
 from contextlib import suppress
@@ -189,7 +187,7 @@ class SimulatedWriter:
 
         try:
             durable = self._do_next()
-        except (OSError, PowerLost):
+        except OSError, PowerLost:
             self._is_busy = False
             process.crash()
             return
@@ -252,7 +250,7 @@ def _guarded(job: Callable[[], T]) -> T:
     """Run a job on the disk. The process ends if the job fails."""
     try:
         return job()
-    except (OSError, PowerLost):
+    except OSError, PowerLost:
         raise Crash from None
 
 

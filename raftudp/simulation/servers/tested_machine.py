@@ -1,7 +1,5 @@
 """The user's own state machine that simulated clusters run, and what their clients send to it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Wraps the real Raft `Server`, so that the simulator's checks see each of its steps."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from random import Random
 

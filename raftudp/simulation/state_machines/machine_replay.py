@@ -2,8 +2,6 @@
 once more, in order, and must answer the same.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from raftudp.client.requests import AskMachine

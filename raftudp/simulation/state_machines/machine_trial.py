@@ -4,8 +4,6 @@ This finds most mistakes quickly, and shows which method is wrong. A cluster can
 faulty loading of snapshots and a dependence on the clock both appear only as replicas that differ.
 """
 
-from __future__ import annotations
-
 from random import Random
 from typing import Final
 

@@ -4,8 +4,6 @@ The simulated administrators run the real commands, and choose them from the mar
 state of the simulated processes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import Final, TypeAlias

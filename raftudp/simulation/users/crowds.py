@@ -5,8 +5,6 @@ Both kinds of clients choose only keys that begin with `c` for their writes. Cro
 their reads and watches, which run against the committed log at the end.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from enum import Enum, auto
 from functools import partial

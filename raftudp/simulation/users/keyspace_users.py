@@ -4,8 +4,6 @@ their answers with the committed log at the end of the run.
 They write only keys that begin with `e` or `g`, and read those of all other clients too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field

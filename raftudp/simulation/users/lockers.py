@@ -8,8 +8,6 @@ After the faults have ended, all clients compete continuously until each has hel
 run in which a waiter starves therefore does not finish.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 

@@ -6,8 +6,6 @@ simulation waits, and the simulation runs only while all threads wait. Nothing i
 one seed gives one run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from random import Random
 from threading import Semaphore, Thread
@@ -161,7 +159,7 @@ class Operator(SimulatedCaller):
         try:
             if not self._is_killed:
                 self._work(self)
-        except (Killed, ClientError):
+        except Killed, ClientError:
             pass  # a later administrator continues
         except BaseException as error:  # The simulation raises it again, which ends the run.
             self._failure = error

@@ -1,7 +1,5 @@
 """A client that checks that its stale reads never return older data than it has already seen."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.client.requests import ClientOperation, Get, ListKeys, ReadRange

@@ -4,8 +4,6 @@ client reaches only some servers.
 The check only reads the servers. It sends nothing and draws no random number, so it changes no run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

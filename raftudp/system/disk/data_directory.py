@@ -8,8 +8,6 @@ lock                 locked by the process that uses the directory
 aside-*              unfinished files; deleted at the next start
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import threading

@@ -1,7 +1,5 @@
 """Locks a directory, so that only one process uses it."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 from contextlib import suppress

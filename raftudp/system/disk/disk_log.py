@@ -8,8 +8,6 @@ Files that somebody else deletes do not stop the log. `DiskLog.expected` finds t
 replaces all files by a new segment and a new snapshot.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final

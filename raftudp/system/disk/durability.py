@@ -2,8 +2,6 @@
 was synced too.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

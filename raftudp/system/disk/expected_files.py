@@ -4,8 +4,6 @@ A file is recognized by its size and a sample of its content. Inode numbers are 
 times change although the content does not.
 """
 
-from __future__ import annotations
-
 from contextlib import closing
 from dataclasses import dataclass
 from typing import Final

@@ -5,8 +5,6 @@ All names are names of files in one directory, or in a folder of it. Every opera
 OSError.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re

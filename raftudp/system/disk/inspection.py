@@ -1,7 +1,5 @@
 """Reads a data directory and reports its content, without changing it and without a replica."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

@@ -6,8 +6,6 @@ is written only after that sync returned. So only the last batch of the last seg
 incomplete after a crash.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
@@ -145,7 +143,7 @@ def read_header(file: File, number: int) -> Header:
     try:
         record, end, _ = unframe(batch, 0, _ORIGIN)
         header = header_from(record.payload)
-    except (BadRecord, DecodeError):
+    except BadRecord, DecodeError:
         raise DamageError(f"{name} has no valid header") from None
 
     if (

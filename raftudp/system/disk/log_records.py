@@ -17,8 +17,6 @@ could write a valid one. It detects every change within 32 bits, and all but one
 others.
 """
 
-from __future__ import annotations
-
 import struct
 import zlib
 from bisect import bisect_right

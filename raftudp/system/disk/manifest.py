@@ -9,8 +9,6 @@ The format is 1 + the feature level of the log. So a version that does not suppo
 to start, instead of taking entries that it does not know for damage.
 """
 
-from __future__ import annotations
-
 import json
 import zlib
 from typing import Final, NamedTuple
@@ -85,7 +83,7 @@ def _decode(data: bytes) -> Manifest:
         check = facts.pop("check")
         is_right = check == _check(facts)
         written = facts["format"]
-    except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
+    except ValueError, KeyError, TypeError, AttributeError, RecursionError:
         raise damage from None
 
     if not is_right or type(written) is not int:

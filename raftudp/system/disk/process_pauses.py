@@ -4,8 +4,6 @@ A thread that only reads the clock is late if the process was suspended or got n
 The event loop can't measure this: it is also late if it is busy, or prints to a slow disk.
 """
 
-from __future__ import annotations
-
 import threading
 from typing import Final
 

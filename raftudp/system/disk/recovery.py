@@ -6,8 +6,6 @@ the previous one is used with more of the log. An incomplete write at the very e
 acknowledged, and is ignored. Any other difference is damage, and then no file is used.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import NamedTuple

@@ -4,8 +4,6 @@ One member can't know which of its last entries were committed. So all are appli
 recovery.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -10,8 +10,6 @@ or continues in it. So a written sector is never all zeros, even if one of its b
 zero, and a sector of zeros was never written.
 """
 
-from __future__ import annotations
-
 import struct
 from itertools import chain
 from typing import Final

@@ -5,8 +5,6 @@ The file is written under a temporary name, with a sync from time to time. It ge
 when all of it is durable.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

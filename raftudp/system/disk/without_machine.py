@@ -5,8 +5,6 @@ restore replaces the data. The log does not record these outcomes, so they are i
 commands that `raftudp restore` sent next.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 

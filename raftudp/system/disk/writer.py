@@ -14,8 +14,6 @@ interpreter.
 After the first failure, nothing more is written.
 """
 
-from __future__ import annotations
-
 import errno
 import threading
 from collections.abc import Callable, Sequence

@@ -5,8 +5,6 @@ The environment of a pod has the server's address. The service account has a tok
 certificate that identifies the server (Kubernetes, "Accessing the Kubernetes API from a Pod").
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import os
@@ -72,7 +70,7 @@ def namespace_of_this_pod(service_account: Path = SERVICE_ACCOUNT) -> str | None
     """
     try:
         return (service_account / "namespace").read_text("ascii").strip() or None
-    except (OSError, UnicodeDecodeError):
+    except OSError, UnicodeDecodeError:
         return None
 
 

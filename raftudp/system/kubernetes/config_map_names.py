@@ -1,7 +1,5 @@
 """How `--marker` names a ConfigMap."""
 
-from __future__ import annotations
-
 from typing import Final
 
 CONFIG_MAP: Final = "configmap:"

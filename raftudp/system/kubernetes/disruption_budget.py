@@ -5,8 +5,6 @@ Kubernetes 1.20 and older serve only `policy/v1beta1`, 1.25 and later only `poli
 works with both, so a Job runs this code, which uses the version that the cluster serves.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.errors import ConfigurationError, KubernetesError

@@ -1,7 +1,5 @@
 """The names of the pods of a StatefulSet."""
 
-from __future__ import annotations
-
 import re
 
 _POD_NAME = re.compile(r"(?P<set>[a-z0-9.-]+)-(?P<ordinal>0|[1-9][0-9]{0,8})")

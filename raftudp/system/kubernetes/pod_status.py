@@ -2,8 +2,6 @@
 reasons are reported too.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import signal

@@ -6,8 +6,6 @@ other replicas run too. So if no pod can start, for example because of a wrong i
 StatefulSet is never rolled out. `remove_stuck` deletes the pods that prevent it.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Reads and writes the fields of a Secret of Kubernetes."""
 
-from __future__ import annotations
-
 import base64
 from typing import Final, NamedTuple
 

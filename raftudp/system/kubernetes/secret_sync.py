@@ -2,8 +2,6 @@
 key, and the administrator's token for the gateway, which is created once.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager

@@ -2,8 +2,6 @@
 that have no pods.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from typing import TypeAlias
 

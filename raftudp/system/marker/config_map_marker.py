@@ -9,8 +9,6 @@ A ConfigMap without the key `marker` counts as a missing marker file. The manife
 releases created one, and it may still be stored.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterator
 from contextlib import contextmanager

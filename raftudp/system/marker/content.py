@@ -7,8 +7,6 @@ recover a cluster at the same time, one of them sees the other's change.
 See raftudp/docs/guides/operate/create-cluster.md#the-marker-file.
 """
 
-from __future__ import annotations
-
 import json
 from enum import Enum
 from typing import NamedTuple, Protocol

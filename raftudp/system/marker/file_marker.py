@@ -1,7 +1,5 @@
 """The marker file on this machine."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Where the marker file can be, as `--marker` gives it: a file, or a ConfigMap of Kubernetes."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Finds marker files that the user did not name."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Final

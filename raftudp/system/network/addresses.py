@@ -1,7 +1,5 @@
 """Parses server names and addresses, and knows the current address of each member."""
 
-from __future__ import annotations
-
 import contextlib
 import ipaddress
 import re

@@ -2,8 +2,6 @@
 host names.
 """
 
-from __future__ import annotations
-
 import array
 import errno
 import fcntl

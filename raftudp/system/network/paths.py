@@ -5,8 +5,6 @@ with fragments forbidden, was acknowledged. It needs no ICMP. Each sender measur
 direction. Replicas use it for their peers and for their clients, and clients for their servers.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections import OrderedDict
 from collections.abc import Callable, Hashable

@@ -1,7 +1,5 @@
 """Reads log files and pipes. A file that is followed may be rotated or truncated."""
 
-from __future__ import annotations
-
 import io
 import os
 import stat

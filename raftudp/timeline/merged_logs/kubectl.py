@@ -1,7 +1,5 @@
 """Runs the user's `kubectl`, and kills the processes that still run when `Kubectl` is closed."""
 
-from __future__ import annotations
-
 import io
 import os
 import re

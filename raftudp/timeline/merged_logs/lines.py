@@ -1,7 +1,5 @@
 """Extracts the time, the server and the message of each log line, and selects the lines to show."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Merges the lines of several servers into one text, in order of time."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable, Iterator
 from datetime import datetime

@@ -6,8 +6,6 @@ command until it has succeeded once after the container's end, and skips the lin
 delivered before.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from collections import defaultdict

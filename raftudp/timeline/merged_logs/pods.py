@@ -1,7 +1,5 @@
 """What Kubernetes says about the pod of a replica."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """Removes what kubectl, Compose, stern, journalctl and Docker put around a line."""
 
-from __future__ import annotations
-
 import json
 import re
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Replaces the repetitions of a line by one line that counts them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """Shows sorted lines as aligned text, with or without colours."""
 
-from __future__ import annotations
-
 import re
 import textwrap
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The threads that read logs, and the queue in which their lines arrive."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from queue import Queue
 from threading import Lock, Thread

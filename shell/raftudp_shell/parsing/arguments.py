@@ -3,8 +3,6 @@
 Execution, `?` and completion use the same functions, so that they accept the same input.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from enum import Enum
 from types import MappingProxyType

@@ -1,7 +1,5 @@
 """Assembles commands from input lines. A quoted value can span several lines."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple, TypeAlias
 

@@ -3,8 +3,6 @@
 shell/README.md has the steps for adding a command.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp_shell.parsing.arguments import (

@@ -1,7 +1,5 @@
 """Explains a line with `>`, `|` or `&&`, which only shells such as bash understand."""
 
-from __future__ import annotations
-
 import re
 
 from raftudp_shell.parsing.arguments import Node, WrongUsage, locate, takes_value

@@ -3,8 +3,6 @@
 An equivalent is only suggested in an error message. It is never run, because the details differ.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Container, Sequence

@@ -1,7 +1,5 @@
 """Reads and completes the words after `queue`. The action may stand before or after the prefix."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final, NamedTuple

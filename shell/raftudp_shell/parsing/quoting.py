@@ -1,7 +1,5 @@
 """Finds mistakes with quotes, and writes the line that the user probably means."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 
@@ -106,7 +104,7 @@ def _is_json(text: str) -> bool:
 
     try:
         return isinstance(json.loads(text), dict | list)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
 
 

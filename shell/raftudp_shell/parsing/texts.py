@@ -1,7 +1,5 @@
 """Converts between typed or printed text and stored bytes."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final
@@ -52,7 +50,7 @@ def _unescaped_character(match: re.Match[bytes]) -> bytes:
         return bytes([int(byte, 16)])
     try:
         return _CHARACTERS[other] if short is long else chr(int(short or long, 16)).encode()
-    except (KeyError, ValueError, OverflowError):
+    except KeyError, ValueError, OverflowError:
         wrong = text_of(match[0])
         raise ValueError(f"'{wrong}' is not an escape sequence: {_ESCAPES_HELP}") from None
 

@@ -1,7 +1,5 @@
 """Tells the answer to a question from a pasted command that happens to follow the question."""
 
-from __future__ import annotations
-
 import os
 import re
 import select

@@ -1,7 +1,5 @@
 """What a command returns: its text for people, its JSON for programs, and its exit status."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from enum import IntEnum
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias

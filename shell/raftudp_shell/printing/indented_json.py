@@ -1,7 +1,5 @@
 """Indents a JSON value for a terminal. Only the spaces between its tokens change."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Final
@@ -25,7 +23,7 @@ def indented_lines(value: bytes) -> list[str] | None:
         # Only a check: to print the result would change numbers, escapes and duplicate keys.
         if not isinstance(json.loads(text, parse_int=str, parse_float=str), dict | list):
             return None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
 
     lines = [""]

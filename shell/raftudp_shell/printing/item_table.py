@@ -4,8 +4,6 @@ The table may have a million rows. A table of `rich` would hold all of them, and
 because it measures and formats each cell several times.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain, islice, zip_longest
 from typing import Final, TypeAlias

@@ -1,7 +1,5 @@
 """Builds the lines of `status --live` from the servers' answers."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Reads and prints lists of keys page by page, because they may have a million lines."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from itertools import chain, islice

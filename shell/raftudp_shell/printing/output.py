@@ -1,7 +1,5 @@
 """Prints results and errors, for people or programs, to a terminal, a pager or a pipe."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable, Iterable, Iterator

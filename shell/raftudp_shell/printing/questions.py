@@ -4,8 +4,6 @@ A question is asked once, and anything but a confirmation declines it. Lines tha
 terminal were written for a command that succeeds, so they are dropped if the user declines.
 """
 
-from __future__ import annotations
-
 from typing import Final, Self
 
 LINES_DROPPED: Final = "The lines that were waiting were not run."

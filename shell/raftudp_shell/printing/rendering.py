@@ -2,8 +2,6 @@
 imported only for tables, and for styled or terminal output.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterable

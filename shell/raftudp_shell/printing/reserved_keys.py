@@ -2,8 +2,6 @@
 if the user's prefix begins with their reserved prefix.
 """
 
-from __future__ import annotations
-
 from raftudp.errors import NotDone
 from raftudp.limits import LOCK_PREFIX, RESERVED_PREFIX, SYSTEM_PREFIX
 

@@ -1,7 +1,5 @@
 """Takes over the terminal for a full-screen view that is redrawn in place."""
 
-from __future__ import annotations
-
 import os
 import select
 import sys

@@ -1,7 +1,5 @@
 """Reads the settings of a terminal that other jobs use too."""
 
-from __future__ import annotations
-
 import os
 import termios
 import time

@@ -1,7 +1,5 @@
 """Starts the shell for the arguments of `raftudp-shell` or `raftudp`."""
 
-from __future__ import annotations
-
 import sys
 from typing import Final, NoReturn
 

@@ -1,7 +1,5 @@
 """Runs `raftudp export --from FILE`, which needs no servers and no key."""
 
-from __future__ import annotations
-
 import sys
 from functools import partial
 

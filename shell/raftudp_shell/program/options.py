@@ -1,7 +1,5 @@
 """The options that `raftudp-shell` shares with subcommands of `raftudp`."""
 
-from __future__ import annotations
-
 import click
 
 from raftudp.common.program import option, together

@@ -1,7 +1,5 @@
 """Runs the shell on a cluster: interactive, with given commands, or with commands from a pipe."""
 
-from __future__ import annotations
-
 import errno
 import io
 import sys

@@ -1,7 +1,5 @@
 """The options and the help of `raftudp shell` and `raftudp-shell`."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from pathlib import Path
@@ -121,7 +119,7 @@ def main(
                 stop_on_error=stop_on_error,
                 keep_going=keep_going,
             )
-    except (KeyboardInterrupt, Ended):
+    except KeyboardInterrupt, Ended:
         sys.exit("interrupted")
     sys.exit(status)
 

@@ -2,8 +2,6 @@
 command whose usage is wrong.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from raftudp.common.user_text import unusual_characters

@@ -1,7 +1,5 @@
 """Completes unfinished lines when the Tab key is pressed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from raftudp.client.locks.lock_progress import LOCK_PREFIX

@@ -3,8 +3,6 @@
 The line editor is not used, because typed lines can't be told from those of a script.
 """
 
-from __future__ import annotations
-
 import codecs
 import re
 import termios

@@ -4,8 +4,6 @@ A terminal in line mode keeps only the start of a long line, and does not report
 of the greatest possible length counts as cut.
 """
 
-from __future__ import annotations
-
 import termios
 import tty
 from collections.abc import Iterable, Iterator

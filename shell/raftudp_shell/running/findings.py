@@ -1,7 +1,5 @@
 """Asks the servers for a diagnosis, and adds what only the shell knows."""
 
-from __future__ import annotations
-
 import operator
 import time
 from collections.abc import Collection, Sequence
@@ -105,7 +103,7 @@ def _is_marker_of(path: Path, reports: Sequence[ServerReport]) -> bool:
     """
     try:
         content = FileMarker(path).read()
-    except (RaftudpError, OSError):
+    except RaftudpError, OSError:
         return False
     answers = {report.server: report.answer for report in reports if report.answer is not None}
     if content is None or not answers:

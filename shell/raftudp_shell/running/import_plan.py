@@ -6,8 +6,6 @@ their own time to live if their values are unchanged, because they must expire. 
 a running job is never overwritten.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, TypeAlias

@@ -1,7 +1,5 @@
 """Hints for a user who names a folder or a pattern, where a key or a prefix is expected."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from raftudp.errors import ClientError

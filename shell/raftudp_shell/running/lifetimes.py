@@ -1,7 +1,5 @@
 """Formats the remaining times of keys, locks and leases, and gives hints about their expiry."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from math import ceil

@@ -3,8 +3,6 @@
 A command that fails has a result too, and no traceback.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import TypeAlias

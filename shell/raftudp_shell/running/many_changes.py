@@ -1,7 +1,5 @@
 """Summarises changes to many keys for a confirmation, and makes the changes of `import`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Detects that another cluster has replaced the one that the shell used."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """The names and addresses of the servers, from the command line and from their own answers."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection, Iterable, Mapping
 from typing import TYPE_CHECKING, NamedTuple

@@ -1,7 +1,5 @@
 """Turns signals that end a program into an exception, so that the program can clean up."""
 
-from __future__ import annotations
-
 import _thread
 import os
 import signal

@@ -4,8 +4,6 @@ The database saves memory and sorts the keys. SQLite creates its file only when 
 The file has no name, so other users can't open it and no crash leaves it behind.
 """
 
-from __future__ import annotations
-
 import sqlite3
 import tempfile
 from collections.abc import Iterator, Sequence

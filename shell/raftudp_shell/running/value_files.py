@@ -1,7 +1,5 @@
 """Reads a value from a file or from standard input, and completes the names of files."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable, Iterator
@@ -174,7 +172,7 @@ def paths_beginning(typed: str) -> list[str]:
     directory, slash, start = typed.rpartition("/")
     try:
         names = sorted(Path(f"{directory}{slash}" or ".").expanduser().iterdir())
-    except (OSError, RuntimeError, ValueError):
+    except OSError, RuntimeError, ValueError:
         return []
     found = [path for path in names if path.name.startswith(start)]
     visible = [path for path in found if start or not path.name.startswith(".")]

@@ -1,7 +1,5 @@
 """Senders that share one simulated link. Each has always more to send, until it has sent all."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Final
 

@@ -1,7 +1,5 @@
 """How much a long job asks for at a time."""
 
-from __future__ import annotations
-
 from raftudp.core.congestion.backlog import Backlog
 
 

@@ -1,7 +1,5 @@
 """When a datagram counts as lost."""
 
-from __future__ import annotations
-
 from itertools import chain
 
 import pytest

@@ -1,7 +1,5 @@
 """Senders with a `Path` on a simulated link: rate, queue, loss and fairness."""
 
-from __future__ import annotations
-
 from statistics import mean, median
 
 import pytest

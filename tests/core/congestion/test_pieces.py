@@ -1,7 +1,5 @@
 """What the sender and the receiver of numbered pieces know."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

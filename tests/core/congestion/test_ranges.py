@@ -1,7 +1,5 @@
 """A set of integers as ranges."""
 
-from __future__ import annotations
-
 from itertools import chain, pairwise
 
 from hypothesis import given

@@ -1,7 +1,5 @@
 """Only a few paths of one uplink start at a time."""
 
-from __future__ import annotations
-
 from raftudp.core.congestion.path import Path
 from raftudp.core.congestion.shared_uplink import STARTING_MAXIMUM, TURN_US, SharedUplink
 from tests.core.congestion.streams import DATAGRAM_BYTES

@@ -1,7 +1,5 @@
 """Server "a" as a leader. The test plays its members and newcomers, heartbeat by heartbeat."""
 
-from __future__ import annotations
-
 from raftudp.core.consensus.inputs import Input
 from raftudp.core.consensus.messages import Challenge, ChallengeResponse, MayStop, Stopping
 from raftudp.core.consensus.outputs import Outputs, Refusal

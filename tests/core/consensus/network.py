@@ -1,7 +1,5 @@
 """A network that loses, duplicates, delays and reorders messages at random, from one seed."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable
 from random import Random

@@ -1,7 +1,5 @@
 """One real server. The test plays the others, which send exactly what it says."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from random import Random
 from typing import TypeVar

@@ -1,7 +1,5 @@
 """A follower that joins the messages of a burst does the same as one that takes each alone."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -3,8 +3,6 @@
 See raftudp/core/consensus/README.md#finding-the-other-servers.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.consensus.configuration import DISCOVERY_INTERVAL_HEARTBEATS

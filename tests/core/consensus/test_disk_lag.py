@@ -1,7 +1,5 @@
 """A leader whose followers commit without its disk."""
 
-from __future__ import annotations
-
 from collections import deque
 
 import pytest

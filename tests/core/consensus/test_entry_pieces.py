@@ -1,7 +1,5 @@
 """An entry that does not fit into a datagram travels in pieces, and reaches a log only whole."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """What a leader sends to a follower with gaps: only the lost messages, within the path's limits."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.congestion.path import Path

@@ -3,8 +3,6 @@
 See raftudp/core/consensus/README.md#the-first-membership.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.consensus.inputs import CommandsProposed, CreateRequested, OpenRequested

@@ -1,7 +1,5 @@
 """A leader raises its log to the floor."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

@@ -3,8 +3,6 @@
 See raftudp/core/consensus/README.md#adding-and-removing-servers.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.consensus.inputs import (

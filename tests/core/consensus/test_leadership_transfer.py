@@ -1,7 +1,5 @@
 """Leadership transfer, by sentences of the dissertation (3.10)."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.consensus.inputs import (

@@ -1,7 +1,5 @@
 """Feature levels: the log has newer entries only if all members can read them."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.common.old_data.levels import MACHINES

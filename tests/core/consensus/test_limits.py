@@ -1,7 +1,5 @@
 """What bounds a server: sizes, windows, and how much it takes; at the bound and one past."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.consensus.inputs import LogCompacted

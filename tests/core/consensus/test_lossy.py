@@ -1,7 +1,5 @@
 """The core over a network that loses, doubles, delays and reorders: every command ends, once."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

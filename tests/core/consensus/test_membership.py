@@ -1,7 +1,5 @@
 """Memberships: each change concerns one member, and wrong changes are asserted."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import combinations
 

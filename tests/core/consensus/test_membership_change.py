@@ -3,8 +3,6 @@
 See raftudp/core/consensus/README.md#rules-for-membership-changes.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.consensus import membership

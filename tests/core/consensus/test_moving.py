@@ -2,8 +2,6 @@
 for the leader learn the new address at once.
 """
 
-from __future__ import annotations
-
 from raftudp.core.consensus.messages import DiscoveryMessage, DiscoveryResponse, RequestVote
 from raftudp.core.consensus.outputs import Outputs
 from raftudp.core.consensus.recovered import RecoveredState

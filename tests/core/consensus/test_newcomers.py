@@ -3,8 +3,6 @@
 See raftudp/core/consensus/README.md#how-a-server-returns.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.consensus.inputs import LeaveRequested, LogCompacted, StopRequested

@@ -1,7 +1,5 @@
 """Elections, by sentences of the paper (5.2, 5.4.1, figure 2) and the dissertation (9.6, 6.2)."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.consensus.messages import (

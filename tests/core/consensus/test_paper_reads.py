@@ -1,7 +1,5 @@
 """Linearizable reads, by sentences of the dissertation (6.4)."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.consensus.inputs import ReadRequested

@@ -1,7 +1,5 @@
 """Log replication, by sentences of the paper (5.3, 5.4.2, figures 2, 7 and 8)."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.consensus.inputs import EntriesPersisted

@@ -1,7 +1,5 @@
 """A leader's picture of a follower holds its invariants, whatever the follower answers."""
 
-from __future__ import annotations
-
 from hypothesis import given, settings
 from hypothesis import strategies as st
 

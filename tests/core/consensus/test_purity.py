@@ -1,7 +1,5 @@
 """The core, the store and the replica are pure, and the parts of the core keep to their places."""
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterator
 from pathlib import Path

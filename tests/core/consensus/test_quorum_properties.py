@@ -1,7 +1,5 @@
 """Properties of majorities, against a definition that is naive and plainly right."""
 
-from __future__ import annotations
-
 from itertools import combinations
 
 from hypothesis import given

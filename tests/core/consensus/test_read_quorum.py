@@ -1,7 +1,5 @@
 """A leader without writes asks only the fastest quorum to confirm reads."""
 
-from __future__ import annotations
-
 from raftudp.core.consensus.inputs import OpenRequested
 from raftudp.core.consensus.reading import ROUND_WAIT_US
 from raftudp.core.consensus.trace import Action

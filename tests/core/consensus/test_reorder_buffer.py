@@ -1,7 +1,5 @@
 """What a follower keeps of AppendEntries that overtook their predecessors."""
 
-from __future__ import annotations
-
 from itertools import permutations
 
 import pytest

@@ -3,8 +3,6 @@
 First it asks what the others observed of it, because its directory may be an older copy.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.consensus.inputs import LogCompacted

@@ -4,8 +4,6 @@ are members again at the end, with equal logs. If any number does, only safety i
 promised, and that a recovery helps.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from random import Random
 from typing import TypeVar

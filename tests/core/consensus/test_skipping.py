@@ -1,7 +1,5 @@
 """A command that runs out of memory is skipped on all servers or on none."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.common.old_data.levels import SKIPS

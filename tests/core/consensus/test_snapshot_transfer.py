@@ -1,7 +1,5 @@
 """A snapshot's pieces over a channel that loses, doubles and reorders: the two ends joined."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from random import Random
 

@@ -1,7 +1,5 @@
 """Snapshots for followers that lack what the log holds no more (paper, section 7, figure 13)."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.consensus import membership

@@ -2,8 +2,6 @@
 tests/simulation/schedules/slow_schedules.py.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.consensus.inputs import ProcessPaused, VoteSaving

@@ -1,7 +1,5 @@
 """Illegal transitions raise, and change nothing."""
 
-from __future__ import annotations
-
 import copy
 import pickle
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Finding a user's class by its name, with clear errors."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

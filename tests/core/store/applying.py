@@ -1,7 +1,5 @@
 """Commands and snapshots for a store, without a log."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from raftudp.core.store.commands import Command, OpenSession, Operation, Outcome, Result

@@ -1,7 +1,5 @@
 """Fixtures for tests of the store."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from unittest import mock
 

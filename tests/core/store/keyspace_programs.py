@@ -1,7 +1,5 @@
 """Random programs for the keyspace, and ways to apply them and to read the result."""
 
-from __future__ import annotations
-
 from contextlib import AbstractContextManager
 from unittest import mock
 

@@ -1,7 +1,5 @@
 """A simple model of the store, without optimisations, to compare the real one with."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from raftudp.core.store.commands import (

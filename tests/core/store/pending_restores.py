@@ -1,7 +1,5 @@
 """Stores with leases, before and after the switch to a restored state."""
 
-from __future__ import annotations
-
 from raftudp.core.store.commands import Operation, Outcome
 from raftudp.core.store.keys import commands as k
 from raftudp.core.store.restores.commands import Keeping, LeaseRule, Source

@@ -1,7 +1,5 @@
 """Random logs, which are applied to the state machine and to its model."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import NamedTuple, TypeAlias
 

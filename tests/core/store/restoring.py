@@ -1,7 +1,5 @@
 """The states, backups and commands for a restore in a store."""
 
-from __future__ import annotations
-
 from raftudp.core.store import commands as c
 from raftudp.core.store.commands import Operation, Outcome
 from raftudp.core.store.keys.records import key_value_of

@@ -1,7 +1,5 @@
 """`apply_puts` does what `command_steps` does, also with commands that are kept decoded."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from random import Random

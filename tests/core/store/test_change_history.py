@@ -2,8 +2,6 @@
 their own keys, and are right although the store changes between their steps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial

@@ -1,7 +1,5 @@
 """The command `Increment`. tests/suites/features/test_counters.py has what a caller sees."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

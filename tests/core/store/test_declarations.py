@@ -1,7 +1,5 @@
 """Each command is declared completely, and its guards follow from the declaration."""
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple, get_args
 
 import pytest

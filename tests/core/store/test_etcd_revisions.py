@@ -1,7 +1,5 @@
 """Keys from etcd's snapshot keep their revisions, and callers can continue from the snapshot's."""
 
-from __future__ import annotations
-
 from functools import reduce
 
 import pytest

@@ -1,7 +1,5 @@
 """Freezing a state machine, reading it out and loading it gives the state at the freeze."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from copy import deepcopy
 from unittest import mock

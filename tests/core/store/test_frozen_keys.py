@@ -1,7 +1,5 @@
 """Frozen keys stay as they were, while ranges that overlap are cut out and written again."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

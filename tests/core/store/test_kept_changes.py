@@ -1,7 +1,5 @@
 """The last changes before the switch of a restore stay readable for watches."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.store.commands import Put

@@ -1,7 +1,5 @@
 """A restore turns back data, but not who holds what."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.store import commands as c

@@ -1,7 +1,5 @@
 """The key/value store: lookup, changes, and listing in order, page by page."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from unittest import mock
 from unittest.mock import patch

@@ -1,7 +1,5 @@
 """The commands of etcd's API: against a model, through snapshots, and with very many keys."""
 
-from __future__ import annotations
-
 from typing import Any
 from unittest import mock
 

@@ -1,7 +1,5 @@
 """Times to live stay true through snapshots, restores and recoveries, in any order."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from random import Random
 

@@ -1,7 +1,5 @@
 """Commands that carry the prefixes which the keys of their leases must have."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

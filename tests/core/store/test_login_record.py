@@ -1,7 +1,5 @@
 """The stored record of ended logins."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.store.login_record import LoginRecord, decode_logins, encode_logins

@@ -1,7 +1,5 @@
 """`OrderedRecords` behaves like a dict with sorted keys after any changes."""
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Iterator
 from unittest import mock

@@ -1,7 +1,5 @@
 """A user's own state machine in the store: results, exceptions, snapshots and versions."""
 
-from __future__ import annotations
-
 from hashlib import sha256
 from typing import Any
 from unittest.mock import Mock

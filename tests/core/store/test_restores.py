@@ -1,7 +1,5 @@
 """A restore waits beside the keys, and one command switches to it."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.store import commands as c

@@ -1,7 +1,5 @@
 """The translation between log indexes and revisions."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Sessions apply each write once, use limited memory, and report when a result was dropped."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.store import sessions as sessions_module

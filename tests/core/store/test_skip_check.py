@@ -1,7 +1,5 @@
 """If the check calls a skip safe, all writes of keys have the same results with and without it."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

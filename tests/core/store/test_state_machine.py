@@ -1,7 +1,5 @@
 """The state machine does the same as a simple model for any log."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Boundary cases of the switch of a restore, and its estimates."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.store import commands as c

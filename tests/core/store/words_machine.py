@@ -1,7 +1,5 @@
 """A user's own state machine, and a store that uses it."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

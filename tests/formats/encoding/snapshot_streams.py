@@ -1,7 +1,5 @@
 """Random snapshots, and their encoded streams."""
 
-from __future__ import annotations
-
 from hypothesis import strategies as st
 
 from raftudp.core.consensus.vocabulary import Member, Membership, SnapshotHead

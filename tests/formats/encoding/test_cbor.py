@@ -1,7 +1,5 @@
 """Strict CBOR: the decoder returns one plain value that takes up all the data, or DecodeError."""
 
-from __future__ import annotations
-
 import contextlib
 import tracemalloc
 from itertools import accumulate, pairwise, product

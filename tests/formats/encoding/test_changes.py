@@ -1,7 +1,5 @@
 """The changes that watches receive, as bytes."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """The keys of a page are checked together."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.store.keys.records import LONG_FLAG, LONG_HEAD_BYTES

@@ -1,7 +1,5 @@
 """Commands and entries are decoded as they were encoded, and invalid data is rejected."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """A snapshot stream can be split anywhere and decodes to the same slices. Others are rejected."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Decodes any bytes, and checks the types in the result."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable
 from types import NoneType, UnionType

@@ -1,7 +1,5 @@
 """Keys and checksums for datagrams that a test builds itself."""
 
-from __future__ import annotations
-
 import zlib
 
 from raftudp.formats.wire.envelope import KeyRing

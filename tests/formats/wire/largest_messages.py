@@ -1,7 +1,5 @@
 """The largest status of a replica, and its parts."""
 
-from __future__ import annotations
-
 from raftudp.core.consensus.vocabulary import Cluster, Member, Membership
 from raftudp.formats.wire import client_messages as w
 from raftudp.limits import (

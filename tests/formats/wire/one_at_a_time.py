@@ -1,7 +1,5 @@
 """Checks `decrypt_batch` against a receiver that decrypts and decodes one datagram at a time."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Hypothesis strategies for every record and message, at and within the limits."""
 
-from __future__ import annotations
-
 from hypothesis import strategies as st
 
 from raftudp.common.old_data.limits import ENTRY_DATA_BYTES_MAXIMUM

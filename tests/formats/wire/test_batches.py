@@ -1,7 +1,5 @@
 """A batch of datagrams gives the same messages as its datagrams one by one, with pieces joined."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Messages are decoded as they were encoded, and invalid bytes are rejected."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Iterator
 from typing import get_args

@@ -1,7 +1,5 @@
 """Authentic datagrams are accepted once. All others are rejected with a reason."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The checks of a message's fields: exact types, limits, defaults and further fields."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import cbor2

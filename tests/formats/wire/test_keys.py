@@ -1,7 +1,5 @@
 """Key files: which contents are valid, and that errors never show a key."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.errors import ConfigurationError

@@ -1,7 +1,5 @@
 """Large messages in parts arrive complete, even if parts are lost, repeated or reordered."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 

@@ -1,7 +1,5 @@
 """The replay window accepts each counter once, in any order, down to its lower end."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

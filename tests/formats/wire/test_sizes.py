@@ -1,7 +1,5 @@
 """The sizes in `limits` are correct for the largest messages of each kind."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

@@ -1,7 +1,5 @@
 """An etcd gateway that knows its callers by their certificates."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

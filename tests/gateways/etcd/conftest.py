@@ -1,7 +1,5 @@
 """A gateway with its store in memory, and a raw connection to it."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator
 from contextlib import ExitStack

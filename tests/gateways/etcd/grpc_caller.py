@@ -1,7 +1,5 @@
 """Starts an etcd gateway, and calls it through a library for HTTP/2."""
 
-from __future__ import annotations
-
 import struct
 from collections import defaultdict
 from collections.abc import Callable

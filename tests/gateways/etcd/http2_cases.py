@@ -1,7 +1,5 @@
 """Valid and invalid sequences of HTTP/2 frames."""
 
-from __future__ import annotations
-
 from tests.gateways.etcd.raw_http2 import (
     ACK,
     CONTINUATION,

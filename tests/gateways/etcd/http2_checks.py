@@ -1,7 +1,5 @@
 """Random HTTP/2 input and the checks for it, for Hypothesis and for the fuzzer."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import hpack

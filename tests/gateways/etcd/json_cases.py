@@ -1,7 +1,5 @@
 """Requests in JSON that etcd accepts or refuses."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from raftudp.gateways.etcd.protocol.messages import Proto, pb

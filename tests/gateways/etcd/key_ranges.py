@@ -1,7 +1,5 @@
 """Keys, and bounds for ranges of them."""
 
-from __future__ import annotations
-
 from itertools import product
 
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Begins calls that wait for a lock, and reads their state."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from raftudp.gateways.etcd.calls.methods import METHODS

@@ -1,7 +1,5 @@
 """A user of the etcd gateway, and calls that log in."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from typing import Any
 

@@ -3,8 +3,6 @@
 It shares no code with the gateway's HTTP/2. It opens no window by itself.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 from collections import defaultdict, deque

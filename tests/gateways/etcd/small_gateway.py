@@ -1,7 +1,5 @@
 """An etcd gateway with little memory for answers."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from google.protobuf.json_format import MessageToDict

@@ -1,7 +1,5 @@
 """Both gateways log which key was denied, which token was refused, and who uses an old token."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from pathlib import Path
 from typing import Any

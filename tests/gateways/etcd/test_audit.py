@@ -1,7 +1,5 @@
 """The audit line of a conditional change says what was executed."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

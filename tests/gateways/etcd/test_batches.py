@@ -1,7 +1,5 @@
 """Calls that arrive together share their work, but each has its own result."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Renewals in both gateways, while the leader does not get on with its committed commands."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from contextlib import contextmanager

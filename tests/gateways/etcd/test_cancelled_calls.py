@@ -1,7 +1,5 @@
 """What is left of a call that its caller has cancelled."""
 
-from __future__ import annotations
-
 import gc
 import weakref
 

@@ -3,8 +3,6 @@
 No cluster answers here. The list of members needs none, and is as large as a test wants.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The parts that keep the work for many calls, keys, leases and watches small."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from contextlib import nullcontext

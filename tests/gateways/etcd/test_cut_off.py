@@ -1,7 +1,5 @@
 """A gateway that reaches no leader lets its callers renew their leases at another one."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

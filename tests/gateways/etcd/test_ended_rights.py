@@ -1,7 +1,5 @@
 """A name that has lost its rights gets no others, and a login that has ended stays ended."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What a caller needs for a call."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.store.keys.commands import GrantLease, PutKey, Txn

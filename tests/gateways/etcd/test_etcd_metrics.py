@@ -1,7 +1,5 @@
 """The text of the metrics that the gateway offers under etcd's names."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

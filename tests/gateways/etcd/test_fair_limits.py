@@ -1,7 +1,5 @@
 """Each limit holds, and a caller that reaches one leaves room for the others."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

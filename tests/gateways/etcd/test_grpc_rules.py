@@ -1,7 +1,5 @@
 """The rules of gRPC's documents on HTTP/2 and on compression, and JSON over HTTP/2."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import tracemalloc

@@ -1,7 +1,5 @@
 """The etcd gateway's health service for gRPC, with a replica in memory."""
 
-from __future__ import annotations
-
 from functools import partial
 from unittest import mock
 

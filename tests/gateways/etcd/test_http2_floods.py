@@ -1,7 +1,5 @@
 """Frames that cost the gateway work and serve no call (RFC 9113, 10.5), and their ordinary use."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

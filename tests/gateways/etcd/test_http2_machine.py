@@ -1,7 +1,5 @@
 """The state machine of HTTP/2 without sockets: against the library jh2, and with any bytes."""
 
-from __future__ import annotations
-
 import random
 from collections import defaultdict
 from typing import Any

@@ -3,8 +3,6 @@
 The name of a case begins with its section. Where the RFC allows two reactions, both pass.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

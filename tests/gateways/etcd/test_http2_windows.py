@@ -1,7 +1,5 @@
 """Flow control of HTTP/2 (RFC 9113, 5.2 and 6.9). The raw client fails for each byte too many."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

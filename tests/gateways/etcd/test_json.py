@@ -1,7 +1,5 @@
 """What etcd's JSON accepts, and what it means."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from typing import Any

@@ -1,7 +1,5 @@
 """The hashes of all keys, with a replica in memory."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

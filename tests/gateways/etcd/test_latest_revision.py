@@ -1,7 +1,5 @@
 """The revision after which a new watch starts."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """The check of a renewal is remembered, but only for a limited time."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from unittest.mock import Mock
 

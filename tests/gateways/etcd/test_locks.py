@@ -1,7 +1,5 @@
 """The services Lock and Election with a replica in memory: races, lost quorums, and costs."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

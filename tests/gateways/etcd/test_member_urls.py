@@ -1,7 +1,5 @@
 """The addresses that an etcd gateway announces, and those in its list of members."""
 
-from __future__ import annotations
-
 import socket
 from datetime import UTC, datetime
 from functools import partial

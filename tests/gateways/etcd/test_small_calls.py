@@ -1,7 +1,5 @@
 """The most frequent calls take shorter ways, with the same answers, rights and audit lines."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Scripts for etcd search its answers as text, with `grep` or a comparison of strings."""
 
-from __future__ import annotations
-
 import json
 import re
 from base64 import b64encode

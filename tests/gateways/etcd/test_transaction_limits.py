@@ -1,7 +1,5 @@
 """`--max-txn-ops`, and the limit of the replicas behind it."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 
 import pytest

@@ -1,7 +1,5 @@
 """The parts of the etcd gateway that need no cluster."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

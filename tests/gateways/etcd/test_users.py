@@ -1,7 +1,5 @@
 """Declared users at both gateways, and passwords at a gateway that needs none."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

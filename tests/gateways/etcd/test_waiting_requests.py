@@ -1,7 +1,5 @@
 """A call that stays open keeps neither its request's memory nor its connection's window."""
 
-from __future__ import annotations
-
 import gc
 import json
 from base64 import b64encode

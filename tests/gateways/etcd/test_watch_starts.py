@@ -1,7 +1,5 @@
 """A new watch gets the writes of its own connection that overlap its start, and no earlier ones."""
 
-from __future__ import annotations
-
 import gc
 from typing import Any
 

@@ -2,8 +2,6 @@
 outlast slow callers and a lost quorum.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import json

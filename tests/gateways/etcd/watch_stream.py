@@ -1,7 +1,5 @@
 """A stream of watches at the etcd gateway."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from raftudp.gateways.etcd.protocol.messages import Proto, pb

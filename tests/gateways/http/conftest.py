@@ -1,7 +1,5 @@
 """A new store and gateway for each test."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path

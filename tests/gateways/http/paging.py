@@ -1,7 +1,5 @@
 """Reads all pages of a list from the gateway."""
 
-from __future__ import annotations
-
 from tests.gateways.http.world import Answer, Served
 
 

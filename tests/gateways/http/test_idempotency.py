@@ -1,7 +1,5 @@
 """A repeated request runs once, and that of a caller that has gone does not run."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

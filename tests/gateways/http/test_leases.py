@@ -1,7 +1,5 @@
 """Leases over HTTP, and the rights on them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A lock never has two holders, and an answer never denies that it was taken."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`GatewayWorld` has one clock, so the speed of the machine does not decide what is due."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import ExitStack
 from pathlib import Path

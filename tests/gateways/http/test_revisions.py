@@ -1,7 +1,5 @@
 """Reads at a revision, and lists of one moment."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

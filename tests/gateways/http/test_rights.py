@@ -1,7 +1,5 @@
 """What a token allows, and how much it may use."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """One-time codes, and the request for a link that has one."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 

@@ -1,7 +1,5 @@
 """Which certificates the request for a sign-in link trusts."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A gateway beside replicas that are too old for it."""
 
-from __future__ import annotations
-
 from unittest.mock import AsyncMock
 
 import pytest

@@ -1,7 +1,5 @@
 """The contents of a watch, and the form of its stream."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The gateway tests must not depend on the speed of the machine."""
 
-from __future__ import annotations
-
 from tests.gateways.http.world import GatewayWorld
 
 

@@ -1,7 +1,5 @@
 """Gateways and their callers in one thread. The gateways run only while a test waits."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import selectors

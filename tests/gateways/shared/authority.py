@@ -1,7 +1,5 @@
 """An authority that issues certificates for tests."""
 
-from __future__ import annotations
-
 import ipaddress
 from datetime import UTC, datetime, timedelta
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Counts the iterations of an event loop."""
 
-from __future__ import annotations
-
 import asyncio
 
 

@@ -1,7 +1,5 @@
 """What a gateway does with new files for TLS, and before they expire. TLS runs in memory here."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """A feed reads changes once for all its readers, and never waits for one."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

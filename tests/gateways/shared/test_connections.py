@@ -1,7 +1,5 @@
 """HTTP/1.1 as real clients speak it."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The fields of an audit line, and the metrics that a gateway counts without their library."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

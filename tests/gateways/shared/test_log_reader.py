@@ -1,7 +1,5 @@
 """While the reader of a gateway's log is behind, changes wait and reads go on."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket

@@ -1,7 +1,5 @@
 """After a loss, the first line of a gateway's or replica's log is whole, and counts the loss."""
 
-from __future__ import annotations
-
 import json
 import resource
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The order in which callers get memory for large requests and answers."""
 
-from __future__ import annotations
-
 import asyncio
 
 from hypothesis import given

@@ -1,7 +1,5 @@
 """The machine's own names, which a gateway on a loopback address accepts as `Host`."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 

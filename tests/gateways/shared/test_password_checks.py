@@ -1,7 +1,5 @@
 """Guessers are slowed down, and real users get through. The clock moves only when a test says."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """What both gateways answer to a collector of metrics."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.gateways.etcd.raw_http2 import serve

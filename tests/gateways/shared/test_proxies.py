@@ -1,7 +1,5 @@
 """Links, cookies and addresses behind a proxy."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.gateways.shared.settings import parse_networks

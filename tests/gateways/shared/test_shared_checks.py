@@ -1,7 +1,5 @@
 """Calls that share the check of a token keep their own deadlines."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """How tokens are added, rotated and removed, and the limits of rights and passwords."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The budget of an event-loop iteration, and the order in which callers get it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 

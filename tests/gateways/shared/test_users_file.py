@@ -1,7 +1,5 @@
 """The file that declares users, and the commands that help with it."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A gateway notices new contents of its files, however they got there."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """A file for TLS is used completely, or it is refused."""
 
-from __future__ import annotations
-
 import hashlib
 from base64 import b64decode
 from collections.abc import Callable

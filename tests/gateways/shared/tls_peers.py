@@ -1,7 +1,5 @@
 """A gateway's TLS files, and a caller that connects with TLS."""
 
-from __future__ import annotations
-
 import ssl
 from contextlib import suppress
 from pathlib import Path

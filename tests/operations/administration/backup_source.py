@@ -1,7 +1,5 @@
 """A scripted source of snapshots, and backups that are made from it."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Callable, Sequence
 from pathlib import Path

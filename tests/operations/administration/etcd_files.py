@@ -1,7 +1,5 @@
 """Writes files like those of etcd. tests/suites/integration/etcd/test_moves.py uses real ones."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Mapping, Sequence
 from hashlib import sha256

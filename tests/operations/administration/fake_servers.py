@@ -1,7 +1,5 @@
 """Servers as `init` and `recover` see them, with a marker file and a simulated clock."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from itertools import count
 from pathlib import Path

@@ -1,7 +1,5 @@
 """An administrator who runs `recover` on fake servers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from pathlib import Path
 

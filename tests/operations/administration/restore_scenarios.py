@@ -1,7 +1,5 @@
 """Clusters with leases, which are saved and then restored."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A cluster to restore into, the backups for it, and its administrator."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path

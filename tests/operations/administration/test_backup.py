@@ -1,7 +1,5 @@
 """Backup files are written completely or not at all, and can be read back."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

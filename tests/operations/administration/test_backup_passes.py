@@ -1,7 +1,5 @@
 """`restore` and `inspect` decode a file only as often as they must."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from unittest.mock import patch
 

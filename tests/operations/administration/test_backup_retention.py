@@ -1,7 +1,5 @@
 """Neither a new backup nor the rotation destroys a file that no later backup supersedes."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

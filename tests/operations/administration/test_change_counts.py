@@ -1,7 +1,5 @@
 """The counts in previews."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.operations.administration.change_counts import ChangeCount

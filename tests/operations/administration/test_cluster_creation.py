@@ -4,8 +4,6 @@ An interrupted creation continues, and never creates a second cluster. More refu
 tests/diagnosis/situations.txt.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from pathlib import Path
 from unittest.mock import patch

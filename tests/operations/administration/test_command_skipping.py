@@ -3,8 +3,6 @@
 tests/suites/integration has the other cases.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from unittest.mock import Mock, patch
 

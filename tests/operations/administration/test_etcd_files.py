@@ -1,7 +1,5 @@
 """etcd's files are read, or refused with a reason before anything is written."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import gzip

@@ -1,7 +1,5 @@
 """etcd's records become the slices of the store."""
 
-from __future__ import annotations
-
 import io
 import random
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Which rule for leases a restore takes, and what its preview says."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from random import Random

@@ -1,7 +1,5 @@
 """`recover`, `init` and `why` hear from each known server, whichever source names it."""
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Sequence
 from contextlib import nullcontext

@@ -1,7 +1,5 @@
 """Backups from a data directory, and the log entries that a member sends."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

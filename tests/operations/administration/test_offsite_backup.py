@@ -1,7 +1,5 @@
 """What an upload keeps and deletes, if it fails or is not the latest in the repository."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

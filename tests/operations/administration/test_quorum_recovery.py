@@ -4,8 +4,6 @@ Of two recoveries at the same time, one succeeds. More refusals are in
 tests/diagnosis/situations.txt.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from unittest.mock import patch

@@ -3,8 +3,6 @@
 Nothing else is lost.
 """
 
-from __future__ import annotations
-
 import io
 from collections.abc import Sequence
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """The command `restore` against a real store without a network: empty clusters and failures."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

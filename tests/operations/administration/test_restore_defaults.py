@@ -1,7 +1,5 @@
 """What a restore without options keeps and leaves out."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

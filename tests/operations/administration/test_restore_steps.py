@@ -1,7 +1,5 @@
 """The order of the steps of a restore, if each of them succeeds."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tokens in a restore: their lines in the preview, and the choice of which ones count."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

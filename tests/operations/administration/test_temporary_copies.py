@@ -1,7 +1,5 @@
 """A backup from a pipe is kept in a file, and its progress takes few lines."""
 
-from __future__ import annotations
-
 import io
 import os
 import shutil
@@ -92,7 +90,7 @@ def test_an_incomplete_file_has_no_name(
     if can_be_unnamed:
         try:
             os.close(os.open(tmp_path, os.O_TMPFILE | os.O_WRONLY))
-        except (AttributeError, OSError):
+        except AttributeError, OSError:
             pytest.skip("this file system has no files without a name")
     else:
         monkeypatch.setattr(os, "O_TMPFILE", os.O_DIRECTORY, raising=False)  # as in old kernels

@@ -1,7 +1,5 @@
 """`raftudp benchmark` refuses what can't be measured, before it sends anything."""
 
-from __future__ import annotations
-
 import pytest
 from click.testing import Result
 

@@ -1,7 +1,5 @@
 """What is kept of the operations' times says the truth about all of them."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from math import ceil
 

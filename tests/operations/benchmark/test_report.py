@@ -1,7 +1,5 @@
 """How measurements look, to people and to programs."""
 
-from __future__ import annotations
-
 import io
 import json
 

@@ -1,7 +1,5 @@
 """Which keys and operations the load generator chooses."""
 
-from __future__ import annotations
-
 from itertools import islice
 
 import pytest

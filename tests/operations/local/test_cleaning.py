@@ -1,7 +1,5 @@
 """Programs that delete old temporary files skip directories that are in use."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import tempfile

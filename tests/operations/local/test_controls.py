@@ -1,7 +1,5 @@
 """Which of the user's actions excuse an election or a pause."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """Why the process of a replica failed."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

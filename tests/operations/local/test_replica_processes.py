@@ -1,7 +1,5 @@
 """The processes of the cluster on this machine: how they are started."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

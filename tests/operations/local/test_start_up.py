@@ -1,7 +1,5 @@
 """A new cluster waits for no timeout, and its processes load only what they need."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

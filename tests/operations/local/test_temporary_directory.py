@@ -1,7 +1,5 @@
 """The directory of `raftudp up`: for its user alone, and never left for long."""
 
-from __future__ import annotations
-
 import os
 import stat
 import tempfile

@@ -1,7 +1,5 @@
 """`raftudp setup` without --root, on a stand-in machine. No user or service is created."""
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

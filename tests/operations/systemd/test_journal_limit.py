@@ -1,7 +1,5 @@
 """journald must not drop the audit lines of a service."""
 
-from __future__ import annotations
-
 from importlib.resources import files
 
 import pytest

@@ -1,7 +1,5 @@
 """`raftudp setup` refuses an installation that the services can't read."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Each installed service starts again by itself, however long the cause of a failure lasts."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`raftudp setup --etcd` on a machine that still has the settings of etcd."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from click.testing import CliRunner

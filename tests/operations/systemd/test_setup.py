@@ -1,7 +1,5 @@
 """`raftudp setup` writes the files of a machine, here below a temporary directory."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import subprocess

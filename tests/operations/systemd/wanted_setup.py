@@ -1,7 +1,5 @@
 """The setup that the tests for systemd ask for."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from raftudp.operations.systemd.machine_files import MachineSettings

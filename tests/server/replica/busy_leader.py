@@ -1,7 +1,5 @@
 """A leader that gets requests while it is busy."""
 
-from __future__ import annotations
-
 from raftudp.core.store.commands import Operation, Put
 from raftudp.core.store.keys import commands as k
 from raftudp.core.store.keys.leases import lease_name

@@ -1,7 +1,5 @@
 """Requests in the form in which a client sends them: lists, and large requests in parts."""
 
-from __future__ import annotations
-
 from raftudp.core.store.keys.commands import GetRange
 from raftudp.core.store.keys.intervals import range_after
 from raftudp.formats.wire.client_messages import Part, RangePages, Request

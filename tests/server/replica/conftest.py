@@ -1,7 +1,5 @@
 """Fixtures for tests of requests."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.in_memory_cluster import InMemoryClient, InMemoryCluster, Node

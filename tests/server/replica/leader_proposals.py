@@ -1,7 +1,5 @@
 """The commands that a leader proposes when times to live end."""
 
-from __future__ import annotations
-
 from raftudp.core.consensus.inputs import Input
 from raftudp.server.replica.expiry import ttl_expiry
 

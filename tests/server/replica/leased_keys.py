@@ -1,7 +1,5 @@
 """Commands for a lease with two keys, and the number of keys at the leader."""
 
-from __future__ import annotations
-
 from raftudp.core.store.keys import commands as k
 from tests.in_memory_cluster import InMemoryCluster
 

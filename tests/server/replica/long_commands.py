@@ -1,7 +1,5 @@
 """Commands that a replica applies over several iterations."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from raftudp.common.old_data.levels import KEYSPACE

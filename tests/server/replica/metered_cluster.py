@@ -4,8 +4,6 @@ The counted work could be wrong. So the interpreter also counts the calls and th
 and an iteration must not have many more of them than its work explains. Time passes with the work.
 """
 
-from __future__ import annotations
-
 import itertools
 import sys
 from collections import deque

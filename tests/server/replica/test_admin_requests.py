@@ -2,8 +2,6 @@
 answer is sent when it comes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import count
 

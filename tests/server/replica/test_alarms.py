@@ -1,7 +1,5 @@
 """Parts announce their work, and the tests' cluster notices if one does not."""
 
-from __future__ import annotations
-
 from operator import attrgetter
 
 import pytest

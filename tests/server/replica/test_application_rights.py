@@ -1,7 +1,5 @@
 """What a replica does for a client with the application key, whatever that client sends."""
 
-from __future__ import annotations
-
 from typing import get_args
 
 import pytest

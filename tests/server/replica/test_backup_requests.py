@@ -2,8 +2,6 @@
 requests.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from unittest import mock
 

@@ -1,7 +1,5 @@
 """A replica with a user's state machine finishes each command that it has begun."""
 
-from __future__ import annotations
-
 import random
 from collections import defaultdict
 from unittest.mock import patch

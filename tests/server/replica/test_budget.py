@@ -1,7 +1,5 @@
 """What clients see while a replica's work takes many iterations. The shares are small here."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from itertools import cycle
 from typing import Any

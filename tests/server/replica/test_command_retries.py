@@ -1,7 +1,5 @@
 """A replica repeats a command that lacked memory after pauses that grow."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import Any
 

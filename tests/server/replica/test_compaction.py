@@ -1,7 +1,5 @@
 """How much of the log is kept."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.server.replica.snapshots.compaction import Compaction

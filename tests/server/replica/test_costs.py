@@ -5,8 +5,6 @@ answers. `MeteredCluster` checks the work of every iteration. Where one request 
 an iteration takes in, a few callers stand for the crowd: more would only make the test longer.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, TypeVar, get_args

@@ -1,7 +1,5 @@
 """The leader refuses writes that add data beyond the limit, and no others."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from itertools import count
 

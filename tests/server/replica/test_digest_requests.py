@@ -1,7 +1,5 @@
 """Digests of the store, with which a client compares the replicas."""
 
-from __future__ import annotations
-
 from unittest import mock
 
 import pytest

@@ -1,7 +1,5 @@
 """What log entries do, in a few words."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.consensus.vocabulary import Entry, EntryKind

@@ -1,7 +1,5 @@
 """The latest log entries and events, which clients can read from a replica."""
 
-from __future__ import annotations
-
 from raftudp.core.consensus.trace import Action, TraceEvent
 from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.formats.wire.admin_messages import HistoryAnswer, HistoryRequest, LogEntry, PastEvent

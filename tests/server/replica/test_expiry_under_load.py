@@ -1,7 +1,5 @@
 """Expiry keeps up with the highest rate of writes. Time passes with the counted work."""
 
-from __future__ import annotations
-
 import itertools
 from collections import deque
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Which writes wait for others, and for how long."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 
 import pytest

@@ -1,7 +1,5 @@
 """`Compact` frees the history, but not under a reader."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.store.commands import Put, Transaction

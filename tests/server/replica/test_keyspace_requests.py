@@ -1,7 +1,5 @@
 """The requests of etcd's API, on replicas in memory."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.common.old_data.levels import KEYSPACE, ONE_REVISION

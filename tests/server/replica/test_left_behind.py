@@ -1,7 +1,5 @@
 """This version as a member that lacks the feature level of its cluster."""
 
-from __future__ import annotations
-
 from raftudp.core.store.commands import Put
 from raftudp.core.store.keys.changes import Place
 from raftudp.feature_level import LEVEL_SUPPORTED

@@ -1,7 +1,5 @@
 """The leader tells clients that wait for a lock whose turn it is."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

@@ -1,7 +1,5 @@
 """The three rules for the log's clock. The simulator checks their result under faults."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.consensus.inputs import CommandsProposed

@@ -1,7 +1,5 @@
 """A leader compares the state machines of the replicas from time to time."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.consensus.inputs import CommandsProposed

@@ -1,7 +1,5 @@
 """A leader keeps to the limits of version 0.5.0 while its log has the level of that version."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.common.old_data.levels import ONE_REVISION

@@ -1,7 +1,5 @@
 """All requests name the same revisions, which never fall and never repeat."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.common.old_data.levels import KEYSPACE, MACHINES, ONE_REVISION

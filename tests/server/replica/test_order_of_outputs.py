@@ -1,7 +1,5 @@
 """The outputs of a step are processed in the safe order, however slow the storage is."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import cast
 

@@ -1,7 +1,5 @@
 """Messages of a later version, and requests to a replica whose feature level is too low."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.store.commands import Put

@@ -1,7 +1,5 @@
 """A linearizable read is answered when the store has reached its read index, and not before."""
 
-from __future__ import annotations
-
 from raftudp.common.old_data.levels import KEYSPACE
 from raftudp.core.consensus.outputs import ReadGrant
 from raftudp.core.consensus.reading import ROUND_WAIT_US

@@ -1,7 +1,5 @@
 """Renewals of leases without a log entry, on replicas in memory."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.common.old_data.levels import KEYSPACE

@@ -1,7 +1,5 @@
 """Results are grouped by client, and fit into datagrams."""
 
-from __future__ import annotations
-
 from raftudp.core.store.commands import Outcome
 from raftudp.core.store.keys.records import NUMBERS
 from raftudp.formats.wire.client_messages import (

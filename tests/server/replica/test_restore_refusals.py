@@ -1,7 +1,5 @@
 """What a replica answers during a restore and after it, and what it logs."""
 
-from __future__ import annotations
-
 import pytest
 from structlog.testing import capture_logs
 

@@ -1,7 +1,5 @@
 """What follows the store in a replica also follows a restore: timers, limits and snapshots."""
 
-from __future__ import annotations
-
 import tracemalloc
 
 import pytest

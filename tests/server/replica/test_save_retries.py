@@ -1,7 +1,5 @@
 """A replica calls a failed `save` of a user's state machine again, also if no calls arrive."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from unittest.mock import Mock
 

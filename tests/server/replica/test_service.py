@@ -1,7 +1,5 @@
 """Requests of clients and their answers, with real replicas and without sockets."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.congestion.runs import cut_runs

@@ -1,7 +1,5 @@
 """An administrator skips a command that an earlier leader has executed and acknowledged."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

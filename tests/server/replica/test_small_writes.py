@@ -1,7 +1,5 @@
 """Small writes of all kinds are admitted and answered together, under the same rules as others."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.store.commands import (

@@ -3,8 +3,6 @@
 The loaded state is the frozen one, even if pieces are lost, repeated or damaged.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 from unittest import mock

@@ -1,7 +1,5 @@
 """The production of a snapshot does not delay other work, and always ends."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from random import Random
 from unittest import mock

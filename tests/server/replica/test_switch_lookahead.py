@@ -1,7 +1,5 @@
 """What a leader answers during the switch of a restore is what the store does afterwards."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import product
 

@@ -1,7 +1,5 @@
 """The leader answers renewals while it applies the switch of a restore."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.store import commands as c

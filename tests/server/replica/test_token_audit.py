@@ -1,7 +1,5 @@
 """The leader writes an audit line for each change of a token."""
 
-from __future__ import annotations
-
 import pytest
 from structlog.testing import capture_logs
 

@@ -1,7 +1,5 @@
 """Keys with a time to live expire after it, and never before, whichever replica leads."""
 
-from __future__ import annotations
-
 from unittest import mock
 
 import pytest

@@ -1,7 +1,5 @@
 """Callers take turns, queues have limits, and work that nobody waits for is dropped."""
 
-from __future__ import annotations
-
 from itertools import count
 
 from raftudp.core.store.work import Stepwise

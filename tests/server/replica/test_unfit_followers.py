@@ -1,7 +1,5 @@
 """A replica takes no snapshot while its disk is broken, or after it has announced its end."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.consensus.trace import Action

@@ -1,7 +1,5 @@
 """Renewals, and the reads that they need, while the leader applies a long command."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.store.commands import (

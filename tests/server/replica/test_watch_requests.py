@@ -1,7 +1,5 @@
 """Watches wait for changes, and are answered once for each request."""
 
-from __future__ import annotations
-
 from unittest import mock
 
 from raftudp.common.old_data.levels import TRANSACTIONS

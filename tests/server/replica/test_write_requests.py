@@ -1,7 +1,5 @@
 """Which writes the leader proposes, and whom it answers."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

@@ -4,8 +4,6 @@ Most tests run a search many times, and write one step later each time. For rand
 the store's own searches, see tests/core/store/test_change_history.py.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from itertools import count, islice
 from typing import Any

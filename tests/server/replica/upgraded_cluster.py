@@ -1,7 +1,5 @@
 """Clusters in the state that an earlier release has left."""
 
-from __future__ import annotations
-
 from raftudp.common.old_data.levels import ONE_REVISION
 from raftudp.core.store.commands import Delete
 from raftudp.formats.wire import admin_messages as admin_wire

@@ -1,7 +1,5 @@
 """A store with requests that wait for its changes."""
 
-from __future__ import annotations
-
 from raftudp.core.store.commands import Operation
 from raftudp.core.store.keys.changes import Place
 from raftudp.core.store.keys.history import HistoryLimits

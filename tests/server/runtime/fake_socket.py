@@ -1,7 +1,5 @@
 """A replica's transport on a socket that the test controls."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import cast
 

@@ -1,7 +1,5 @@
 """Runs the loop of one replica on a thread."""
 
-from __future__ import annotations
-
 import os
 import queue
 import random

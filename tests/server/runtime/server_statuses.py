@@ -1,7 +1,5 @@
 """The status of a server, for tests that replace the core."""
 
-from __future__ import annotations
-
 from raftudp.core.consensus.outputs import ServerStatus
 from raftudp.core.consensus.vocabulary import NO_MEMBERSHIP, Cluster, Role, ServerId
 

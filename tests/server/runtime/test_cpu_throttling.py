@@ -1,7 +1,5 @@
 """A replica reports that its CPU limit holds it back."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from unittest.mock import Mock
 

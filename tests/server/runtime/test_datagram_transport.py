@@ -2,8 +2,6 @@
 where messages are sent.
 """
 
-from __future__ import annotations
-
 import hmac
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The log tells a handover because of the leader's disk from a planned one."""
 
-from __future__ import annotations
-
 from structlog.testing import capture_logs
 
 from raftudp.core.consensus.trace import DISK_BEHIND, Action, TraceEvent

@@ -1,7 +1,5 @@
 """Two processes that use the same instance."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.consensus.vocabulary import ServerId

@@ -1,7 +1,5 @@
 """The error that ends a replica reaches the person who started it."""
 
-from __future__ import annotations
-
 import os
 import sys
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """A replica that was told to stop ends when its leader permits it, or after its timeout."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.consensus.outputs import ServerStatus

@@ -1,7 +1,5 @@
 """The pages that are served over HTTP, tested with real connections."""
 
-from __future__ import annotations
-
 import http.client
 import socket
 from collections.abc import Iterator

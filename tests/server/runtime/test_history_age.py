@@ -1,7 +1,5 @@
 """The metric that says how far back the history reaches."""
 
-from __future__ import annotations
-
 from raftudp.server.runtime.status.history_age import HistoryAge
 
 

@@ -1,7 +1,5 @@
 """The shared key in a Secret: it is created once, and kept."""
 
-from __future__ import annotations
-
 import base64
 
 import pytest

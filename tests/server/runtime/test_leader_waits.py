@@ -1,7 +1,5 @@
 """A leader reports long waits for commits and followers, and none of those of a busy cluster."""
 
-from __future__ import annotations
-
 from raftudp.core.consensus.outputs import FollowerStatus, ServerStatus
 from raftudp.core.consensus.vocabulary import Role
 from raftudp.diagnosis.wait_figures import COMMIT_WAIT, FOLLOWERS_BEHIND

@@ -1,7 +1,5 @@
 """The event loop with a real socket, and the process around it."""
 
-from __future__ import annotations
-
 import json
 import os
 import queue

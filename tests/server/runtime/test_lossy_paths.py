@@ -1,7 +1,5 @@
 """The leader's log tells of lasting loss, and of no other."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from random import Random

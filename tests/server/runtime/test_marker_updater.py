@@ -1,7 +1,5 @@
 """What a replica writes into the marker file, and when it leaves the file alone."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """How a replica reads the marker: a file at once, a ConfigMap on another thread."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A replica with too little memory for the store does not become Ready."""
 
-from __future__ import annotations
-
 from collections import Counter
 from unittest.mock import MagicMock, Mock
 

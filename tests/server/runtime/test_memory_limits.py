@@ -1,7 +1,5 @@
 """The limits for data and history follow the memory limit of a running replica."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from unittest.mock import Mock
 

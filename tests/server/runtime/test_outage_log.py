@@ -1,7 +1,5 @@
 """A replica logs an error if the cluster can't take writes for a minute and needs a person."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Kubernetes Events that say why a pod does not stop."""
 
-from __future__ import annotations
-
 import datetime
 
 from raftudp.server.runtime.status.pod_events import (

@@ -1,7 +1,5 @@
 """Which members a leader reports as silent."""
 
-from __future__ import annotations
-
 from raftudp.core.consensus.outputs import FollowerStatus, ServerStatus
 from raftudp.core.consensus.vocabulary import Member, Membership, Role
 from raftudp.server.runtime.log.member_news import PLANNED_ABSENCE_US, MemberNews

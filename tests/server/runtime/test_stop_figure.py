@@ -1,7 +1,5 @@
 """A replica that waits to stop reports that in its diagnosis, for `why`."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import pytest

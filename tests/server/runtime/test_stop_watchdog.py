@@ -1,7 +1,5 @@
 """A process that was told to stop ends even if its event loop is stuck."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

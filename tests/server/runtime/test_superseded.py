@@ -1,7 +1,5 @@
 """Whether the data on a disk is still valid, according to the marker at the start."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.core.consensus.vocabulary import Cluster, Member, Membership, ServerId

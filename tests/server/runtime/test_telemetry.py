@@ -1,7 +1,5 @@
 """The log lines of a replica: their content and their number."""
 
-from __future__ import annotations
-
 import json
 import logging
 import os

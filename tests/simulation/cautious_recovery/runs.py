@@ -1,7 +1,5 @@
 """Runs in which the members change while one is down, and a cautious operator tries `recover`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from random import Random

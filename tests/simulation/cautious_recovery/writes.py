@@ -1,7 +1,5 @@
 """The writers of a run, and the checks of their acknowledged writes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import count
 from typing import Final, NamedTuple

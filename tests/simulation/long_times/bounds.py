@@ -2,8 +2,6 @@
 not the clock that the replicas keep in the log.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Runs that last until all long times to live have ended."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from random import Random
 from typing import Final

@@ -2,8 +2,6 @@
 them, and queries their remaining time.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.client.requests import ClientOperation, Question

@@ -1,7 +1,5 @@
 """A simulated client that checks that writes succeed, and that short times to live end."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import count
 from typing import Final

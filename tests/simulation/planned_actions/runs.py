@@ -1,7 +1,5 @@
 """Runs in which an operator overlaps planned actions at random, and their checks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from random import Random

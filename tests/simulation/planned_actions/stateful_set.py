@@ -1,7 +1,5 @@
 """A StatefulSet of simulated pods: what `kubectl` can do to it, and how Kubernetes responds."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.server.runtime.stopping.graceful_shutdown import StopSettings

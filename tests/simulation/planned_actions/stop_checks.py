@@ -1,7 +1,5 @@
 """Checks the end of each pod against the committed membership and the pods that really run."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

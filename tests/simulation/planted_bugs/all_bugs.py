@@ -1,7 +1,5 @@
 """All planted bugs by name, including those of `raftudp simulate --plant`."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.simulation.planted_bugs.planting import PlantedBug

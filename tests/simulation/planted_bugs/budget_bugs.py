@@ -1,7 +1,5 @@
 """Planted bugs in the budget of work, and in work that takes several iterations."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Sequence
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Planted bugs in the answers to clients and in the execution of their commands."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 from unittest import mock

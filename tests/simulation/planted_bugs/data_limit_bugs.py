@@ -1,7 +1,5 @@
 """Planted bugs in the data limit."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.core.store.commands import CommandKey, Operation

@@ -1,7 +1,5 @@
 """Planted bugs that lose or damage votes and entries on disk."""
 
-from __future__ import annotations
-
 import zlib
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Planted bugs in elections."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

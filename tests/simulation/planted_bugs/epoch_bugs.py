@@ -1,7 +1,5 @@
 """Planted bugs in cluster creation, recovery, epochs and snapshots."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.core.consensus import discovery, transitions

@@ -2,8 +2,6 @@
 the switch, the restore's last step, in which the restored store replaces the present one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Planted bugs in what etcd's clients see."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.core.store.keys.changes import Place

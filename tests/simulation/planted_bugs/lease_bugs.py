@@ -1,7 +1,5 @@
 """Planted bugs in leases and locks."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.client.locks.lock_progress import LockProgress

@@ -1,7 +1,5 @@
 """Planted bugs in times to live that outlast a leader."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from raftudp.core.store.keys.key_value_store import KeyValueStore

@@ -1,7 +1,5 @@
 """Planted bugs in membership: changes, learners, and servers that leave."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.core.consensus import (

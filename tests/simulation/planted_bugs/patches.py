@@ -1,7 +1,5 @@
 """Replacements that several planted bugs use."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from raftudp.core.consensus.messages import AddressedMessage, Message

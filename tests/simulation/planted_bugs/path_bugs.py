@@ -1,7 +1,5 @@
 """Planted bugs in a leader's retransmissions, and in its accounting of the data in flight."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.core.congestion.flight import Flight

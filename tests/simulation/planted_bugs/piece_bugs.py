@@ -1,7 +1,5 @@
 """Planted bugs in the transfer of large log entries in pieces, and in the reassembly of pieces."""
 
-from __future__ import annotations
-
 from raftudp.core.congestion.pieces import Joiner
 from raftudp.core.consensus import incoming_entries, replication
 from raftudp.core.consensus.entry_transfer import EntryTransfer

@@ -1,7 +1,5 @@
 """Planted bugs in reads."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.client.session.monotonic_reads import StaleRead

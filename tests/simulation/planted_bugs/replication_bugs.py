@@ -1,7 +1,5 @@
 """Planted bugs in replication and durability."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.core.consensus import first_membership, replication, transitions

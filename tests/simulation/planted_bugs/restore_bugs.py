@@ -1,7 +1,5 @@
 """Planted bugs in restores."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 from unittest import mock

@@ -1,7 +1,5 @@
 """Planted bugs in the revisions that clients see."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.core.consensus.vocabulary import FIRST_EPOCH

@@ -1,7 +1,5 @@
 """Planted bugs that concern interrupted administrators and removed servers."""
 
-from __future__ import annotations
-
 from raftudp.core.consensus import election
 from raftudp.core.consensus.messages import AddressedMessage, EpochNotice
 from raftudp.core.consensus.server import Server

@@ -1,7 +1,5 @@
 """Planted bugs in the job queue, in `increment` and in `update`."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

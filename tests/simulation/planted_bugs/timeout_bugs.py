@@ -1,7 +1,5 @@
 """Planted bugs in the rules for slow disks, long round trips and pauses."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.core.consensus import election, newcomers, timeouts, transitions

@@ -1,7 +1,5 @@
 """Planted bugs in large requests and answers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from raftudp.client.session.range_reads import PendingRange

@@ -1,7 +1,5 @@
 """Planted bugs in feature levels."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.core.consensus import levels

@@ -1,7 +1,5 @@
 """Planted bugs in watches."""
 
-from __future__ import annotations
-
 from raftudp.client.keys.watches import WatchProgress, WatchStep
 from raftudp.client.requests import ListKeys
 from raftudp.client.results import Changes, Value

@@ -2,8 +2,6 @@
 of changes, and during snapshots.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 from raftudp.core.store.commands import Delete, Put

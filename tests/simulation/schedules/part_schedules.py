@@ -2,8 +2,6 @@
 watch.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 from raftudp.client.keys.watches import WatchProgress

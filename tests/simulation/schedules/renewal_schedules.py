@@ -2,8 +2,6 @@
 committed but not yet applied.
 """
 
-from __future__ import annotations
-
 from raftudp.client.requests import ClientOperation, Get, Question
 from raftudp.client.results import Found, Value
 from raftudp.core.consensus.vocabulary import Cluster

@@ -1,7 +1,5 @@
 """Schedules for a queue and a counter: failing workers, late messages and restores."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -3,8 +3,6 @@
 See raftudp/core/consensus/README.md#timeouts-that-adapt.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from random import Random

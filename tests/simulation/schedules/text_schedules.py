@@ -1,7 +1,5 @@
 """The schedules that are written as scripts. See raftudp/simulation/schedules/README.md."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final

@@ -2,8 +2,6 @@
 replica's answers itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from random import Random

@@ -1,7 +1,5 @@
 """Schedules with administrators or watchers. They need whole replicas, so they use a `World`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Self
 

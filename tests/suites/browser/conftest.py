@@ -1,7 +1,5 @@
 """One headless Chromium for each file, and a new page for each test."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Starts the programs that serve the live page, and clicks in it."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

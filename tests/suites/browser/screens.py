@@ -1,7 +1,5 @@
 """Shows a page on a desktop, in dark mode, on a projector and on a phone."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A teacher runs `raftudp up`, and uses the mouse or a remote control."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

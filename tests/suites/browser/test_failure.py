@@ -1,7 +1,5 @@
 """An operator opens the page of `raftudp http` during a failure."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 

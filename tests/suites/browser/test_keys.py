@@ -1,7 +1,5 @@
 """Keys, locks and rights on the live page."""
 
-from __future__ import annotations
-
 import json
 import re
 import socket

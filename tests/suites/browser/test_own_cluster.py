@@ -1,7 +1,5 @@
 """The live page of a cluster that a program uses and changes meanwhile."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The pages of `raftudp timeline` and `raftudp simulate` in a browser."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Print the table of calls, rewrite COUNTS.md, or print the calls of one row by function."""
 
-from __future__ import annotations
-
 import argparse
 
 from tests.suites.calls.table import PROGRAMS, ROWS, counted_lines, measure, rewrite

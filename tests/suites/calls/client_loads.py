@@ -1,7 +1,5 @@
 """The operations, through the Python clients. In a round, each caller makes one."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

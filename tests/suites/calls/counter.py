@@ -1,7 +1,5 @@
 """Decides what counts as a call, and counts."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable
 from types import FrameType

@@ -1,7 +1,5 @@
 """The operations, as bytes to the etcd gateway. Each caller has a connection."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Counts rows of the table. `table.measure` runs it, in a process of its own."""
 
-from __future__ import annotations
-
 import gc
 import json
 import os

@@ -1,7 +1,5 @@
 """Starts three replicas and a gateway, with the functions that their commands use."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

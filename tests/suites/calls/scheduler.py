@@ -5,8 +5,6 @@ until it waits. Then the next thread that can continue runs, in a fixed order. S
 real. Call `install` before raftudp is imported, in a process of its own.
 """
 
-from __future__ import annotations
-
 import _thread
 import math
 import os

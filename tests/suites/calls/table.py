@@ -1,7 +1,5 @@
 """The rows of COUNTS.md: which there are, how they are counted, and their text."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

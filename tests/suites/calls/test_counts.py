@@ -1,7 +1,5 @@
 """The calls for each operation stay within 5% of the recorded table."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.common.system import IS_LINUX

@@ -1,7 +1,5 @@
 """The objects of the chart, as Helm renders them."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The manifests, as kustomize and the script render them."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Programs that record their calls. The test defines their answers."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The Helm chart, the manifests that are made from it, and its package for a release."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

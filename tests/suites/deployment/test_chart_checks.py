@@ -1,7 +1,5 @@
 """The chart's checks of what is in the namespace. Helm asks a stand-in for the API server."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """A default has one definition. Where a text or a template must repeat it, the copy agrees."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What other tools need from the Dockerfile. No image is built."""
 
-from __future__ import annotations
-
 import re
 
 from tests.suites.integration.replicas import ROOT

@@ -1,7 +1,5 @@
 """Printed commands that write the cluster key into its Secret, in real shells."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

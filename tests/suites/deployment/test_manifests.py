@@ -1,7 +1,5 @@
 """The manifests match the schemas of many versions of Kubernetes, and have the intended content."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import kubernetes_validate

@@ -1,7 +1,5 @@
 """Each `kubectl` command of the manual fits both deployments, or its page gives the other names."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """The alerts fire when they should, by `promtool`. Alerts and dashboard use metrics that exist."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Additional manifests and units: backups, monitoring and systemd."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 from typing import Any

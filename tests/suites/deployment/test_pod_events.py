@@ -1,7 +1,5 @@
 """The Events that replicas write are valid objects of Kubernetes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import kubernetes_validate

@@ -3,8 +3,6 @@
 Their behaviour is tested with programs that only record their calls. kind itself is not run.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 from pathlib import Path

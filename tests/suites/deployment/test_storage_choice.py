@@ -1,7 +1,5 @@
 """No way to deploy keeps the data only in memory without saying so."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Lets one test use `Client` or `AsyncClient`. The fixture `done` awaits a result if necessary."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """One replica for all tests that leave it as it is, and both clients for it."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Lines that try each command of the shell, with their expected output."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

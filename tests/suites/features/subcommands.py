@@ -1,7 +1,5 @@
 """Finds a subcommand of `raftudp` by its name."""
 
-from __future__ import annotations
-
 import click
 
 from raftudp.cli.main import main

@@ -1,7 +1,5 @@
 """A client finds each replica under any form of its address, and counts it once."""
 
-from __future__ import annotations
-
 import errno
 import io
 import os

@@ -1,7 +1,5 @@
 """The clients' methods for inspection and administration, and `LocalCluster` with its failures."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

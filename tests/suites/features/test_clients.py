@@ -1,7 +1,5 @@
 """The methods of both clients for keys, leases, locks, watches, views and jobs."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from typing import Any

@@ -1,7 +1,5 @@
 """The tests of this folder try each exported name, each public method and each command."""
 
-from __future__ import annotations
-
 import ast
 import pkgutil
 from importlib import import_module

@@ -1,7 +1,5 @@
 """`increment` as a command and as a loop, and `update` under contention, with a real replica."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Commands whose working directory was deleted."""
 
-from __future__ import annotations
-
 import shlex
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Each time to live can be a `timedelta`."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import Any
 

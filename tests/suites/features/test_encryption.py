@@ -1,7 +1,5 @@
 """UDP traffic is encrypted and authenticated."""
 
-from __future__ import annotations
-
 import socket
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress

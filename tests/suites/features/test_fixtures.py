@@ -1,7 +1,5 @@
 """The fixtures of `raftudp.testing`, in a project of a user."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

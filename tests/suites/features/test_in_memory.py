@@ -1,7 +1,5 @@
 """A first cluster has replicas without a data directory only if its administrator says so."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

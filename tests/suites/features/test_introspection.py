@@ -1,7 +1,5 @@
 """`hasattr`, `inspect.getmembers` and `mock.create_autospec` work with each exported object."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import os

@@ -1,7 +1,5 @@
 """Files of running replicas are deleted. The replicas write them again from memory."""
 
-from __future__ import annotations
-
 import shutil
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path

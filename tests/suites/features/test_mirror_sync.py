@@ -1,7 +1,5 @@
 """`sync` of a mirror waits for all earlier writes, and for nothing else."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time

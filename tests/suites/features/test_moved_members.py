@@ -1,7 +1,5 @@
 """A client that lists one server follows the other members to new addresses."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The OpenAPI description has each field of the real answers. A generated client knows no other."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Any

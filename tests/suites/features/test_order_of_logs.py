@@ -1,7 +1,5 @@
 """In the logs of real replicas, each cause has an earlier time than its effect."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path

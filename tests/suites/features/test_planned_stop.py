@@ -1,7 +1,5 @@
 """A real replica tells its clients before it ends."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 from unittest import mock

@@ -1,7 +1,5 @@
 """The job queue of both clients, with a real replica."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """One host name has the addresses of all replicas, as a headless Service has."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Iterator
 from contextlib import redirect_stderr

@@ -4,8 +4,6 @@ A step is a line, and fields of one object in its JSON output. A pattern stands 
 field. A line may use a field of an earlier output, such as `{lease}`.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from itertools import takewhile

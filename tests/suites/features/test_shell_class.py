@@ -1,7 +1,5 @@
 """What Python's manual says about `cmd.Cmd` holds for `Shell`."""
 
-from __future__ import annotations
-
 import io
 import sys
 from contextlib import redirect_stderr

@@ -1,7 +1,5 @@
 """Commands that write an earlier value back remove no expiry, unless the user says so."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The shell as a process, with signals, pipes and a terminal."""
 
-from __future__ import annotations
-
 import os
 import select
 import shlex

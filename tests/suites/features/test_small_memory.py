@@ -1,7 +1,5 @@
 """A real replica that starts with too little memory for its store fails its readiness probe."""
 
-from __future__ import annotations
-
 import urllib.error
 import urllib.request
 from pathlib import Path

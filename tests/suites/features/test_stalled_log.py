@@ -1,7 +1,5 @@
 """A gateway whose log is not read refuses changes after its timeout, and does all else."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Iterator

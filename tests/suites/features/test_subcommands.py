@@ -1,7 +1,5 @@
 """Each subcommand of `raftudp`, and the commands of the shell that need a second program."""
 
-from __future__ import annotations
-
 import base64
 import json
 import shlex

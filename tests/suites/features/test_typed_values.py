@@ -1,7 +1,5 @@
 """Views, watches of one key, and `acquire`, with both clients and a real replica."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shlex

@@ -1,7 +1,5 @@
 """`raftudp up`, as in the README."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A replica without a disk is told to stop while another one is down."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.suites.integration.replicas import (

@@ -1,7 +1,5 @@
 """A watch has begun when its `with` block begins."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Declares which exported names a test tries. test_completeness.py compares them with the lists."""
 
-from __future__ import annotations
-
 import inspect
 import sys
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Valid inputs, with which fuzzing starts."""
 
-from __future__ import annotations
-
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 

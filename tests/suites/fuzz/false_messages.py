@@ -3,8 +3,6 @@
 Their numbers are close to the server's own.
 """
 
-from __future__ import annotations
-
 from random import Random
 from typing import Final
 

@@ -2,8 +2,6 @@
 give.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from random import Random
 

@@ -7,8 +7,6 @@ break a property are saved, and the name of the file is printed. Pass the file a
 it again.
 """
 
-from __future__ import annotations
-
 import sys
 import tempfile
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The client session must handle authentic answers that no correct replica would give."""
 
-from __future__ import annotations
-
 from random import Random
 
 from hypothesis import given, settings

@@ -11,8 +11,6 @@ An attacker with the key can raise terms, but can stop a replica only with false
 leader.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from random import Random
 

@@ -3,8 +3,6 @@
 Run as a program, this module writes `bank.py` into the directory that its argument names.
 """
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

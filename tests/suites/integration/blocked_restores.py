@@ -1,7 +1,5 @@
 """Starts a restore whose output nobody reads."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Iterator

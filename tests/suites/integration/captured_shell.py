@@ -1,7 +1,5 @@
 """Runs the shell in the test's process, and returns its output."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The status of a cluster's replicas, and functions that wait for a certain status."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from raftudp import Client

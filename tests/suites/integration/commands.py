@@ -1,7 +1,5 @@
 """Runs the commands of `raftudp`, most of them on a cluster of `replicas`."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

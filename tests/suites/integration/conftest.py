@@ -3,8 +3,6 @@
 The longest files run first, so that all workers end at about the same time.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

@@ -7,8 +7,6 @@ raftudp/docs/guides/python/watches.md#change-the-type-in-a-deploy
     python -m tests.suites.integration.deployed_service DIRECTORY NAME VERSION blocking|asyncio
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

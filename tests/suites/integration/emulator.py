@@ -1,7 +1,5 @@
 """Runs a program in the terminal emulator pyte."""
 
-from __future__ import annotations
-
 import os
 import select
 import time

@@ -1,7 +1,5 @@
 """Writes the project of the manual's guide to testing."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.suites.manual import block

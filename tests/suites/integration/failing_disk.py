@@ -2,8 +2,6 @@
 file system in memory.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Writes much data quickly: many writes at a time through one client."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

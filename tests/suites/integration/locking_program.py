@@ -4,8 +4,6 @@ Arguments: the key file and the addresses of the servers. Each line of its outpu
 the time of a clock that all processes on a machine share.
 """
 
-from __future__ import annotations
-
 import json
 import random
 import sys

@@ -1,7 +1,5 @@
 """The manual's commands that need only a cluster."""
 
-from __future__ import annotations
-
 import re
 
 from tests.suites.manual import GUIDES, CodeBlock, block, blocks

@@ -1,7 +1,5 @@
 """Real clusters whose members change, or move to other addresses."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager

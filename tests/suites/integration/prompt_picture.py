@@ -1,7 +1,5 @@
 """Makes the manual's picture of the prompt: `python -m tests.suites.integration.prompt_picture`."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from html import escape
 from itertools import groupby

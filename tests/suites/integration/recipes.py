@@ -1,7 +1,5 @@
 """The manual's recipes, and the processes that run them."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import subprocess

@@ -7,8 +7,6 @@ translation (NAT). So answers also pass the relay. Each line of standard input s
 process ends with its input.
 """
 
-from __future__ import annotations
-
 import heapq
 import json
 import os

@@ -3,8 +3,6 @@
 Run by `released_version.run_program`: FUNCTION SERVER... It prints the result as JSON.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

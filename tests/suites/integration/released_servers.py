@@ -1,7 +1,5 @@
 """The gateways of any release."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager

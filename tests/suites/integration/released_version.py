@@ -3,8 +3,6 @@
 Their source comes from the history of this repository, and uses the packages that are installed.
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

@@ -4,8 +4,6 @@ prints what the writers were told.
 Run by `released_version.ReleasedWriter`: KEY_FILE SERVER...
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from dataclasses import asdict

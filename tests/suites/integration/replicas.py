@@ -1,7 +1,5 @@
 """Clusters of real replica processes for tests. They use free ports, and are always cleaned up."""
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os
@@ -78,7 +76,7 @@ def _reserve(port: int) -> bool:
     """Lock the port's byte in a file that all runs share. False if another process has the lock."""
     try:
         fcntl.lockf(_reservations(), fcntl.LOCK_EX | fcntl.LOCK_NB, 1, port)
-    except (BlockingIOError, PermissionError):
+    except BlockingIOError, PermissionError:
         return False
     _reserved.append(port)
     if len(_reserved) > RESERVED_PORTS:

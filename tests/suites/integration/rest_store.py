@@ -1,7 +1,5 @@
 """A store for real restic that can refuse requests. It speaks restic's REST protocol."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """A real S3 server with a private CA, and a user who follows the guide to off-site backups."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Scripted replicas for tests of clients. They use real sockets, encryption, and one thread."""
 
-from __future__ import annotations
-
 import os
 import selectors
 import threading

@@ -1,7 +1,5 @@
 """Three machines that run their replicas as systemd would. Each is a directory."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

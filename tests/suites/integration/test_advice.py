@@ -2,8 +2,6 @@
 given.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import urllib.error

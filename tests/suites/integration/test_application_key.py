@@ -1,7 +1,5 @@
 """Programs with the application key, on real replicas."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Iterator

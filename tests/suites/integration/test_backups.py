@@ -1,7 +1,5 @@
 """`raftudp backup` and `raftudp restore` on real clusters."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

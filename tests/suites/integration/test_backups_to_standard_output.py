@@ -1,7 +1,5 @@
 """No message gets into a backup on standard output, even if standard error goes there too."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import subprocess

@@ -1,7 +1,5 @@
 """`raftudp backup --from` and `--from-directory` on real replicas."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What `lock`, `present` and the leases return: as decorators, with Ctrl-C, without a variable."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import sys

@@ -2,8 +2,6 @@
 one line of error, and no traceback.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """`Client` and `AsyncClient` on real sockets, with scripted replicas."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import re

@@ -1,7 +1,5 @@
 """`client.compare()` and `compare`, with real processes."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Clients and commands without options use the cluster of a running `raftudp up`."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Iterator

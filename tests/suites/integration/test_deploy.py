@@ -1,7 +1,5 @@
 """Version 2 of a service replaces version 1 under load, with other types of jobs and settings."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

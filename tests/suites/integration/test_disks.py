@@ -1,7 +1,5 @@
 """Replica processes with data directories: what survives, and what is refused."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

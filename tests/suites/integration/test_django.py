@@ -1,7 +1,5 @@
 """The guide's site, in a new project, with real Django and gunicorn."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -1,7 +1,5 @@
 """Other programs read the `.env` files that `export` writes."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

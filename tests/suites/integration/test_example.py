@@ -1,7 +1,5 @@
 """The complete program of the manual works while replicas are killed."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import time

@@ -1,7 +1,5 @@
 """A key that should expire does not become permanent unnoticed."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """What a new client sends to real replicas."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from unittest.mock import patch
 

@@ -1,7 +1,5 @@
 """A client works in a forked process, also if C code forks. What the parent holds stays there."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

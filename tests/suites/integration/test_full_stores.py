@@ -1,7 +1,5 @@
 """Real replicas refuse writes that add data beyond their limit, and no others."""
 
-from __future__ import annotations
-
 import urllib.request
 from itertools import count
 from pathlib import Path

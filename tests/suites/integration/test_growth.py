@@ -1,7 +1,5 @@
 """A cluster grows and shrinks under load, and by commands."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from pathlib import Path
 

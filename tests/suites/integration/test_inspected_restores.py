@@ -1,7 +1,5 @@
 """`inspect --keys` follows the restores of a cluster with a user's own state machine."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A backup is made although its leader restarts, or another one is blocked."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A restore is all or nothing, also if its command or replicas are killed."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """The cluster key is changed while the replicas run."""
 
-from __future__ import annotations
-
 import signal
 from pathlib import Path
 

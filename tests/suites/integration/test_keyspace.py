@@ -1,7 +1,5 @@
 """The calls for etcd's API, on real replicas."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any

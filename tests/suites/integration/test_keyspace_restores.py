@@ -1,7 +1,5 @@
 """What etcd's clients see after a restore."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Awaitable, Callable

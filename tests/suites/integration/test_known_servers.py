@@ -3,8 +3,6 @@
 All commands must find the same servers there, and a diagnosis must only look at them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Commands that first have to find a server use their whole timeout for that."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """The manual's `async def` functions for `run_as_leader` stop their work when they must."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """The leases of both Python clients, on real replicas."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Writes with leases on real replicas, and the rights on the keys of a lease."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator

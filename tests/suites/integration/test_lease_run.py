@@ -1,7 +1,5 @@
 """`raftudp lease run`: the script of the manual loses its key however it ends."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

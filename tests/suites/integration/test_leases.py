@@ -1,7 +1,5 @@
 """Keys with a time to live, with real replicas and clients."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`raftudp.LocalCluster`: the cluster that users run in their own tests."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

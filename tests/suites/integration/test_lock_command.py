@@ -1,7 +1,5 @@
 """`raftudp lock`: the command runs only while the lock is held."""
 
-from __future__ import annotations
-
 import os
 import pty
 import shlex

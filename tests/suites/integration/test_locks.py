@@ -1,7 +1,5 @@
 """A history of real processes that share a lock, while replicas and clients fail."""
 
-from __future__ import annotations
-
 import json
 import random
 import signal

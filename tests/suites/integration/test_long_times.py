@@ -1,7 +1,5 @@
 """Times to live of ten minutes end on time, although all replicas are restarted twice."""
 
-from __future__ import annotations
-
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path

@@ -3,8 +3,6 @@
 Every write must be executed exactly once.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

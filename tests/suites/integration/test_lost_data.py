@@ -4,8 +4,6 @@ The cluster must say so and suggest a command. The command must work, and no dat
 may be served afterwards.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """The first members of a cluster are lost, and restart with the addresses of each other only."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

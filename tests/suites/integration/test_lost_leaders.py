@@ -1,7 +1,5 @@
 """Leaders are killed under load. No acknowledged write may be lost or applied twice."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

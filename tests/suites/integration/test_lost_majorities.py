@@ -1,7 +1,5 @@
 """What an administrator is told when the leader loses its majority in the middle of a request."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Three replicas run with the settings of `raftudp setup` and its unit, each below a directory."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Each program of the manual works as it is, with other addresses and another key file."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The guides that change or repair a cluster, on one that was created as its guide says."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -4,8 +4,6 @@ The blocks of a page run in order, in one shell. A new page or block runs here t
 more. tests/suites/repository/test_manual_blocks.py then asks for another test.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """The manual's sessions at the prompt `raftudp>`, typed at a terminal."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable

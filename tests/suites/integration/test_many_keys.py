@@ -1,7 +1,5 @@
 """The shell's commands for many keys, history and state machines, on real replicas."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The metrics of real replicas warn before an outage."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

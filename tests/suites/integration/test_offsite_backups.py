@@ -1,7 +1,5 @@
 """The guide to off-site backups on hosts, with minio, restic and the commands of the units."""
 
-from __future__ import annotations
-
 import json
 import os
 import random

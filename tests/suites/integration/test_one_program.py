@@ -1,7 +1,5 @@
 """`raftudp get a` and its completion in real shells. Shells that are not installed are skipped."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

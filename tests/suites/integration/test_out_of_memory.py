@@ -1,7 +1,5 @@
 """MemoryError in a user's state machine ends no replica."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import time

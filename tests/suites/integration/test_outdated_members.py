@@ -1,7 +1,5 @@
 """Replicas and clients of a release before 0.11.0 meet this version."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

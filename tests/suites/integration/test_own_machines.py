@@ -1,7 +1,5 @@
 """The bank of the manual, exactly as it stands there, on real replicas."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import time

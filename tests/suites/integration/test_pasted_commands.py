@@ -1,7 +1,5 @@
 """Commands that messages suggest are copied from a narrow terminal, and pasted into `sh`."""
 
-from __future__ import annotations
-
 import operator
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """The logs of the other replicas tell a planned stop from a failure, and when all are back."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """`du` measures prefixes, and `export --from` brings one back."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

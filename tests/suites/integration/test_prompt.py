@@ -1,7 +1,5 @@
 """The prompt in a terminal emulator, with a real replica."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import re

@@ -1,7 +1,5 @@
 """A user's project with `raftudp.testing`, while the environment names a real cluster."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The shell's command `queue`, with real workers."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Gets and lists of both clients, on real replicas."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

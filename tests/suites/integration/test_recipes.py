@@ -3,8 +3,6 @@
 A recipe is a program in a guide whose first line has the name of its file.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import shlex

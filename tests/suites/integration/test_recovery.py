@@ -1,7 +1,5 @@
 """Lost data on real replicas: `forget`, `recover`, and the creation of a new cluster."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Clients and gateways of the previous release at new replicas, and new ones at its replicas."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """What each release leaves behind opens with this version: disks, marker, backup and export."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 Their clients must not use the new cluster, and no loop may hide that.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import subprocess

@@ -1,7 +1,5 @@
 """An upload removes stale locks, but never the lock of another user's restic. With real restic."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

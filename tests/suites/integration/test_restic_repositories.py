@@ -1,7 +1,5 @@
 """After each upload, the guide's commands must fetch the newest data. With real restic."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Revisions across upgrades from version 0.5.0, recoveries and restores."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

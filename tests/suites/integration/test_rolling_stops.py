@@ -4,8 +4,6 @@ If two are stopped at once, they end one after the other. The last replica that 
 sure that the others get it first.
 """
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 from typing import Any

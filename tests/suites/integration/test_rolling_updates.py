@@ -1,7 +1,5 @@
 """Upgrades of a running cluster: from the previous release, and back."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable

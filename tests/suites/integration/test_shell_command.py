@@ -1,7 +1,5 @@
 """`raftudp-shell` and `raftudp init` as programs, on a running cluster."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Failures that are caused at the prompt of `raftudp up`, and the end of its data."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

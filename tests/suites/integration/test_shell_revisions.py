@@ -1,7 +1,5 @@
 """Revisions, leases and the feature level in the shell, on real replicas."""
 
-from __future__ import annotations
-
 import re
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """The shell at a terminal: keys and output."""
 
-from __future__ import annotations
-
 import re
 import stat
 from collections.abc import Iterator

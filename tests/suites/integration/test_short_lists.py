@@ -5,8 +5,6 @@ or names that only the replicas resolve. Before the event, the client has writte
 called `status`. A client that fails has never learnt the IP address of a second server.
 """
 
-from __future__ import annotations
-
 import shlex
 import socket
 import sys

@@ -1,7 +1,5 @@
 """No process of `raftudp simulate` outlives the command."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Real replicas whose syncs suddenly take longer than any election timeout."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

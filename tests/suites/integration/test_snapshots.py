@@ -3,8 +3,6 @@
 It gets a snapshot while writes continue.
 """
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 `raftudp recover` must refuse, because the present members may still work.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A restore whose command is blocked: what is reported, the ways out, and what it does later."""
 
-from __future__ import annotations
-
 import fcntl
 import signal
 import sys

@@ -1,7 +1,5 @@
 """Users derive their own classes from both clients."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """A majority that was declared gone runs again, and can't reach the recovered cluster."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`raftudp up`: start, use and end of a local cluster."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """`raftudp up --data-directory`: each run continues the same cluster."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """Watches and mirrors on real sockets and with real replicas."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

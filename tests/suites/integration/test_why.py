@@ -1,7 +1,5 @@
 """`client.explain()` and `why`, with real processes that fail in each way."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import sys

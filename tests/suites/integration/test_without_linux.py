@@ -3,8 +3,6 @@
 This is no test on macOS: a `sitecustomize` removes these calls from each Python process.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

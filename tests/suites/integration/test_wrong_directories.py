@@ -1,7 +1,5 @@
 """Servers that are started with a wrong data directory, and data that was set aside."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import subprocess

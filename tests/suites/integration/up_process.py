@@ -1,7 +1,5 @@
 """Runs `raftudp up` as a process, and finds its replicas."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shlex

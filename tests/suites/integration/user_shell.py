@@ -1,7 +1,5 @@
 """A shell into which tests paste the manual's commands, with addresses and files of their own."""
 
-from __future__ import annotations
-
 import os
 import re
 import select

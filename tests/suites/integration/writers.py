@@ -1,7 +1,5 @@
 """Threads that write all the time, and the results of their writes."""
 
-from __future__ import annotations
-
 import threading
 import time
 from dataclasses import dataclass, field

@@ -5,8 +5,6 @@ the leader can change at any time. Logs, readiness and events follow a change la
 their facts from the methods that wait.
 """
 
-from __future__ import annotations
-
 import atexit
 import json
 import os

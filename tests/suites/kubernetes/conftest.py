@@ -1,7 +1,5 @@
 """Images and namespaces. Each file has its own namespaces, so files can run at the same time."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import secrets

@@ -1,7 +1,5 @@
 """The pods for etcd's API of a release: their Secrets, and calls from the shell's pod."""
 
-from __future__ import annotations
-
 import base64
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A terminal in which `raftudp logs --follow` runs."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

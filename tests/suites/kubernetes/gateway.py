@@ -1,7 +1,5 @@
 """Requests to a gateway with `curl`, through `kubectl port-forward`."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager

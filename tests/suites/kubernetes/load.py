@@ -1,7 +1,5 @@
 """Clients in the client's pod that record all operations before, during and after a fault."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections import Counter

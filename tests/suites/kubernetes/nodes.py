@@ -1,7 +1,5 @@
 """The nodes of the cluster, and the processes of those that run on this machine."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal
@@ -87,5 +85,5 @@ def _text(pid: int, name: str) -> str:
     """A file about a process. Empty if the process has ended."""
     try:
         return Path(f"/proc/{pid}/{name}").read_text()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return ""

@@ -4,8 +4,6 @@ A new `kubectl` for each question needs a tenth of a second of processor time, a
 pod half a second.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 from contextlib import closing, suppress

@@ -1,7 +1,5 @@
 """A cluster that Helm manages."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A new cluster, used as the manual says, and what its pods may do. No test disturbs it."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """A cluster without volumes, under load, while its pods are deleted, replaced and scaled."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from pathlib import Path

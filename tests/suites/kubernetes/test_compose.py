@@ -1,7 +1,5 @@
 """`deploy/compose.yaml`: the cluster in containers on this machine, without Kubernetes."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

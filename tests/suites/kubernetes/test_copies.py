@@ -1,7 +1,5 @@
 """A working cluster is copied into another namespace, with and without Helm."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -3,8 +3,6 @@
 The test cluster's DNS has such a cache in namespaces whose name contains `dns-cache`.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import time

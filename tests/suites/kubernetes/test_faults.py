@@ -1,7 +1,5 @@
 """Replicas that are frozen, disconnected or stopped. Their pods stay."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

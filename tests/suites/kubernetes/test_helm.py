@@ -1,7 +1,5 @@
 """Two releases of the chart in one namespace, used as the manual says."""
 
-from __future__ import annotations
-
 import json
 import re
 import socket

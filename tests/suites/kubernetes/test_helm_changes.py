@@ -1,7 +1,5 @@
 """Mistakes with Helm, their repair with what the programs say, and the move to Helm."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 Except for the rollbacks, the tests change one cluster, one after the other.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -2,8 +2,6 @@
 the manual that help.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 import subprocess

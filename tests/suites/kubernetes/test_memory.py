@@ -1,7 +1,5 @@
 """Rollouts of replicas without volumes whose store is large for their memory."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

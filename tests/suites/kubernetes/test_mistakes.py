@@ -1,7 +1,5 @@
 """Mistakes that people make with a deployment, and their repair with what the program says."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """The guide for the move from a real etcd in a pod, with both ways to get its data."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import socket

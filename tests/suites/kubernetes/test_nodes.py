@@ -1,7 +1,5 @@
 """Replicas on several nodes, which are drained and lost."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import time

@@ -1,7 +1,5 @@
 """The guide to off-site backups on Kubernetes. minio runs on this machine, outside the cluster."""
 
-from __future__ import annotations
-
 import json
 import random
 import socket

@@ -1,7 +1,5 @@
 """The pod `c1` keeps its five names after a scale to three. Its advice must work as printed."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

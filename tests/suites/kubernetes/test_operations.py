@@ -1,7 +1,5 @@
 """Mistakes with the number of replicas, and the way from a total loss to the nightly backup."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

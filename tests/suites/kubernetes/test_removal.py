@@ -1,7 +1,5 @@
 """How the replicas stop when their deployment is removed."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """`stop` in the client pod asks only where the pod can't wait for the other replicas."""
 
-from __future__ import annotations
-
 import pexpect
 import pytest
 

@@ -3,8 +3,6 @@
 The tests share one cluster, and the last one removes it.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import socket

@@ -1,7 +1,5 @@
 """A cluster without volumes comes from the previous release, with its chart, and goes back."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

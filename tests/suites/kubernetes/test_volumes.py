@@ -1,7 +1,5 @@
 """A deployment with volumes, created and removed by the scripts. The data is kept."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from pathlib import Path

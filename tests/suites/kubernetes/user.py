@@ -4,8 +4,6 @@ Name each block by a call of `block` with two string literals. A test without a 
 calls, and so knows which blocks run here.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

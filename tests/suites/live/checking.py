@@ -1,7 +1,5 @@
 """Checks the results of clients, and checks the checker."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from raftudp.simulation.checks.history import Recorded

@@ -6,8 +6,6 @@ and writes all recorded operations to standard output. They are pickled, because
 revisions.
 """
 
-from __future__ import annotations
-
 import json
 import pickle
 import subprocess

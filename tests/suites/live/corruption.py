@@ -1,7 +1,5 @@
 """Adds errors to histories, to test that the checker finds them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from raftudp.simulation.checks.history import KnownEffect, OperationKind, Recorded

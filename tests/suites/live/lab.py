@@ -5,8 +5,6 @@ Nothing outside these namespaces is changed. Their names end with the ID of this
 are removed with the lab.
 """
 
-from __future__ import annotations
-
 import ctypes
 import fcntl
 import json

@@ -4,8 +4,6 @@ The faults come in random order, and each occurs before any is repeated. One see
 of faults. The affected servers also depend on the current leader.
 """
 
-from __future__ import annotations
-
 import random
 import time
 from collections import Counter

@@ -4,8 +4,6 @@ This module imports only raftudp, so that it can be copied to any place where th
 such as a pod. Times are CLOCK_MONOTONIC in nanoseconds, which all processes of a machine share.
 """
 
-from __future__ import annotations
-
 import random
 import sys
 import threading
@@ -114,7 +112,7 @@ class Recorder:
             result, revision = self._ask(key, argument, kind)
         except NotDone:
             history.refuse(number, time.monotonic_ns())
-        except (OutcomeUnknown, NoAnswer):
+        except OutcomeUnknown, NoAnswer:
             self._process += PROCESS_STEP
             return False
         else:

@@ -3,8 +3,6 @@
 They may use IPv4 or IPv6, have small MTUs, and have names.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack

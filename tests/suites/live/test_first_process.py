@@ -3,8 +3,6 @@
 The kernel ignores signals for it that have no handler.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

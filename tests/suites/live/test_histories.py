@@ -3,8 +3,6 @@
 The results of their clients must be linearizable.
 """
 
-from __future__ import annotations
-
 import os
 from collections import Counter
 from contextlib import ExitStack

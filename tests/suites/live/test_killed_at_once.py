@@ -3,8 +3,6 @@
 With disks, no acknowledged write may be lost, and the history must be linearizable.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import time

@@ -1,7 +1,5 @@
 """Clusters on networks with IPv6, or with several addresses for a host."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Datagrams have the size that each path carries, on real networks and without a setting."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

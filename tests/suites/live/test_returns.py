@@ -4,8 +4,6 @@ Leaders are among them. Each one gets its data back from the cluster, and no ack
 lost.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import statistics

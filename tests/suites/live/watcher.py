@@ -1,7 +1,5 @@
 """Asks for the status from a host of the lab, through a shell that runs all the time."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

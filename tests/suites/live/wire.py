@@ -7,8 +7,6 @@ that iptables rules still see the senders. Each line of standard input sets new 
 of its input it prints its statistics.
 """
 
-from __future__ import annotations
-
 import heapq
 import json
 import os

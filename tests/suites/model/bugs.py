@@ -1,7 +1,5 @@
 """Planted bugs for rules of the model. The simulator has none for them, or none inside the core."""
 
-from __future__ import annotations
-
 from raftudp.core.consensus import election, quorum, replication, transitions
 from raftudp.core.consensus.log import Log
 from raftudp.core.consensus.messages import Message

@@ -6,8 +6,6 @@ With TEXT, only the mutants whose name contains it. The status is 1 if a mutant 
 README.md does not explain.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Finds the conditions of raft.pml, and the small changes that mutants.py makes to them."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """The rules that the model must show to be necessary, each with its search."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from raftudp.simulation.planted_bugs.planting import PlantedBug

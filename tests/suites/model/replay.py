@@ -3,8 +3,6 @@
 See tests/suites/model/README.md#the-tie-to-the-code.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from raftudp.core.consensus import discovery, replication

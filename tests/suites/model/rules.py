@@ -1,7 +1,5 @@
 """The rules that the tests leave out, each as a change of the model's text."""
 
-from __future__ import annotations
-
 from tests.suites.model.spin import Edits
 
 _RESTARTED = "  truncate_after(durable_index);\n"

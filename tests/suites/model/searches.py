@@ -1,7 +1,5 @@
 """The regular searches and random runs. README.md describes their bounds."""
 
-from __future__ import annotations
-
 import os
 
 from raftudp.core.consensus.trace import Action

@@ -1,7 +1,5 @@
 """Runs Spin on the model: complete searches, shortest counterexamples and random runs."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """The command that tries the mutants runs on a schedule. These tests keep it working."""
 
-from __future__ import annotations
-
 import re
 
 from tests.suites.model import spin

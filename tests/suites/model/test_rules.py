@@ -1,7 +1,5 @@
 """Each rule is left out in turn, in the model and in the code."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.simulation.checks.violations import Violation

@@ -1,7 +1,5 @@
 """In random runs of the model, the real servers have the same state after each step."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

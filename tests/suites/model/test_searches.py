@@ -1,7 +1,5 @@
 """Complete searches. README.md has their bounds."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.suites.model import spin

@@ -1,7 +1,5 @@
 """Small faults for the lines of functions, made with the operators of Cosmic Ray."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from collections import defaultdict

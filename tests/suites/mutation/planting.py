@@ -1,7 +1,5 @@
 """Puts the code of mutants into the functions of this process."""
 
-from __future__ import annotations
-
 import gc
 import sys
 from collections import Counter, defaultdict

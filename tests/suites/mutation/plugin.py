@@ -6,8 +6,6 @@ hide each other there, but a mutant counts as killed only if it fails a test by 
 survived only if a test has run its new code.
 """
 
-from __future__ import annotations
-
 import json
 import mmap
 import os

@@ -1,7 +1,5 @@
 """The tool for mutants gives the right verdicts in a small project of known faults."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

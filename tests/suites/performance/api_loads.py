@@ -1,7 +1,5 @@
 """Loads for a server with etcd's API: by etcd's load generator, and those that it can't make."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import time

@@ -7,8 +7,6 @@ For the check, that process gets one processor, and all others share a second on
 generator. The same calculation then predicts the rate from the busier of the two processors.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable, Iterable

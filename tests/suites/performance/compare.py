@@ -7,8 +7,6 @@
 tests/suites/performance/README.md says what the loads need.
 """
 
-from __future__ import annotations
-
 import argparse
 import math
 import signal

@@ -1,7 +1,5 @@
 """Starts members of etcd, with the program in the PATH, and finds their leader."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import time

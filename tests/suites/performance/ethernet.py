@@ -6,8 +6,6 @@ because earlier releases choose the size by the address. This needs `unshare` an
 the system allows no user namespaces.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

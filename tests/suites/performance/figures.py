@@ -1,7 +1,5 @@
 """The figures of one measurement, and tables of them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple

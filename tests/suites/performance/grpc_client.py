@@ -5,8 +5,6 @@ etcd does, so it could not overload a server. This client writes the frames of H
 itself. Like Go's client, it sends each message in a frame of its own, and obeys flow control.
 """
 
-from __future__ import annotations
-
 import asyncio
 import struct
 from collections import deque

@@ -1,7 +1,5 @@
 """The load for the HTTP gateway and for etcd's JSON API."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

@@ -6,8 +6,6 @@ to the last one. So the time to load Python and to open sessions does not count.
 Usage: `python -m tests.suites.performance.load_generator --servers ... --processes PID,... ...`.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import time

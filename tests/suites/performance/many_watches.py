@@ -1,7 +1,5 @@
 """A program that writes one key, and has 100 watches of it. It also runs with the last release."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

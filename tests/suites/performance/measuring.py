@@ -1,7 +1,5 @@
 """What all benchmarks need: options, progress, and the time and memory that processes use."""
 
-from __future__ import annotations
-
 import argparse
 import compileall
 import os

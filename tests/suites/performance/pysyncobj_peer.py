@@ -4,8 +4,6 @@
 outstanding: each callback sends the next one. It answers with the figures.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import threading

@@ -8,8 +8,6 @@ Usage: `python -m tests.suites.performance.python_program --system etcd --style 
 ...`.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

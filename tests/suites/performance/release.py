@@ -1,7 +1,5 @@
 """The previous release, from the history of this repository, for comparisons in one run."""
 
-from __future__ import annotations
-
 import subprocess
 import tempfile
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 This shows what group commit costs a caller that waits for each answer.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import multiprocessing

@@ -4,8 +4,6 @@ Their processes have sessions of their own, so that the kernel shares the proces
 same way for all. A system that is not installed reports why.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 import subprocess

@@ -3,8 +3,6 @@
 This shows what group commit saves, and what it adds to the time of a write.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

@@ -1,7 +1,5 @@
 """From the rounds of a comparison to the page with the results."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext

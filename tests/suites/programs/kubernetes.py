@@ -1,7 +1,5 @@
 """A Kubernetes on a store that the test chooses: a whole one with pods, or only its API server."""
 
-from __future__ import annotations
-
 import json
 import os
 import re
@@ -139,7 +137,7 @@ class Kubernetes(ABC):
         try:
             with self.connect() as api:
                 return api.text("GET", "/readyz") == "ok"
-        except (OSError, Refused):
+        except OSError, Refused:
             return False
 
 

@@ -1,7 +1,5 @@
 """Kubernetes with `raftudp up --etcd` as its store. The tests share one cluster."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """The etcd of a running Kubernetes is replaced by raftudp, with the commands of the manual."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

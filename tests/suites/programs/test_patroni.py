@@ -1,7 +1,5 @@
 """Restores while Patroni is stopped, and after a total loss. In test_soak.py it keeps running."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

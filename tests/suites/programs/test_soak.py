@@ -1,7 +1,5 @@
 """Real programs keep their promises under faults and administration. See soak/README.md."""
 
-from __future__ import annotations
-
 import math
 import os
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Kubernetes keeps its promises under faults and administration. See soak/README.md."""
 
-from __future__ import annotations
-
 import os
 import time
 from pathlib import Path

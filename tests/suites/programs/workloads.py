@@ -1,7 +1,5 @@
 """What the tests let a Kubernetes do: run pods, and change objects under the eyes of watchers."""
 
-from __future__ import annotations
-
 import itertools
 import threading
 from collections.abc import Callable, Iterator

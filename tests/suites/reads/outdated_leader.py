@@ -5,8 +5,6 @@ only to the former leader sends its next read there. A stale read is then answer
 data. A linearizable read is not, because no majority confirms it, so it moves on to the new leader.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """The programs that read from a `ChangingCluster`. Each returns what it has read as text."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import io

@@ -8,8 +8,6 @@ replica, shows the old data, which proves that a mistake in the other rows would
 A new method, route or command needs a row, or a place in `WITHOUT_ROWS`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """The load generator runs each operation once, and counts it."""
 
-from __future__ import annotations
-
 import resource
 from contextlib import closing, suppress
 from itertools import islice

@@ -2,8 +2,6 @@
 early. After ten times as many cycles, replicas, gateways and clients hold no more objects.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import time

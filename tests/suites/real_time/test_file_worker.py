@@ -1,7 +1,5 @@
 """A file that blocks does not block the event loop."""
 
-from __future__ import annotations
-
 import os
 import threading
 from functools import partial

@@ -2,8 +2,6 @@
 told, and the replica keeps serving. Replica and client use real sockets.
 """
 
-from __future__ import annotations
-
 import queue
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`status --live` at a terminal."""
 
-from __future__ import annotations
-
 import signal
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Partitions between replicas of one machine. Here the sockets belong to this process."""
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

@@ -1,7 +1,5 @@
 """Parts of the prompt. `integration/test_prompt.py` tests it in a terminal emulator."""
 
-from __future__ import annotations
-
 import os
 import sys
 import threading

@@ -1,7 +1,5 @@
 """Signals end a program that waits, also if they do not interrupt its system call."""
 
-from __future__ import annotations
-
 import signal
 import sys
 

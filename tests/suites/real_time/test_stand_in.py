@@ -1,7 +1,5 @@
 """A second thread runs the event loop only while the loop's own thread is blocked."""
 
-from __future__ import annotations
-
 import threading
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """A program waits for standard streams that another process has made non-blocking."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import pty

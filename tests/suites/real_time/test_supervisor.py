@@ -1,7 +1,5 @@
 """The supervisor of `raftudp lease run` stops all processes of the command if the lease is lost."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

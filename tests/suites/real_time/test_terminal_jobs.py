@@ -1,7 +1,5 @@
 """The shell shares its terminal with the user's own shell, and with a pager."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

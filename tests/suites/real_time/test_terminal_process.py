@@ -1,7 +1,5 @@
 """The helper that runs the programs of other tests at a terminal."""
 
-from __future__ import annotations
-
 from tests.suites.terminal_process import TerminalProcess
 
 

@@ -1,7 +1,5 @@
 """What both the released version and this one know by the same names: run with either."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

@@ -3,8 +3,6 @@ copy this folder into `tests` of a checkout of it, and run `python -m tests.suit
 DIR`.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 import subprocess

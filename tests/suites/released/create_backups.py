@@ -4,8 +4,6 @@ A checkout of version 0.5.0 writes the formats 1 and 2, and a data directory wit
 with the feature level 6 writes format 3. So this uses only names that both know.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import tarfile

@@ -9,8 +9,6 @@ not released yet, COMMIT is HEAD.
 d7a7ac58.
 """
 
-from __future__ import annotations
-
 import json
 import lzma
 import subprocess

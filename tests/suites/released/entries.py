@@ -1,7 +1,5 @@
 """Applies entries to the store of any release. As a program, it adds the results to logs."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import sys

@@ -1,7 +1,5 @@
 """The commands of this version, with their options and environment variables."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Applies a log as a replica does. It runs with version 0.5.0 and with this one."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The source of each release, from the history of this repository."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

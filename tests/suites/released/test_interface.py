@@ -3,8 +3,6 @@
 `RAFTUDP_TEST_MANUAL` names the folder of another manual, such as that of the previous release.
 """
 
-from __future__ import annotations
-
 import ast
 import inspect
 import os
@@ -42,7 +40,7 @@ def all_code() -> str:
 def is_importable(name: str) -> bool:
     try:
         pkgutil.resolve_name(name)
-    except (ImportError, AttributeError):
+    except ImportError, AttributeError:
         return False
     return True
 

@@ -1,7 +1,5 @@
 """A log means the same as in the release that wrote it. `create_logs.py` has recorded these."""
 
-from __future__ import annotations
-
 import json
 import lzma
 from pathlib import Path

@@ -4,8 +4,6 @@ The scripts `create*.py` wrote the files. They are never changed to suit the cod
 upgraded hold such data, and a replica or client that was forgotten sends such messages.
 """
 
-from __future__ import annotations
-
 import json
 import lzma
 import tarfile

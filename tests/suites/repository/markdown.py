@@ -1,7 +1,5 @@
 """The links and the prose of a Markdown page."""
 
-from __future__ import annotations
-
 import re
 
 LINK = re.compile(r"\[[^\]]*\]\(([^)\s]+)\)")

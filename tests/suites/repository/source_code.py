@@ -1,7 +1,5 @@
 """The source files, their groups and their syntax trees."""
 
-from __future__ import annotations
-
 import ast
 import gc
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """tox.ini and `.ci/run` leave out no test, and use the versions that they claim."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import subprocess

@@ -3,8 +3,6 @@
 Users paste the blocks into their own shell, which has no `set -e`.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import re

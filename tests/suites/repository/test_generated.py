@@ -1,7 +1,5 @@
 """The generated parts of the manual agree with the code."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.suites.repository import generated

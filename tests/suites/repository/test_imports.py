@@ -1,7 +1,5 @@
 """Rules for imports that the contracts in pyproject.toml can't express."""
 
-from __future__ import annotations
-
 import ast
 import re
 import tomllib

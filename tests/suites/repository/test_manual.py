@@ -1,7 +1,5 @@
 """The manual is complete. test_generated.py checks the parts that come from the code."""
 
-from __future__ import annotations
-
 import ast
 import re
 from pathlib import Path

@@ -5,8 +5,6 @@ test for each Python program. Any other test names what it runs by a call of `bl
 whose arguments are literals or constants of its module.
 """
 
-from __future__ import annotations
-
 import ast
 import subprocess
 from collections import Counter

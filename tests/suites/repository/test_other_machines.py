@@ -1,7 +1,5 @@
 """The result of the tests does not depend on the user's settings, machine or library versions."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

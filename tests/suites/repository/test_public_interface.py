@@ -1,7 +1,5 @@
 """The public interface is chosen: it is on the reference page, and both clients have it."""
 
-from __future__ import annotations
-
 import builtins
 import collections.abc
 import contextlib

@@ -6,8 +6,6 @@ as GitHub links it: `raftudp/docs/tutorials/shell.md#next-steps`. Tests may leav
 must exist too.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from functools import cache

@@ -1,7 +1,5 @@
 """The guide for systemd removes every file that `raftudp setup` installs."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

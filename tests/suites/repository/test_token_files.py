@@ -1,7 +1,5 @@
 """A printed command that creates a token file never empties an existing one."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

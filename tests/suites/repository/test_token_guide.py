@@ -1,7 +1,5 @@
 """The guide's commands that replace the administrator's token."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

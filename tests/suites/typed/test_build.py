@@ -1,7 +1,5 @@
 """One wheel serves all machines and all versions of Python."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The examples of the manual pass a user's type checker, with raftudp as it is installed."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

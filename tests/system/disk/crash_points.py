@@ -1,7 +1,5 @@
 """Observes the simulator's disk, and crashes a copy of it at a chosen point."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

@@ -1,7 +1,5 @@
 """The advice for a data directory that can't be opened."""
 
-from __future__ import annotations
-
 import errno
 import os
 from pathlib import Path

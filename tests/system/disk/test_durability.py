@@ -1,7 +1,5 @@
 """What must survive a power failure is synced, and so is the directory that has its name."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

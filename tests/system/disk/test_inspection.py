@@ -1,7 +1,5 @@
 """`raftudp inspect` shows the content of a directory, and changes nothing."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

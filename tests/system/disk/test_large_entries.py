@@ -1,7 +1,5 @@
 """Large entries on disk, also in a log whose commands are cut into parts up to a level entry."""
 
-from __future__ import annotations
-
 import errno
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Files of a log that is in use are deleted or replaced: the check, and the rewrite."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable
 from contextlib import closing, suppress

@@ -1,7 +1,5 @@
 """The time in which the process stood still does not count as time of the disk."""
 
-from __future__ import annotations
-
 import threading
 from contextlib import closing
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """Shared by the tests of the disk: writes an instance and reads it back."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """An API server of Kubernetes in miniature: real HTTPS, a token, objects with resource versions."""
 
-from __future__ import annotations
-
 import datetime
 import ipaddress
 import json

@@ -1,7 +1,5 @@
 """The disruption budget: created once, in the API version that the cluster serves."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The client of the Kubernetes API: which servers it trusts, and how it handles responses."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from pathlib import Path

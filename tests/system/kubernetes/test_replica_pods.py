@@ -1,7 +1,5 @@
 """Why the pods of replicas do not run, and which of them prevent a rollout."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

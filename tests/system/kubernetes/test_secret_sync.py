@@ -1,7 +1,5 @@
 """The Secrets for clients on Kubernetes: the application key and the administrator's token."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterator
 from pathlib import Path

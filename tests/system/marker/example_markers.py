@@ -1,7 +1,5 @@
 """The markers of a cluster during and after its creation."""
 
-from __future__ import annotations
-
 from raftudp.core.consensus.vocabulary import Cluster, Member, Membership
 from raftudp.system.marker.content import MarkerContent, MarkerState
 

@@ -1,7 +1,5 @@
 """The marker file in a ConfigMap. Like a file, it is created once, and changed atomically."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The marker file on this machine. test_config_map_marker.py has the rules for both kinds."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

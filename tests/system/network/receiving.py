@@ -1,7 +1,5 @@
 """Waits for datagrams at a real socket."""
 
-from __future__ import annotations
-
 import selectors
 
 from raftudp.system.network.udp import Datagram, UdpSocket

@@ -1,7 +1,5 @@
 """Parsing of addresses, and the current address of each member."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """Binding of a server's sockets, over real loopback."""
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

@@ -1,7 +1,5 @@
 """What a path carries is found exactly and without ICMP, and is never too much for long."""
 
-from __future__ import annotations
-
 import heapq
 from random import Random
 from typing import cast

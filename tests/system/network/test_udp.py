@@ -1,7 +1,5 @@
 """The socket, over real loopback."""
 
-from __future__ import annotations
-
 import errno
 import selectors
 import socket

@@ -5,8 +5,6 @@ and no value is stored twice. A block is indexed when it is first searched, so w
 an index that nobody uses.
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence

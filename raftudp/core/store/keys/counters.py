@@ -5,8 +5,6 @@ result fits into a receipt and depends on no setting of Python. For any other va
 fails, and the client falls back to a read and a conditional write.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.core.store.keys.records import head_bytes

@@ -4,8 +4,6 @@ The deletion only takes whole blocks of keys out of the store. Visiting and free
 would stop the event loop for longer than a heartbeat. None of this changes the replicated state.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Final
 

@@ -5,8 +5,6 @@ history can still continue, if the keys' modification revisions and the log of d
 that it has missed nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from raftudp.core.store.keys.change_log import Block, ChangeLog, ChangesMissing

@@ -6,8 +6,6 @@ executed here. The receipt records each read's position in the history, and only
 answers the client performs the reads.
 """
 
-from __future__ import annotations
-
 import operator
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Reads keys as they were at one moment, while they are changed."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right, insort
 from collections import deque
 from collections.abc import Sequence

@@ -5,8 +5,6 @@ limit. After a snapshot was loaded, the history starts at the snapshot's index. 
 indexes here. See raftudp/core/store/keys/README.md#the-history.
 """
 
-from __future__ import annotations
-
 import struct
 from collections import OrderedDict
 from typing import Final, NamedTuple

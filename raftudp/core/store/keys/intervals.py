@@ -1,7 +1,5 @@
 """Ranges of keys as intervals: from a first key up to an end that is not included."""
 
-from __future__ import annotations
-
 from typing import Final, TypeAlias
 
 from raftudp.limits import KEY_BYTES_MAXIMUM

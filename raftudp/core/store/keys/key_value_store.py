@@ -1,7 +1,5 @@
 """Keys and values: lookup by key, and listing in byte order."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterator
 from typing import Final

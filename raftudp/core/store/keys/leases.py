@@ -1,7 +1,5 @@
 """Leases that several keys share, as in etcd."""
 
-from __future__ import annotations
-
 from itertools import islice
 from typing import Final
 

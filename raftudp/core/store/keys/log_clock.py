@@ -7,8 +7,6 @@ clock at 400 s. Then at least 280 s have passed: the difference of 300 s, less t
 `UNCERTAIN_US` of 20 s. See raftudp/server/replica/expiry/README.md.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

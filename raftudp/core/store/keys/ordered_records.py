@@ -8,8 +8,6 @@ The garbage collector does not visit these dicts, because they have only bytes. 
 created, sorted and freed one at a time.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 from itertools import chain, pairwise

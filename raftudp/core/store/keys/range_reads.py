@@ -7,8 +7,6 @@ Replicas keep different amounts of history, so a command in the log must never r
 state.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Sequence
 from itertools import accumulate, islice

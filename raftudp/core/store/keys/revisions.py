@@ -7,8 +7,6 @@ Below feature level 6, commands name log indexes, and clients were told log inde
 have stored these, so they stay valid. See raftudp/common/old_data/README.md#revisions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import chain
 from typing import Final, NamedTuple

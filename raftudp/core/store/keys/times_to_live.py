@@ -5,8 +5,6 @@ measures the time, and proposes an expiry that names this index. If the key was 
 meanwhile, the expiry has no effect.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 from typing import Final, NamedTuple

@@ -4,8 +4,6 @@ raftudp keeps its own keys below `raftudp/`: locks, and the keys of the system. 
 them. Commands use the views too, so a change here can change the result of replaying existing logs.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.core.store.keys.intervals import ABOVE_ALL_KEYS, NO_END, Interval, prefix_end

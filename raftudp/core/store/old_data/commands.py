@@ -4,8 +4,6 @@ Any other command changes nothing in such a log. This matches the earlier releas
 decode it.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.common.old_data.levels import (

@@ -5,8 +5,6 @@ command entry. If the leader changes in between, the command stays incomplete: i
 at the first entry of another term or kind.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from raftudp.common.old_data.formats import format_at

@@ -1,7 +1,5 @@
 """Frees what a restore has dropped, in steps: a replaced store, or blocks that were given up."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.core.store.keys.key_value_store import KeyValueStore

@@ -2,8 +2,6 @@
 restore keeps.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterable, Sequence
 from operator import itemgetter

@@ -3,8 +3,6 @@
 Commands depend on these rules, so a change here changes the result of replaying existing logs.
 """
 
-from __future__ import annotations
-
 from itertools import starmap
 from typing import Final
 

@@ -7,8 +7,6 @@ This module builds the new store from the blocks. It only reads the present stor
 that store unchanged until the caller replaces it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """What is needed to create a user's state machine again: a saved state, and the commands since."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

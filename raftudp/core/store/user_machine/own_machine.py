@@ -7,8 +7,6 @@ one. The next `CompareMachines` carries the leader's digest, which each replica 
 own.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from typing import Final

@@ -7,8 +7,6 @@ A MemoryError is not deterministic: other replicas may have enough memory, or fa
 So the command is undone, by rebuilding the state machine from a journal.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -114,7 +112,7 @@ class MachineRunner:
         except Rejected as rejection:
             text = str(rejection).encode(errors="backslashreplace")
             return CallAnswer(CallStatus.REJECTED, text[:CALL_RESULT_BYTES_MAXIMUM])
-        except (MemoryError, KeyboardInterrupt):
+        except MemoryError, KeyboardInterrupt:
             raise  # these don't depend on the command alone
         except BaseException as error:  # also SystemExit and asyncio.CancelledError
             return self._failure(name, error)

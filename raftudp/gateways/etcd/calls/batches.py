@@ -1,7 +1,5 @@
 """Groups calls that arrive together with the same credentials, to authenticate each group once."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import TypeAlias
 

@@ -2,8 +2,6 @@
 waits for locks have limits of their own.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.client.slots import Slots

@@ -1,7 +1,5 @@
 """The calls of the API: their paths in gRPC and JSON, and the functions that answer them."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Limits the calls that may stay open for ever."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """Submits the cluster requests of many calls together, and passes each result to its call."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Protocol

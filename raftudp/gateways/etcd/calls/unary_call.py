@@ -3,8 +3,6 @@
 See raftudp/gateways/etcd/README.md#batches.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

@@ -2,8 +2,6 @@
 rights.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import suppress

@@ -5,8 +5,6 @@ therefore starts before each write of its connection that the cluster had not an
 watch's request arrived. See raftudp/gateways/etcd/README.md#watches.
 """
 
-from __future__ import annotations
-
 import asyncio
 from weakref import WeakValueDictionary
 

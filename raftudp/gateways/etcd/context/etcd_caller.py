@@ -1,7 +1,5 @@
 """Who makes a call, and what its token allows."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from contextlib import AbstractAsyncContextManager, nullcontext

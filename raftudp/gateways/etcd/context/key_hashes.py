@@ -1,7 +1,5 @@
 """The checksum of all keys at one revision, for `HashKV`."""
 
-from __future__ import annotations
-
 import asyncio
 import struct
 import zlib

@@ -1,7 +1,5 @@
 """The latest revision that a gateway knows. New watches start after it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

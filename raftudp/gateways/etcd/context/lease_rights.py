@@ -2,8 +2,6 @@
 check rights for a renewal.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import OrderedDict

@@ -3,8 +3,6 @@
 See raftudp/gateways/etcd/README.md#locks-and-elections.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from collections import deque

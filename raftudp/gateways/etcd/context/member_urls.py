@@ -3,8 +3,6 @@
 See raftudp/gateways/etcd/README.md#the-list-of-members.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket
@@ -190,7 +188,7 @@ def look_up(host: str) -> list[str]:
     """The IP addresses of a host; none if it is unknown. This blocks."""
     try:
         found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return []
     return list(dict.fromkeys(str(each[4][0]) for each in found))
 
@@ -224,7 +222,7 @@ def certified_host(certificate_file: Path, ip: str) -> str | None:
         own, *_ = (der for label, der in read_blocks(certificate_file) if label in pem.CERTIFICATES)
         extensions = x509.load_der_x509_certificate(own).extensions
         alternatives = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except (OSError, ValueError, x509.ExtensionNotFound):
+    except OSError, ValueError, x509.ExtensionNotFound:
         return None
 
     if ip in map(str, alternatives.get_values_for_type(x509.IPAddress)):

@@ -4,8 +4,6 @@ leader is lost, or the gateway stops.
 The checks are shared by all streams, so an idle stream takes no processor time.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """What all calls of one etcd gateway share."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

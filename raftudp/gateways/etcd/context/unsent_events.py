@@ -3,8 +3,6 @@
 See raftudp/gateways/etcd/README.md#watches.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Hashable
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Reads changes from the replicas, for the shared change feed and for watches that lag it."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
@@ -42,7 +40,7 @@ class AllChanges:
         while True:
             try:
                 read = await self._watch.read(wait=wait)
-            except (Compacted, InvalidRequest):
+            except Compacted, InvalidRequest:
                 raise
             except ClientError:
                 await asyncio.sleep(RETRY_S)

@@ -5,8 +5,6 @@ The *elements* of a field, such as its keys, are encoded one after the other and
 one buffer.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple, Protocol, TypeAlias
 
 import msgspec

@@ -1,7 +1,5 @@
 """etcd's errors. Clients compare their codes and texts, so both are exactly etcd's."""
 
-from __future__ import annotations
-
 from enum import IntEnum
 from typing import Final
 

@@ -4,8 +4,6 @@ protobuf's own converter for Python is slow, and it guesses: it skips characters
 base64, takes `true` or 1.5 for an enum, rounds large numbers, and keeps the last of two values.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from binascii import a2b_base64, b2a_base64

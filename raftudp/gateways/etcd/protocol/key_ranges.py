@@ -1,7 +1,5 @@
 """Ranges of keys as etcd writes them: a start, and an end that is not included."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.core.store.keys import intervals as key_intervals

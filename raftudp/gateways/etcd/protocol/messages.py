@@ -4,8 +4,6 @@ Names and numbers are those of etcd's API reference. The classes are made from t
 so the repository has no generated code, and a build needs no compiler for protobuf.
 """
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any, Final, TypeAlias
 

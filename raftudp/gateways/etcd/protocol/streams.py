@@ -1,7 +1,5 @@
 """A call as the services see it, whether it came by gRPC or as JSON."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """What the audit log says of a transaction."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from raftudp.core.store.keys.commands import Compare, DeleteRange, PutKey, Step, Txn

@@ -1,7 +1,5 @@
 """etcd's Auth service: logs callers in, and reports whether authentication is required."""
 
-from __future__ import annotations
-
 from raftudp.gateways.etcd.context.etcd_caller import EtcdCaller
 from raftudp.gateways.etcd.protocol import failures
 from raftudp.gateways.etcd.protocol.failures import EtcdError

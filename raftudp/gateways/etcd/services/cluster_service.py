@@ -1,7 +1,5 @@
 """The services Cluster and Maintenance: what callers learn about the cluster."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from raftudp.diagnosis.cluster_rules.state_machines import is_full

@@ -1,7 +1,5 @@
 """gRPC's health service. It says the same as `/readyz`, and needs no token either."""
 
-from __future__ import annotations
-
 from raftudp.gateways.etcd.context.etcd_caller import EtcdCaller
 from raftudp.gateways.etcd.protocol import failures
 from raftudp.gateways.etcd.protocol.failures import Code, EtcdError

@@ -7,8 +7,6 @@ predates the first compaction. Preserving the key during a restore would not be 
 replicas may have lost their data.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.core.store.keys.commands import Compare, GetRange, PutKey, Relation, Target, Txn

@@ -1,7 +1,5 @@
 """The service KV: ranges, puts, deletes, transactions and compaction."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence
 from functools import partial

@@ -3,8 +3,6 @@
 See raftudp/gateways/etcd/README.md#large-answers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Final

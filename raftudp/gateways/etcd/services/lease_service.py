@@ -1,7 +1,5 @@
 """The service Lease."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from contextlib import suppress

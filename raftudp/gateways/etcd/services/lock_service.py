@@ -1,7 +1,5 @@
 """The services Lock and Election. They use the same keys as `etcdctl lock` and `etcdctl elect`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Coroutine
 from contextlib import asynccontextmanager

@@ -2,8 +2,6 @@
 raftudp/gateways/etcd/README.md#batches.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial

@@ -1,7 +1,5 @@
 """Builds the responses of etcd's KV service that can contain many keys, such as range reads."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Final
 

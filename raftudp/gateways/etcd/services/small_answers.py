@@ -1,7 +1,5 @@
 """The response to a transaction whose result is small and complete. It needs no `LargeAnswer`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from raftudp.client.keys import ranges

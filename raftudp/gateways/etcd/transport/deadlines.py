@@ -1,7 +1,5 @@
 """The header `grpc-timeout`, which calls in gRPC and in JSON may have."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """One call of gRPC on a stream of HTTP/2: its messages, its deadline, and its status."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import struct

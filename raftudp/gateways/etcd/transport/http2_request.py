@@ -1,7 +1,5 @@
 """Serves HTTP/2 requests that are not gRPC: etcd's JSON API, health probes and metrics."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from typing import Any, Final

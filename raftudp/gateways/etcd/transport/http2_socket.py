@@ -1,7 +1,5 @@
 """Runs an HTTP/2 connection on a socket: when to read and write, and a call for each stream."""
 
-from __future__ import annotations
-
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Callable

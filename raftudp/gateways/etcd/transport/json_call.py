@@ -1,7 +1,5 @@
 """A call in the form of etcd's JSON API. A stream is one JSON object after the other."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Awaitable, Callable, Coroutine, Iterator

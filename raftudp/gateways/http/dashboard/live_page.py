@@ -2,8 +2,6 @@
 optional dependencies of `raftudp[http]`.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

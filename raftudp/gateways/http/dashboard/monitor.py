@@ -1,7 +1,5 @@
 """Asks the servers for their state, once for all browsers."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from contextlib import suppress

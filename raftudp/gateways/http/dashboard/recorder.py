@@ -1,7 +1,5 @@
 """Turns repeated answers of the servers into the events of a timeline. It has no I/O."""
 
-from __future__ import annotations
-
 from bisect import insort
 from collections import deque
 from collections.abc import Mapping

@@ -2,8 +2,6 @@
 ordinary `/v1` API.
 """
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from typing import Final

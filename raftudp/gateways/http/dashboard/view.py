@@ -1,7 +1,5 @@
 """The JSON for the page: who leads, what is wrong, what to do, and each server with its log."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

@@ -1,7 +1,5 @@
 """ETags, and the headers `If-Match` and `If-None-Match` (RFC 9110, 13.1)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """`/v1/keys`: read, list, write and delete keys."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 from typing import Final
 

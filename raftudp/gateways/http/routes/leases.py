@@ -1,7 +1,5 @@
 """`/v1/leases`: grant, renew, revoke, show and list leases."""
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

@@ -1,7 +1,5 @@
 """`/v1/locks`: list, take, renew and release locks."""
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

@@ -1,7 +1,5 @@
 """`/v1/call` and `/v1/ask`: the user's own state machine."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from starlette.requests import Request

@@ -1,7 +1,5 @@
 """The header `Idempotency-Key` of requests that change something."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Final, TypeAlias
 

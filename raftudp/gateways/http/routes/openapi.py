@@ -1,7 +1,5 @@
 """`/v1/openapi.json`: the description of all requests, in OpenAPI 3.1."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from starlette.requests import Request

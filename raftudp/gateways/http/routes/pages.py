@@ -1,7 +1,5 @@
 """The query parameters and JSON fields for paginated listings."""
 
-from __future__ import annotations
-
 from urllib.parse import urlencode
 
 from starlette.requests import Request

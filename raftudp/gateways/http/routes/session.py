@@ -1,7 +1,5 @@
 """`/v1/codes` and `/v1/session`: how a browser signs in and out."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from starlette.requests import Request

@@ -1,7 +1,5 @@
 """`/v1/status` and `/v1/why`: the state of the servers."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from starlette.requests import Request

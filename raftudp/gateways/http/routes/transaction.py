@@ -1,7 +1,5 @@
 """`/v1/transaction`: several changes at once."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from starlette.requests import Request

@@ -1,7 +1,5 @@
 """`/v1/watch`: the changes of keys as server-sent events."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from starlette.requests import ClientDisconnect, Request

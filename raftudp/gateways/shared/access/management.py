@@ -1,7 +1,5 @@
 """Adds, lists, rotates and removes tokens. The client needs the cluster key."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,5 @@
 """The password of a user, and its slow, salted hash (scrypt, RFC 7914)."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 import secrets

@@ -1,7 +1,5 @@
 """What a token allows."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final

@@ -1,7 +1,5 @@
 """The file with the administrator's token."""
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

@@ -2,8 +2,6 @@
 rights.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import secrets

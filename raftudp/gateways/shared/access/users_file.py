@@ -1,7 +1,5 @@
 """Reads the file that declares users. No error contains a password."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from collections.abc import Mapping

@@ -12,8 +12,6 @@ Pages have no checksums, so each number is checked before it is used. The file i
 memory, because that would count for a container's limit.
 """
 
-from __future__ import annotations
-
 import os
 import struct
 from collections.abc import Iterator

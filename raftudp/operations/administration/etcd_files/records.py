@@ -4,8 +4,6 @@ The package `protobuf` is not used: it is an optional dependency (`raftudp[etcd]
 must work without it.
 """
 
-from __future__ import annotations
-
 import re
 import struct
 from functools import lru_cache

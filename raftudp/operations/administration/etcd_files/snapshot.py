@@ -5,8 +5,6 @@ latest change of each key, ordered by key. A temporary SQLite database therefore
 the position of its latest value in the file.
 """
 
-from __future__ import annotations
-
 import sqlite3
 import zlib
 from collections.abc import Iterator

@@ -8,8 +8,6 @@ A request that only a leader can run must arrive in the term in which its challe
 keeps a delayed request from running after a later leader has answered the client's retry.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass

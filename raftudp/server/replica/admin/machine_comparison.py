@@ -2,8 +2,6 @@
 (`raftudp.core.store.user_machine.own_machine`).
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.core.consensus.inputs import CommandsProposed

@@ -3,8 +3,6 @@ execute. The check reads the rest of the log, which may be long, so it runs in s
 raftudp/core/state_machines/README.md#sessions.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from raftudp.core.consensus.server import Server

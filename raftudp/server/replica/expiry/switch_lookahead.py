@@ -8,8 +8,6 @@ locks and leases, and knows the results in advance. All replicas still apply the
 with the same results.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple

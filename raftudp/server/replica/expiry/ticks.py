@@ -1,8 +1,6 @@
 """Advances the log's clock while a user's key or lease has a long time to live. See
 raftudp/server/replica/expiry/README.md."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -7,8 +7,6 @@ index is applied. So the answer gives no result for a lease that such a command 
 (see the module `unapplied`).
 """
 
-from __future__ import annotations
-
 from heapq import heappop, heappush
 from itertools import islice
 from typing import Final, NamedTuple

@@ -10,8 +10,6 @@ switch may change any lease or token. While the leader applies a switch, it *loo
 commands after it. The kept leases can then be renewed before the switch ends.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable
 from contextlib import suppress

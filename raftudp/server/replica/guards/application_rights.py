@@ -4,8 +4,6 @@ A request or operation is refused unless this module allows it or it is declared
 So a newly added type is restricted to administrators by default.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Decides whether a replica can serve a request in its present state."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, TypeAlias
 

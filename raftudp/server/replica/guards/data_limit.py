@@ -5,8 +5,6 @@ refuses writes that add data before they are in the log. So replicas with differ
 without this check, still apply the same commands.
 """
 
-from __future__ import annotations
-
 from typing import Final, Protocol
 
 from raftudp.core.consensus.vocabulary import Index

@@ -8,8 +8,6 @@ Locks, system keys and the current revision can still be read, so that gateways 
 writes, see `ReplicatedState.refuses`.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.core.store.keys.leases import lease_id

@@ -2,8 +2,6 @@
 writes, because they go directly to a replica.
 """
 
-from __future__ import annotations
-
 from raftudp.core.store.commands import CommandKey, Operation, Transaction, changed_keys
 from raftudp.core.store.keys.commands import DeletePrefix
 from raftudp.core.store.keys.intervals import prefix_end
@@ -111,7 +109,7 @@ def _granted(value: bytes) -> dict[str, object] | None:
 
     try:
         expires = [one.expires or "never" for one in stored.hashes]
-    except (ValueError, OverflowError, OSError):  # the time is not in the calendar
+    except ValueError, OverflowError, OSError:  # the time is not in the calendar
         return None
     return {"read": stored.read, "write": stored.write, "rights": stored.rights, "expires": expires}
 

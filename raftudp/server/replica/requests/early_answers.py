@@ -6,8 +6,6 @@ the duplicate answer makes the client repeat it. See
 raftudp/core/congestion/README.md#early-repetitions.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from dataclasses import dataclass
 from heapq import heappop, heappush

@@ -10,8 +10,6 @@ A delayed write is neither accepted nor refused. To all other code, it looks lik
 has not arrived yet, so no safety rule depends on this file.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

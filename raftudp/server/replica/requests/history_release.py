@@ -5,8 +5,6 @@ slightly behind. Those lists and watches must be able to continue. Each replica 
 when to free its history, because the history is not replicated.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Hashable
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Decides which requests are handled in this iteration, and which are queued for a later one."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, Protocol
 

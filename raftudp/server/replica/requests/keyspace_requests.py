@@ -4,8 +4,6 @@ After a recovery of the cluster, requests must wait until an `AdvanceEpoch` comm
 store's revision. The leader proposes that command when the first request arrives.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable
 from contextlib import suppress

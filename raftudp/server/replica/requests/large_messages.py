@@ -3,8 +3,6 @@
 If the memory for answers is used up, new ones are dropped. Their clients ask again.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections import OrderedDict, deque
 from collections.abc import Callable, Sequence

@@ -9,8 +9,6 @@ key is absent. So the queues are neither stored nor passed to a new leader. Inst
 again and state their position in the queue, and the new leader waits briefly for them.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Answers all reads of ranges."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final, TypeAlias
 

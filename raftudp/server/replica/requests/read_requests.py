@@ -12,8 +12,6 @@ of the caller's token, and the check of the caller's rights on the lease. Urgent
 their round, but not until unrelated commands are applied.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field

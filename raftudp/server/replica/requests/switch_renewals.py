@@ -2,8 +2,6 @@
 computes the results.
 """
 
-from __future__ import annotations
-
 from raftudp.core.consensus.vocabulary import Index
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.server.replica.expiry.unapplied import UnappliedCommands

@@ -1,7 +1,5 @@
 """Makes the answer to a watch from the history."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple, TypeAlias
 

@@ -9,8 +9,6 @@ prefix share all work except sending: the prefix is looked up once for each chan
 are read and encoded once.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -9,8 +9,6 @@ it was sent several times, the latest request is answered.
 A `key` in this file identifies a command (`CommandKey`). It is not a key of the store.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple

@@ -3,8 +3,6 @@
 An iteration calls only the components that are due. See raftudp/server/replica/README.md#alarms.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, TypeAlias
 

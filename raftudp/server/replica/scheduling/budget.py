@@ -9,8 +9,6 @@ that it used 100. Then 3,996 are left of the share for requests. A step is never
 last step may exceed the allowance. See raftudp/server/replica/README.md#the-budget.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from raftudp.common.recent_maximum import RecentMaximum

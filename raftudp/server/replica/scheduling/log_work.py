@@ -4,8 +4,6 @@ Commands are applied in order, so a small write waits for all that are before it
 visit many keys therefore enter the log a few at a time, and small writes come between them.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 from raftudp.core.consensus.vocabulary import Index

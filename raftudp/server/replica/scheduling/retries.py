@@ -1,7 +1,5 @@
 """The pauses between attempts at something for which a user's state machine has failed."""
 
-from __future__ import annotations
-
 from typing import Final
 
 RETRY_US_MINIMUM: Final = 1_000_000

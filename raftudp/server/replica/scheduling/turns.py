@@ -9,8 +9,6 @@ A client repeats a request until it is answered. So a job whose request is no lo
 dropped, because its caller has gone.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Hashable
 from heapq import heappop, heappush

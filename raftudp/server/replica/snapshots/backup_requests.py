@@ -12,8 +12,6 @@ The store can be frozen for only one backup or snapshot at a time. If a follower
 an unfinished backup is dropped. A client whose backup was dropped, for any reason, starts again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 

@@ -5,8 +5,6 @@ kept, so that a follower that lags a little can catch up from the log. A followe
 starts empty, gets a snapshot. The entries after that snapshot are kept too, up to a limit.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable
 from typing import Final, NamedTuple

@@ -6,8 +6,6 @@ continues to apply commands. The digest is dropped if the store is already froze
 send or install a snapshot. The client then asks for another index.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import NamedTuple
 

@@ -2,8 +2,6 @@
 that waits for it.
 """
 
-from __future__ import annotations
-
 from raftudp.core.consensus.state import NEVER
 from raftudp.core.store.user_machine.own_machine import OwnMachine
 from raftudp.server.replica.scheduling.retries import RetryPause

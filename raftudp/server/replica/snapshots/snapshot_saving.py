@@ -1,7 +1,5 @@
 """The interface through which a replica saves snapshots: streams of bytes into files."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol
 

@@ -8,8 +8,6 @@ A received snapshot is decoded and loaded into a separate state machine as its p
 that little is left to do after the last piece.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable
 from typing import Any, Final

@@ -4,8 +4,6 @@ The core decides which snapshot is needed and who gets it. The module `snapshot_
 loads the bytes. This module connects the two, and reports the results to the core.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Creates shared keys in files that only their owner can read."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

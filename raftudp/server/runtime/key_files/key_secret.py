@@ -4,8 +4,6 @@ The Kubernetes manifests deliberately omit the Secret. Otherwise, applying the m
 remove a key that was set by `kubectl apply`, and deleting them would delete the key.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """The key file of a replica. It is read again when it changes."""
 
-from __future__ import annotations
-
 import logging
 from pathlib import Path
 

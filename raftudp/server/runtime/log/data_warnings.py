@@ -1,7 +1,5 @@
 """Tracks how close the store is to its data limit, so that each change of state is logged once."""
 
-from __future__ import annotations
-
 from enum import IntEnum
 from typing import Final
 

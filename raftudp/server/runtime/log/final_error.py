@@ -1,7 +1,5 @@
 """Reports the error that ends a replica, in its log and to a person at a terminal."""
 
-from __future__ import annotations
-
 import logging
 import os
 import sys

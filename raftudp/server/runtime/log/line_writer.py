@@ -1,7 +1,5 @@
 """Writes log lines to a file that can fail, as on a full disk, and reports the lost ones."""
 
-from __future__ import annotations
-
 import os
 import select
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """What the events of the core and the states of a replica mean, in plain sentences for the log."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

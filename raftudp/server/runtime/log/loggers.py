@@ -1,7 +1,5 @@
 """Configures structlog for replicas and gateways: the format of a line, and where it is written."""
 
-from __future__ import annotations
-
 import json
 import logging
 import os

@@ -1,7 +1,5 @@
 """Detects when persistent message loss between the leader and a follower begins and ends."""
 
-from __future__ import annotations
-
 import logging
 from collections import deque
 from itertools import pairwise

@@ -2,8 +2,6 @@
 members answer and have the data.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Collection, Mapping
 from typing import Final, NamedTuple

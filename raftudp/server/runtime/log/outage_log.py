@@ -4,8 +4,6 @@ Lost data, wrong versions, a full store, an interrupted restore and a state mach
 have errors of their own.
 """
 
-from __future__ import annotations
-
 import logging
 from typing import Final
 

@@ -4,8 +4,6 @@ If rich is installed, structlog imports it for coloured tracebacks. Replicas pri
 import is a large part of their start-up time.
 """
 
-from __future__ import annotations
-
 import sys
 import threading
 

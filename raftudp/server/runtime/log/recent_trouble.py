@@ -1,7 +1,5 @@
 """Remembers the recent pauses and unplanned elections of a replica, for its diagnosis."""
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Final
 

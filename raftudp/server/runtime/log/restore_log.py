@@ -1,7 +1,5 @@
 """Logs when a restore begins, is interrupted, finishes or is cancelled."""
 
-from __future__ import annotations
-
 import logging
 from typing import Final
 

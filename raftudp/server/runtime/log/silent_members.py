@@ -1,7 +1,5 @@
 """Tells which members do not answer the leader, for the log and the metrics."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.core.consensus.outputs import ServerStatus

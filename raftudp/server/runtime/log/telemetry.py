@@ -5,8 +5,6 @@ contain no keys of the store, values or secrets, unless an exception of a user's
 quotes them. `loggers.py` chooses the format and the output.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Collection, Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """Shows a log line as text for a person: for `--log-format text`, and for `raftudp logs`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, Final

@@ -6,8 +6,6 @@ members. A replica with its own file (`--own-marker`) also records which cluster
 because `init` and `recover` update the file on only one machine.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from typing import Final

@@ -5,8 +5,6 @@ If the marker can't be read, the replica does not know whether a cluster exists.
 once, and shown by `/readyz` until it is solved. `MarkerUpdater` writes the file.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from typing import Final

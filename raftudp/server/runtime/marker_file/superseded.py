@@ -4,8 +4,6 @@ without this replica.
 See raftudp/system/disk/README.md#the-marker-file-at-a-start.
 """
 
-from __future__ import annotations
-
 from raftudp.core.consensus.vocabulary import Cluster, ServerId
 from raftudp.errors import ConfigurationError
 from raftudp.system.marker.content import MarkerContent, MarkerState

@@ -1,7 +1,5 @@
 """Detects when this process is throttled by the CPU limit of a control group (cgroup v1 or v2)."""
 
-from __future__ import annotations
-
 import logging
 from collections import deque
 from contextlib import suppress
@@ -58,7 +56,7 @@ class CpuThrottling:
         try:
             counts = dict(line.split() for line in file.read_text().splitlines())
             samples.append((int(counts["nr_periods"]), int(counts["nr_throttled"])))
-        except (OSError, KeyError, ValueError):  # a group without the controller has no counts
+        except OSError, KeyError, ValueError:  # a group without the controller has no counts
             return 0
         periods, throttled = (new - old for old, new in zip(samples[0], samples[-1], strict=True))
         return 100 * throttled // max(periods, throttled) if throttled >= PERIODS_MINIMUM else 0

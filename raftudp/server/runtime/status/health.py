@@ -1,7 +1,5 @@
 """What the event loop publishes about the replica, for health checks and metrics."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, NamedTuple, get_args
 

@@ -4,8 +4,6 @@ The threads never touch the event loop. The loop publishes an immutable `StatusS
 request reads the latest one.
 """
 
-from __future__ import annotations
-
 import socket
 import threading
 from collections.abc import Callable, Iterator, Mapping

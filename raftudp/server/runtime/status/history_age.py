@@ -2,8 +2,6 @@
 timestamps.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Final
 

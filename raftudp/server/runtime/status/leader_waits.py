@@ -1,7 +1,5 @@
 """Measures for how long a leader has been waiting for a commit, and for each follower."""
 
-from __future__ import annotations
-
 from raftudp.core.consensus.lag import Lag
 from raftudp.core.consensus.outputs import ServerStatus
 from raftudp.core.consensus.vocabulary import Role

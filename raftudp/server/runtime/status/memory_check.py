@@ -5,8 +5,6 @@ rollout would make it send one to the next new replica, and two members would be
 A failing readiness probe stops the rollout before that. The replica still votes and serves.
 """
 
-from __future__ import annotations
-
 import logging
 from typing import Final
 

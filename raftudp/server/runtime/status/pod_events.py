@@ -2,8 +2,6 @@
 administrator. `kubectl describe pod` shows them.
 """
 
-from __future__ import annotations
-
 import datetime
 import os
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """Publishes the status of a replica: for health checks, metrics, the log and events of its pod."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Mapping
 from typing import Final

@@ -7,8 +7,6 @@ without permission. A member without a disk waits longer, for as long as its end
 quorum. See the table in raftudp/docs/reference/replicas.md#stopping-a-replica.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final, NamedTuple
 

@@ -10,8 +10,6 @@ the parent's *thread* that started the replica ends, so that thread must live as
 replica.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import signal

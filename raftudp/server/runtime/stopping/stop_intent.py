@@ -7,8 +7,6 @@ server counts. If there is none, the replica assumes that it will come back. See
 deploy/DESIGN.md#why-it-works-this-way.
 """
 
-from __future__ import annotations
-
 import signal
 import time
 from collections import deque

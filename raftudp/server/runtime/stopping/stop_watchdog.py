@@ -5,8 +5,6 @@ is killed. On Kubernetes that takes the whole grace period of the pod, also afte
 probe.
 """
 
-from __future__ import annotations
-
 import signal
 import socket
 import threading

@@ -1,7 +1,5 @@
 """The sentences that explain why a replica that was told to stop still runs."""
 
-from __future__ import annotations
-
 from raftudp.common.sentences import Names
 from raftudp.core.consensus.outputs import ServerStatus
 from raftudp.core.consensus.vocabulary import Role

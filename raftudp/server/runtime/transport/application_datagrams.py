@@ -5,8 +5,6 @@ Process IDs are public, so an application could otherwise use a replica's ID to 
 replica's replay window, and its real messages would be dropped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -2,8 +2,6 @@
 what is sent, and counts both.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
 from itertools import groupby, repeat

@@ -6,8 +6,6 @@ messages long after that, both are running, and their votes and acknowledgements
 raftudp/system/disk/README.md#old-copies-of-a-data-directory.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.core.consensus.vocabulary import ServerId

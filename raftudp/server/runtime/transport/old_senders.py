@@ -6,8 +6,6 @@ Such a process is known by the protocol in its requests. That includes replicas,
 raftudp/core/consensus/README.md#replicas-that-are-too-old.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from raftudp.feature_level import FLOOR

@@ -5,8 +5,6 @@ line end, without escape sequences. The renderer of prompt_toolkit can't do that
 prompt again after Enter, breaks long lines, and needs seconds for each key in a large value.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Detects whether the user has configured vi key bindings for GNU readline or libedit."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from pathlib import Path
@@ -65,5 +63,5 @@ def _with_included(lines: list[str], depth: int = 0) -> Iterator[str]:
 def _lines(name: str) -> list[str]:
     try:
         return decode(Path(name).expanduser().read_bytes(), "replace").splitlines()
-    except (OSError, RuntimeError, TextError):  # RuntimeError: there is no home directory
+    except OSError, RuntimeError, TextError:  # RuntimeError: there is no home directory
         return []

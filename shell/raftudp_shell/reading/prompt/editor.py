@@ -5,8 +5,6 @@ Keystrokes are passed to prompt_toolkit one at a time, so that completion and hi
 same for input that was typed ahead as for input that is typed slowly.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

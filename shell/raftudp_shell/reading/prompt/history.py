@@ -4,8 +4,6 @@ The file has one command on each line, as GNU readline writes it. The further li
 begin with a tab. A file in the format of libedit is converted.
 """
 
-from __future__ import annotations
-
 import codecs
 import errno
 import fcntl

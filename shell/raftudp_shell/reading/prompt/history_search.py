@@ -4,8 +4,6 @@ Each match becomes the edited line at once, so Enter always runs what is shown. 
 prompt_toolkit shows only a preview, and an empty search takes the match of the previous one.
 """
 
-from __future__ import annotations
-
 from prompt_toolkit.buffer import Buffer
 from prompt_toolkit.key_binding import KeyPress, KeyPressEvent
 from prompt_toolkit.keys import Keys

@@ -1,7 +1,5 @@
 """Reads keystrokes and pastes from the terminal. A paste of any length is a single `KeyPress`."""
 
-from __future__ import annotations
-
 import codecs
 import fcntl
 import os

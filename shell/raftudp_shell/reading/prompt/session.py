@@ -1,7 +1,5 @@
 """Reads commands and answers at a terminal, with the line editor and its history."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress

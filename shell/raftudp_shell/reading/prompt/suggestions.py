@@ -1,7 +1,5 @@
 """What the prompt suggests for an unfinished command: its remaining arguments, and completions."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -4,8 +4,6 @@ They stay in force while commands run. Otherwise the kernel would echo the rest 
 its line ends, and cut its lines at 4,095 bytes.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import select

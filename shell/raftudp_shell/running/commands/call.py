@@ -1,7 +1,5 @@
 """`call` and `ask`: commands and queries of the user's own state machine."""
 
-from __future__ import annotations
-
 from raftudp.client.inspection.json_fields import JsonObject, text_or_base64
 from raftudp_shell.parsing.arguments import CommandCall
 from raftudp_shell.parsing.texts import shown_value

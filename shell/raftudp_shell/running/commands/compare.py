@@ -1,7 +1,5 @@
 """`compare`: whether all servers hold the same data."""
 
-from __future__ import annotations
-
 from raftudp.client.inspection.comparison import Comparison
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.diagnosis import advice

@@ -1,7 +1,5 @@
 """`del --prefix`: delete all keys that begin with a prefix."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from raftudp.client.client_base import keyspace_of

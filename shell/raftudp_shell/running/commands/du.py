@@ -1,7 +1,5 @@
 """The command `du`, which shows the prefixes whose keys use the most space."""
 
-from __future__ import annotations
-
 import heapq
 import re
 import time

@@ -1,7 +1,5 @@
 """`exit`: leave the shell."""
 
-from __future__ import annotations
-
 from raftudp_shell.printing.command_results import CommandResult
 from raftudp_shell.running.context import CommandCode, CommandContext
 

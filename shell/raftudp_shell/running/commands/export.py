@@ -1,7 +1,5 @@
 """`export`: keys and values as a file that `import` and other programs read."""
 
-from __future__ import annotations
-
 import errno
 import tempfile
 from collections.abc import Callable, Iterable, Iterator

@@ -1,7 +1,5 @@
 """`kill`, `pause`, `resume`, `cut` and `heal`: inject and end faults under `raftudp up`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from raftudp.common.sentences import Names

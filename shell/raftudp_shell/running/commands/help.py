@@ -1,7 +1,5 @@
 """`help` and `?`. Their texts come from the table of commands, and from the methods' docstrings."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from textwrap import wrap
 

@@ -1,7 +1,5 @@
 """`history` and `revert`: earlier values of a key, from the changes that replicas keep."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, NamedTuple

@@ -1,7 +1,5 @@
 """`import`: write the keys of a file, after showing what will change."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack

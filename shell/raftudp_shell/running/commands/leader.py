@@ -1,7 +1,5 @@
 """`leader` and `leader transfer`."""
 
-from __future__ import annotations
-
 import time
 
 from raftudp.client.inspection.json_fields import JsonObject

@@ -1,7 +1,5 @@
 """`lease`: grant, renew, revoke, show and list the leases that keys can share."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Iterable

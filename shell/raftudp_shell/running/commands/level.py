@@ -1,7 +1,5 @@
 """`level` and `level raise`: which features the cluster may use."""
 
-from __future__ import annotations
-
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.client.results import FeatureLevel
 from raftudp.common.sentences import listed

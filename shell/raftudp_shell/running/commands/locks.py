@@ -1,7 +1,5 @@
 """`locks` and `unlock`: who holds which lock, and how to free one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import chain, islice
 from typing import Final, NamedTuple

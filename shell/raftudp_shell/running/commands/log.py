@@ -1,7 +1,5 @@
 """`log`: the end of a server's log beside those of the others."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """`ls`: the keys that begin with a prefix, at one revision."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from raftudp.client.inspection.json_fields import JsonObject, text_or_base64

@@ -1,7 +1,5 @@
 """The commands `members` and `member`."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """The command `queue`, which counts jobs, shows why jobs have failed, and retries them."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor

@@ -2,8 +2,6 @@
 others bring a cluster back after a loss of data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

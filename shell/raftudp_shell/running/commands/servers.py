@@ -1,7 +1,5 @@
 """`servers`: the servers that the shell knows, and whether they answer."""
 
-from __future__ import annotations
-
 from rich.text import Text
 
 from raftudp_shell.parsing.texts import visible

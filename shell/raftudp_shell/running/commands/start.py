@@ -1,7 +1,5 @@
 """`start`: start the stopped servers of `raftudp up`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from raftudp.client.results import ServerReport

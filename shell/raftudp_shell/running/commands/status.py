@@ -1,7 +1,5 @@
 """The command `status`."""
 
-from __future__ import annotations
-
 from typing import TypeAlias
 
 from rich.console import Group, RenderableType

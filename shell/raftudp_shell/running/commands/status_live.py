@@ -1,7 +1,5 @@
 """The command `status --live`."""
 
-from __future__ import annotations
-
 import os
 import time
 from typing import Final

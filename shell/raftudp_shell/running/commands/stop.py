@@ -1,7 +1,5 @@
 """The command `stop`, which ends servers, and asks for confirmation if data would be lost."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """`store`: the keys that each server itself holds. They may be out of date."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial

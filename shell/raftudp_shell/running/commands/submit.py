@@ -1,7 +1,5 @@
 """`get`, `put`, `del`, `increment` and `submit compare`: the commands for one key."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

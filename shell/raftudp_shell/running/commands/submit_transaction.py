@@ -1,7 +1,5 @@
 """The command `submit transaction`. Each condition or change (a part) is one quoted argument."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from itertools import chain
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """The command `watch`, which prints the keys with a prefix, and then each change to them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from itertools import chain
 

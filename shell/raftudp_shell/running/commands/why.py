@@ -2,8 +2,6 @@
 why another command is still waiting.
 """
 
-from __future__ import annotations
-
 import time
 from functools import partial
 from typing import Final

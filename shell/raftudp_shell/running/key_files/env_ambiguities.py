@@ -3,8 +3,6 @@
 Each function returns the cause, with the quoting that settles it, or '' if the meaning is clear.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from typing import Final

@@ -5,8 +5,6 @@ meant. python-dotenv can't do this job: it reads only its own dialect, and does 
 value was quoted. It also lacks `\\xHH`, with which `export` writes binary values.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple

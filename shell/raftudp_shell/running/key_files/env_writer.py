@@ -4,8 +4,6 @@ Where no spelling works for all of them, the one for shells and for `import` is 
 warning. A shell that reads the file never expands or runs a part of a value.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

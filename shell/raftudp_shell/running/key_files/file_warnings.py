@@ -1,7 +1,5 @@
 """Collects the warnings of an import or export, so that a large file gives only a few lines."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Final
 

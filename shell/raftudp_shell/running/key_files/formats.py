@@ -1,7 +1,5 @@
 """The file formats of `export` and `import`. Each of them can hold any bytes."""
 
-from __future__ import annotations
-
 import json
 import re
 from base64 import b64encode

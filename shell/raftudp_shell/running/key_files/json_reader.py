@@ -1,7 +1,5 @@
 """Reads the formats that are JSON: `jsonl`, `json`, `consul` and `etcd`."""
 
-from __future__ import annotations
-
 import json
 import re
 from binascii import a2b_base64
@@ -260,7 +258,7 @@ def _pair(name: str, entry: Any) -> tuple[bytes, bytes]:
 def _from_base64(text: Any, field: str, name: str) -> bytes:
     try:
         return a2b_base64(text, strict_mode=True)
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         raise ValueError(
             f"the {field} is not base64, as the format {name} requires. If the entries are text,"
             " add --format jsonl"

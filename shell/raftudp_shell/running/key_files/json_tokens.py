@@ -2,8 +2,6 @@
 each inner value is decoded whole.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Recognises formats that `import` does not read, so that its error can name them."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

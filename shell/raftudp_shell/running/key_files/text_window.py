@@ -1,7 +1,5 @@
 """A sliding window over a text, so that a large file need not be in memory as a whole."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from raftudp.limits import IMPORT_ENTRY_CHARACTERS_MAXIMUM

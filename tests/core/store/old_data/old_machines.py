@@ -1,7 +1,5 @@
 """A state machine at a given feature level."""
 
-from __future__ import annotations
-
 from raftudp.core.store.state_machine import ReplicatedState
 from tests.core.store.applying import machine_with_session
 

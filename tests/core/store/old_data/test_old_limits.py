@@ -1,7 +1,5 @@
 """Below the feature level 6, a replica treats what version 0.5.0 can't decode as that does."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """Answers of servers, for the tests of the recorder and of the page that draws its events."""
 
-from __future__ import annotations
-
 from raftudp.core.consensus.vocabulary import NO_MEMBERSHIP
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.reports import ServerReport

@@ -1,7 +1,5 @@
 """Repeated answers become one history."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftudp.diagnosis.evidence import Evidence, LocalProcesses

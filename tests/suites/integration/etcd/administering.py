@@ -1,7 +1,5 @@
 """Wipes and restores the cluster behind an etcd gateway."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

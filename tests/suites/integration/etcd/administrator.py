@@ -1,7 +1,5 @@
 """An administrator who saves and restores a cluster while programs use it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

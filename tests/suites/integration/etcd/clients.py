@@ -1,7 +1,5 @@
 """Clients for etcd's API that share no network code with the server: gRPC by grpcio, and JSON."""
 
-from __future__ import annotations
-
 import json
 import queue
 from collections.abc import Iterator

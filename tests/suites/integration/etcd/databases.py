@@ -1,7 +1,5 @@
 """Patroni and PostgreSQL on the loopback address."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

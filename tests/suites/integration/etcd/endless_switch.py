@@ -1,7 +1,5 @@
 """A state machine whose replicas continue each switch as long as a file exists."""
 
-from __future__ import annotations
-
 import os
 import time
 from pathlib import Path

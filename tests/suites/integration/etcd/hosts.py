@@ -4,8 +4,6 @@ The services are real processes, with the commands and settings of their units. 
 the place of `systemctl` and `ssh`. It leaves out `pip install`, because the tested code must run.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """The same few calls through Python, the shell, HTTP and etcd's API, with results in one form."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Random requests for etcd's API, valid and invalid."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Processes for the tests of etcd's API: `raftudp etcd`, a real etcd, and other programs."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

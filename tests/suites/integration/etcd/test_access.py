@@ -1,7 +1,5 @@
 """Who gets in, and what a token allows."""
 
-from __future__ import annotations
-
 import base64
 import json
 import socket

@@ -1,7 +1,5 @@
 """What etcd's clients see of a recovery, a restore, and a full store."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.suites.integration.commands import call

@@ -1,7 +1,5 @@
 """The commands that measure the published figures still run. Their figures mean nothing here."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

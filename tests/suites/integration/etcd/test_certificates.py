@@ -1,7 +1,5 @@
 """Certificates are renewed under a running server, while etcdctl, grpcio and curl use it."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import socket

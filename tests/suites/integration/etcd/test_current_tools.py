@@ -1,7 +1,5 @@
 """What current versions of etcdctl and Kubernetes expect, and what the reported version means."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import grpc

@@ -3,8 +3,6 @@
 `ETCD_SEEDS=1-200` runs more seeds.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import queue

@@ -1,7 +1,5 @@
 """etcd's guarantees hold through two servers while replicas and servers fail."""
 
-from __future__ import annotations
-
 import itertools
 import random
 import subprocess

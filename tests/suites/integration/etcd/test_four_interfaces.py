@@ -1,7 +1,5 @@
 """Python, the shell, HTTP and etcd's API agree on values, revisions, leases and events."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """The holders of locks and leases stay the holders when a backup is restored."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import time

@@ -1,7 +1,5 @@
 """The guides for machines with systemd, and for the move from a real etcd and back."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

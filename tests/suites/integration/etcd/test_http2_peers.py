@@ -2,8 +2,6 @@
 HAProxy.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """The real kubeadm with the manual's files. It writes only to a temporary folder."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from pathlib import Path

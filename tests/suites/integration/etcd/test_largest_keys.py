@@ -1,7 +1,5 @@
 """The longest keys and the largest values, through each of the four interfaces."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterator
 from itertools import islice

@@ -1,7 +1,5 @@
 """Callers of one server never see older data or a lower term than before."""
 
-from __future__ import annotations
-
 import grpc
 import pytest
 

@@ -1,7 +1,5 @@
 """Locks and elections next to a real etcd and `etcdctl`, the usual jobs, and the members."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from contextlib import ExitStack

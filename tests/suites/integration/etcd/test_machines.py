@@ -1,7 +1,5 @@
 """etcd gateways run with the settings and the unit of `raftudp setup --etcd`."""
 
-from __future__ import annotations
-
 import json
 import ssl
 from collections.abc import Iterator

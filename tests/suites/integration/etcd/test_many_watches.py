@@ -1,7 +1,5 @@
 """One token has 100,000 watches at a real server."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The memory of a real server while it answers large ranges."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager

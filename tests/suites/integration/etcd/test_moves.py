@@ -1,7 +1,5 @@
 """The files of a real etcd are restored, and both stores then give the same answers."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

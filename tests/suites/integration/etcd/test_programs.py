@@ -1,7 +1,5 @@
 """Programs that were written for etcd run on raftudp. Each uses only the loopback address."""
 
-from __future__ import annotations
-
 import json
 from contextlib import ExitStack, suppress
 from pathlib import Path

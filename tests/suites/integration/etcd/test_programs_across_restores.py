@@ -1,7 +1,5 @@
 """Programs that keep running while a backup of their cluster is restored."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 

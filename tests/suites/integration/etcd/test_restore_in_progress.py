@@ -1,7 +1,5 @@
 """What the users of each interface see of a restore. The test sends its commands one by one."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Iterator

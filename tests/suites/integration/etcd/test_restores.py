@@ -1,7 +1,5 @@
 """Revisions, versions, leases and times to live after a restore, from each format of backups."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """What random requests don't reach: time, sizes, slow callers, invalid input, and stopping."""
 
-from __future__ import annotations
-
 import json
 import socket
 import subprocess

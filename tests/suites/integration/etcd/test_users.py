@@ -1,7 +1,5 @@
 """A users file with real programs and the real slow hash."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import grpc

@@ -1,7 +1,5 @@
 """HTTP callers and gateway processes for tests."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket

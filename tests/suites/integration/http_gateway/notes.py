@@ -1,7 +1,5 @@
 """A state machine for the gateway's tests."""
 
-from __future__ import annotations
-
 from raftudp.core.state_machines.protocol import Rejected
 
 

@@ -1,7 +1,5 @@
 """`raftudp http`, and the gateway of `raftudp up`."""
 
-from __future__ import annotations
-
 import re
 import signal
 import socket

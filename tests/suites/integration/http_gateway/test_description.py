@@ -1,7 +1,5 @@
 """The OpenAPI description and the manual's programs agree with a real gateway."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

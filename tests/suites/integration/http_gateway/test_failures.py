@@ -1,7 +1,5 @@
 """A gateway while its cluster stalls, is recovered, and is replaced."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Foreign pages, and callers that send too much or stall."""
 
-from __future__ import annotations
-
 import json
 import socket
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The manual's configuration for nginx, with two gateways."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import signal

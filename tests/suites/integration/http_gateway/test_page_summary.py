@@ -1,7 +1,5 @@
 """The summary of the live page, run by Node.js with stubs for the page's elements."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Keys, transactions, locks, state machines and status through a real gateway."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import json

@@ -1,7 +1,5 @@
 """The log and the metric get the reason of each refusal, with both event loops."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket

@@ -1,7 +1,5 @@
 """`raftudp access`, the rights of its tokens, and the sign-in of browsers."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor

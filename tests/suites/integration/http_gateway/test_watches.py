@@ -1,7 +1,5 @@
 """Server-sent events: no gap, no repetition, and one watch at the replicas for many callers."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from itertools import islice

@@ -3,8 +3,6 @@
 Each writer counts in a key of its own, so the watch must see 1, 2, 3, ... in each of these keys.
 """
 
-from __future__ import annotations
-
 import ssl
 import threading
 from collections import defaultdict

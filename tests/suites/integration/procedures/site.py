@@ -1,7 +1,5 @@
 """The three machines of the guide for systemd, and the operator's own, which has the gateways."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -4,8 +4,6 @@ A procedure is a generator. It runs the guide's own commands, and yields after e
 guide has only words, such as "copy the key", the procedure does what they say.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Collection, Iterator

@@ -1,7 +1,5 @@
 """A module-level client, mirror and lock are right in every worker, while workers are replaced."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

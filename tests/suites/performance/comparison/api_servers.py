@@ -1,7 +1,5 @@
 """Each system is the store of three of Kubernetes' API servers."""
 
-from __future__ import annotations
-
 import secrets
 import time
 from collections.abc import Callable, Iterator, Sequence

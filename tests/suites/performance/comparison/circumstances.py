@@ -1,7 +1,5 @@
 """What is saved with each measurement: the commit, the machine and the versions."""
 
-from __future__ import annotations
-
 import os
 import platform
 import re
@@ -20,7 +18,7 @@ def commit() -> str:
     try:
         name = output_of(["git", "log", "-1", "--format=%h", *code]).strip()
         changes = output_of(["git", "status", "--porcelain", *code])
-    except (AbsentError, OSError):
+    except AbsentError, OSError:
         return "unknown"
     return f"{name} with changes" if changes else name
 

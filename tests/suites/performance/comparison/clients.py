@@ -1,7 +1,5 @@
 """Writes and reads with each system's own protocol: by load generators, and by Python programs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import cache, partial

@@ -3,8 +3,6 @@
 The load on etcd comes from its own load generator, and that on raftudp from one asyncio program.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

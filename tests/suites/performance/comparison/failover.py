@@ -1,7 +1,5 @@
 """The time from `kill -9` of the leader to the next acknowledged write."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress

@@ -1,7 +1,5 @@
 """The memory of a new cluster, and the time of a single command."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """The loads for `raftudp etcd` and `raftudp http`. etcd gets the same ones."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial

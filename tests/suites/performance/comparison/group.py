@@ -1,7 +1,5 @@
 """A group of loads that share their running systems, and the rounds of one load."""
 
-from __future__ import annotations
-
 import signal
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence

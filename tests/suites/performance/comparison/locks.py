@@ -1,7 +1,5 @@
 """Locks and the delay of a watch. All systems take turns in each round."""
 
-from __future__ import annotations
-
 import json
 import sys
 import time

@@ -1,7 +1,5 @@
 """Calls, watches, locks and a backup between test hosts, on links with delay and loss."""
 
-from __future__ import annotations
-
 import tempfile
 import time
 from collections.abc import Callable, Iterator

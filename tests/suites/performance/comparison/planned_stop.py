@@ -1,7 +1,5 @@
 """The pauses that a writer and two watches notice when the leader gets SIGTERM."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

@@ -1,7 +1,5 @@
 """Counters and job queues: beside kazoo, RQ and the baseline release."""
 
-from __future__ import annotations
-
 import json
 import sys
 import time

@@ -4,8 +4,6 @@ Only one member of etcd is filled by writes. All other clusters get their data f
 from a backup of that data.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

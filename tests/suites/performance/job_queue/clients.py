@@ -4,8 +4,6 @@ raftudp's part also runs with the baseline release. Each class imports its own l
 others need not be installed.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from argparse import Namespace
 from collections.abc import Callable, Sequence

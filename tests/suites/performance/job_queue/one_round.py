@@ -4,8 +4,6 @@ It also runs with the baseline release. Each caller or worker is a process with 
 report through shared memory, so a job needs no request of its own.
 """
 
-from __future__ import annotations
-
 import json
 import multiprocessing
 import os

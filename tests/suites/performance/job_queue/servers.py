@@ -1,7 +1,5 @@
 """Starts the servers of kazoo and RQ. They sync each write to disk before they answer."""
 
-from __future__ import annotations
-
 import os
 import re
 import socket

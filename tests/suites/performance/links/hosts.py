@@ -1,7 +1,5 @@
 """Test hosts on this machine. They reach only each other, by links that `emulator.c` slows down."""
 
-from __future__ import annotations
-
 import json
 import select
 import shutil

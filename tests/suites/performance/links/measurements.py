@@ -1,7 +1,5 @@
 """A cluster and a TCP stream on the test hosts."""
 
-from __future__ import annotations
-
 import secrets
 import subprocess
 import sys

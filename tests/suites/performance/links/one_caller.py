@@ -1,7 +1,5 @@
 """The operations of one caller, on raftudp and on etcd. Each yields its times, without an end."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor

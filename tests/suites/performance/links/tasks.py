@@ -3,8 +3,6 @@
 Usage: `python -m tests.suites.performance.links.tasks NAME JSON`, with the arguments in one object.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

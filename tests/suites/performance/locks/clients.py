@@ -4,8 +4,6 @@ raftudp's part also runs with the baseline release. Each class imports its own l
 process loads only one.
 """
 
-from __future__ import annotations
-
 import json
 from argparse import Namespace
 from base64 import b64encode

@@ -3,8 +3,6 @@
 Each caller is a process with its own client. The monotonic clock is the same in all processes.
 """
 
-from __future__ import annotations
-
 import json
 import multiprocessing
 import sys

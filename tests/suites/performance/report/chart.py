@@ -4,8 +4,6 @@ The SVG is written directly, so that the same data always gives the same file. I
 of its own, because a page's theme can differ from the browser's.
 """
 
-from __future__ import annotations
-
 from html import escape
 from math import ceil, log2
 

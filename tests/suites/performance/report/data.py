@@ -1,7 +1,5 @@
 """The file with the values of each round, and how they are written as text."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path

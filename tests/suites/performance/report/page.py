@@ -1,7 +1,5 @@
 """Renders the page with the results, and the main figures for the README."""
 
-from __future__ import annotations
-
 import re
 import textwrap
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """A row of the results: one figure of one load, on both sides."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from tests.suites.performance.report.data import Results, Rounds, key_of

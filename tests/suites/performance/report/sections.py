@@ -1,7 +1,5 @@
 """The tables of the results: their rows, and what a reader must know about their loads."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 The ratios vary by a factor, so the calculation uses their logarithms.
 """
 
-from __future__ import annotations
-
 from bisect import bisect
 from collections.abc import Sequence
 from enum import Enum, auto

@@ -1,7 +1,5 @@
 """`etcdctl lock` and `etcdctl elect`."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import time

@@ -1,7 +1,5 @@
 """Faults of raftudp's processes. Each lasts for a block."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 from contextlib import contextmanager

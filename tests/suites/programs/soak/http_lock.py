@@ -1,7 +1,5 @@
 """A lock over HTTP. It is the same lock as in `python_lock.py`."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager

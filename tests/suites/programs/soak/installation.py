@@ -1,7 +1,5 @@
 """The raftudp under test: three replicas on disks, two etcd gateways, and two gateways."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

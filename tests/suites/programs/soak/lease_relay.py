@@ -1,7 +1,5 @@
 """A relay between etcdctl and the gateways. It reads the renewals, which etcdctl does not show."""
 
-from __future__ import annotations
-
 import select
 import socket
 import threading

@@ -1,7 +1,5 @@
 """Records memory, disk, open files and latency, and judges whether they become level."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Sequence

@@ -6,8 +6,6 @@ delay shortens this interval, so a slow machine can't cause an overlap. All time
 monotonic clock.
 """
 
-from __future__ import annotations
-
 import math
 import random
 import threading

@@ -4,8 +4,6 @@ No committed row is lost, and two primaries never commit. Each server has its ow
 tries all the time, whatever Patroni says about the roles.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

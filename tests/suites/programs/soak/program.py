@@ -1,7 +1,5 @@
 """What a run needs from each program."""
 
-from __future__ import annotations
-
 import threading
 import traceback
 from abc import ABC, abstractmethod

@@ -1,7 +1,5 @@
 """The process of a `PythonLock`. It answers each line of its input with one line."""
 
-from __future__ import annotations
-
 import ctypes
 import gc
 import socket

@@ -1,7 +1,5 @@
 """`Client.lock` and `Client.lease`, in a process with the client of the installed release."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 Each attempt that finishes writes a key of its own. So one list must have each job exactly once.
 """
 
-from __future__ import annotations
-
 import random
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """The output of a run: events, counts and violations."""
 
-from __future__ import annotations
-
 import threading
 from collections import Counter, deque
 from collections.abc import Callable

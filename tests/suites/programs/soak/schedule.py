@@ -1,7 +1,5 @@
 """What happens in a run: rounds of administration and faults, in an order that the seed gives."""
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence

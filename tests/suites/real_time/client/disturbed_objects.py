@@ -3,8 +3,6 @@
 An event is a method without arguments. The test calls it between two turns of the loop.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any

@@ -1,7 +1,5 @@
 """Pauses or interrupts a client at a chosen point."""
 
-from __future__ import annotations
-
 import itertools
 import sys
 import threading

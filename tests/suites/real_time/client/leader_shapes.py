@@ -3,8 +3,6 @@
 Each function works in rounds or leaves the work to a service, and then stops that service.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """A client whose renewals a test can count and disturb."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import wraps

@@ -1,7 +1,5 @@
 """An event loop that a test runs turn by turn, with real clients and one replica in memory."""
 
-from __future__ import annotations
-
 import asyncio
 import selectors
 from collections.abc import Callable, Coroutine

@@ -1,7 +1,5 @@
 """Finds the locks that are taken, and waits for their release."""
 
-from __future__ import annotations
-
 from raftudp import Client
 from raftudp.client.locks.lock_progress import key_of
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers

@@ -1,7 +1,5 @@
 """Locks of both clients, whose attempts and blocks end in unusual ways. No lock may stay taken."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os

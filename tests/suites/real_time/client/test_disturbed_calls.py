@@ -5,8 +5,6 @@ once for each turn of the event loop until the object is steady, with the event 
 `WHOLE_TABLE` takes minutes, so it belongs to the second tier.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack
 from itertools import product

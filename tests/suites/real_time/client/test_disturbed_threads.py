@@ -3,8 +3,6 @@
 Threads have no turns. Instead, the servers hold back their answers until all callers have asked.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """`run_as_leader` and `present` in programs that are stopped, restarted, or block their loop."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import subprocess

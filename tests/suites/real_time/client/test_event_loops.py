@@ -1,7 +1,5 @@
 """`AsyncClient` relies only on documented features of event loops."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """A program ends while the thread of its client works."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """A forked child of a leader or worker handles SIGTERM as the program did before raftudp."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

@@ -2,8 +2,6 @@
 client that is closed while a release gets no answer.
 """
 
-from __future__ import annotations
-
 import asyncio
 import pickle
 import threading

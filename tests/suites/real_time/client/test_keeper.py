@@ -1,7 +1,5 @@
 """One keeper runs the locks, leases and present keys of a client."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import subprocess

@@ -1,7 +1,5 @@
 """`client.lease` and the plain calls, on a replica in memory. The tests move the keeper's clock."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack
 from typing import Any

@@ -23,8 +23,6 @@ when the lock would have expired without its renewals. That changes the order in
 wake. So a wait in another task can come first, and the cancellation then cuts the stop short.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Awaitable, Callable, Iterator

@@ -1,7 +1,5 @@
 """The connection between a session and its socket."""
 
-from __future__ import annotations
-
 import select
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """Whether a process has the port of a silent server."""
 
-from __future__ import annotations
-
 import os
 import resource
 import socket

@@ -1,7 +1,5 @@
 """Locks of both clients, with scripted servers."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 

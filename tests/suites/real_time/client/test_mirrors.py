@@ -4,8 +4,6 @@ These servers never answer a quiet watch. So the tests make their changes in `on
 mirror asks again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

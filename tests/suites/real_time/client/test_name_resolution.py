@@ -1,7 +1,5 @@
 """Clients that can't resolve the names of servers."""
 
-from __future__ import annotations
-
 import re
 import socket
 import threading

@@ -1,7 +1,5 @@
 """User functions that use their own mirror, or that lose or ignore their cancellation."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import signal

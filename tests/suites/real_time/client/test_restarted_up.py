@@ -1,7 +1,5 @@
 """A client that waits for a lock while `raftudp up` is restarted."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Iterator

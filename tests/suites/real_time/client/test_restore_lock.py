@@ -1,7 +1,5 @@
 """A restore that has lost its lock continues only if no other command has run meanwhile."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from typing import Any

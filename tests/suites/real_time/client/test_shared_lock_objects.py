@@ -1,7 +1,5 @@
 """`acquire` and `release` of one lock object in several threads or tasks."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import gc

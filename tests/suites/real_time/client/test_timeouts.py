@@ -1,7 +1,5 @@
 """Each call has a timeout of its own, if it is given one."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import math

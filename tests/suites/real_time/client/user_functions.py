@@ -1,7 +1,5 @@
 """What a user's function may do while it leads, runs a job, holds a block or handles a change."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

@@ -8,8 +8,6 @@ the path of its page, and one of two functions:
   `<!-- generated: NAME -->` and `<!-- end generated -->`.
 """
 
-from __future__ import annotations
-
 import importlib
 import pkgutil
 from collections.abc import Iterable, Sequence

@@ -4,8 +4,6 @@ It reads the source and not the objects, so the page is the same with every vers
 has the docstrings of attributes.
 """
 
-from __future__ import annotations
-
 import ast
 import inspect
 import os

@@ -3,8 +3,6 @@
 A comment describes the values below it, up to the next comment or the end of their mapping.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The table of a replica's metrics, from the collector that serves them."""
 
-from __future__ import annotations
-
 from prometheus_client.core import Metric
 
 from raftudp.common.histogram import BOUNDS_US, Histogram

@@ -1,7 +1,5 @@
 """The chart of the benchmarks' results."""
 
-from __future__ import annotations
-
 from tests.suites.performance.report import data
 from tests.suites.performance.report.chart import chart_text
 from tests.suites.repository.generated import ROOT

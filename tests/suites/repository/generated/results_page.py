@@ -1,7 +1,5 @@
 """The results of the benchmarks."""
 
-from __future__ import annotations
-
 from tests.suites.performance.report import data
 from tests.suites.performance.report.page import page_text
 from tests.suites.repository.generated import ROOT

@@ -1,7 +1,5 @@
 """The table of a replica's settings, from the options of `raftudp serve`."""
 
-from __future__ import annotations
-
 import re
 
 import click

@@ -1,7 +1,5 @@
 """The commands of the shell and their options, from the table that its `help` uses."""
 
-from __future__ import annotations
-
 import re
 
 from raftudp_shell.parsing.arguments import ShellCommand

@@ -3,8 +3,6 @@
 The formatting of click is not used, because it differs between its versions.
 """
 
-from __future__ import annotations
-
 import inspect
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The compression of headers (RFC 7541). The library `hpack` has its tables and Huffman's code."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, TypeAlias
 
@@ -71,7 +69,7 @@ class Decoder:
                         self._table.insert(len(_STATIC), (name, value))
                         self._table_bytes += len(name) + len(value) + ENTRY_BYTES
                         self._evict()
-        except (IndexError, HPACKDecodingError):
+        except IndexError, HPACKDecodingError:
             raise _invalid() from None
         return fields
 

@@ -8,8 +8,6 @@ for stream in connection.take_changed():
 socket.send(connection.take_output())
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.gateways.etcd.transport.http2 import floods, frames

@@ -1,7 +1,5 @@
 """Detects floods of HTTP/2 frames that carry no request, such as pings and resets."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftudp.gateways.etcd.transport.http2.frames import ProtocolViolation, Reason

@@ -1,7 +1,5 @@
 """The numbers and layouts of HTTP/2's frames, and its errors (RFC 9113, sections 4, 6 and 7)."""
 
-from __future__ import annotations
-
 import struct
 from enum import IntEnum
 from typing import Final

@@ -1,7 +1,5 @@
 """Checks the headers of a request (RFC 9113, section 8)."""
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 

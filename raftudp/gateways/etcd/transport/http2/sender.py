@@ -1,7 +1,5 @@
 """The frames that wait to be sent, and the client's windows (RFC 9113, sections 5.2 and 6.9)."""
 
-from __future__ import annotations
-
 from collections import OrderedDict, deque
 from collections.abc import Iterable
 from typing import Final

@@ -1,7 +1,5 @@
 """The state of one stream."""
 
-from __future__ import annotations
-
 from collections import deque
 
 from raftudp.gateways.etcd.transport.http2.frames import DEFAULT_WINDOW_BYTES

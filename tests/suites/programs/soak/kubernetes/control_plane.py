@@ -1,7 +1,5 @@
 """Three API servers on three etcd gateways with client certificates, with their load."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence

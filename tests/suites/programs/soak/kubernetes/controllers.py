@@ -1,7 +1,5 @@
 """Two controller managers with leader election, and the Deployment that they roll out."""
 
-from __future__ import annotations
-
 import secrets
 import threading
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """ConfigMaps with counters. Each update adds one, so a lost or skipped update shows."""
 
-from __future__ import annotations
-
 import random
 import threading
 import time
