@@ -5,6 +5,7 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
+from click.testing import CliRunner
 
 from raftudp.cli import access
 from raftudp.common.connection import recorded
@@ -12,7 +13,6 @@ from raftudp.errors import OutcomeUnknown, StoreFull
 from raftudp.gateways.shared.access import management
 from raftudp.gateways.shared.access.management import remove_token
 from raftudp.gateways.shared.access.tokens import record_key
-from tests.command_runner import CommandRunner
 
 ONE = "http://127.0.0.1:1"
 TWO = "http://127.0.0.1:2"
@@ -28,7 +28,7 @@ def test_the_token_of_up_goes_only_to_its_gateway(
     token.write_text("a" * 16)
 
     def run(*options: str) -> str:
-        result = CommandRunner().invoke(access.access, ["sign-in", *options])
+        result = CliRunner().invoke(access.access, ["sign-in", *options])
         assert result.exit_code == (0 if result.stdout else 2)
         return (result.stdout or result.stderr).strip()
 
@@ -58,5 +58,5 @@ def test_an_unanswered_change_may_still_be_made(monkeypatch: pytest.MonkeyPatch)
     """So the list of tokens does not prove that it has failed."""
     monkeypatch.setattr(management, "remove_token", Mock(side_effect=OutcomeUnknown("silent", "")))
     monkeypatch.setattr(access, "Client", lambda *_, **__: nullcontext(Mock()))
-    result = CommandRunner().invoke(access.access, ["remove", "app", "--servers", "127.0.0.1:6000"])
+    result = CliRunner().invoke(access.access, ["remove", "app", "--servers", "127.0.0.1:6000"])
     assert result.exit_code != 0 and "may still be" in " ".join(result.stderr.split())

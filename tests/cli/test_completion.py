@@ -4,9 +4,9 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 
 from raftudp.cli.main import main
-from tests.command_runner import CommandRunner
 
 
 @pytest.fixture(autouse=True)
@@ -17,7 +17,7 @@ def _files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def offered(shell: str, line: str, word: str = "") -> list[str]:
-    done = CommandRunner().invoke(main, ["completion", shell, f"--line={line}", f"--word={word}"])
+    done = CliRunner().invoke(main, ["completion", shell, f"--line={line}", f"--word={word}"])
     assert done.exit_code == 0, done.output
     return done.stdout.splitlines()
 
@@ -60,13 +60,13 @@ def test_bash_expands_nothing_in_a_completed_word(quote: str) -> None:
 def test_an_unknown_login_shell_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
     """It names those that work."""
     monkeypatch.setenv("SHELL", "/bin/tcsh")
-    done = CommandRunner().invoke(main, ["completion"])
+    done = CliRunner().invoke(main, ["completion"])
     assert done.exit_code == 2 and "name one of bash, zsh, fish" in done.stderr
 
 
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
 def test_a_script_can_follow_a_line_without_a_newline(shell: str) -> None:
-    script = CommandRunner().invoke(main, ["completion", shell]).stdout
+    script = CliRunner().invoke(main, ["completion", shell]).stdout
 
     earlier, comment, *_ = f"alias x=y{script}".splitlines()
 

@@ -4,10 +4,10 @@ from unittest.mock import ANY, Mock
 
 import click
 import pytest
+from click.testing import CliRunner
 
 from raftudp.common.program import Duration
 from raftudp_shell.program import shell_program
-from tests.command_runner import CommandRunner
 from tests.suites.released.names import COMMANDS
 
 
@@ -33,7 +33,7 @@ def seconds_of(name: str, *words: str, variable: str | None = None) -> object:
     command = click.Command("x", params=[option], callback=lambda **all_: received.append(all_))
 
     arguments = [f"{option.opts[0]}={word}" for word in words]
-    result = CommandRunner().invoke(command, arguments, env={option.envvar: variable})
+    result = CliRunner().invoke(command, arguments, env={option.envvar: variable})
     if result.exit_code:
         return f"status {result.exit_code}"
     return received[0][option.name]

@@ -1,9 +1,9 @@
 """`raftudp etcd`: settings with which the gateway does not start."""
 
 import pytest
+from click.testing import CliRunner
 
 from raftudp.cli.etcd import etcd
-from tests.command_runner import CommandRunner
 
 TLS = ["--tls-certificate-file=a", "--tls-key-file=b", "--tls-client-ca-file=c"]
 
@@ -19,9 +19,9 @@ def test_required_certificates_need_rights(
     else:
         words.append("--client-cert-auth")
 
-    refused = CommandRunner().invoke(etcd, words)
+    refused = CliRunner().invoke(etcd, words)
 
     assert refused.exit_code == 2
     assert "--users-file" in refused.stderr and "--anonymous-token" in refused.stderr
     for remedy in ("--users-file=users.toml", "--anonymous-token=app"):
-        assert "--token-file is missing" in CommandRunner().invoke(etcd, [*words, remedy]).stderr
+        assert "--token-file is missing" in CliRunner().invoke(etcd, [*words, remedy]).stderr

@@ -9,12 +9,12 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
+from click.testing import CliRunner
 
 from raftudp.cli.main import main
 from raftudp.common.start import start_again
 from raftudp.errors import RaftudpError
 from raftudp.operations.local.replica_processes import ReplicaProcesses
-from tests.command_runner import CommandRunner
 
 NO_PROCESSES = os.strerror(errno.EAGAIN)
 LOCK_WITH_FAILING_FORK = """
@@ -65,14 +65,14 @@ def test_the_workers_of_a_simulation(monkeypatch: pytest.MonkeyPatch) -> None:
     """Status 1 would mean that a safety rule was broken."""
     monkeypatch.setenv("PYTHONSAFEPATH", "1")  # the command sets it
     monkeypatch.setattr("raftudp.simulation.runner.ProcessPoolExecutor", failing_start())
-    done = CommandRunner().invoke(main, ["simulate", "--jobs=2", "--seeds=2"])
+    done = CliRunner().invoke(main, ["simulate", "--jobs=2", "--seeds=2"])
     assert done.exit_code == 3 and NO_PROCESSES in done.stderr and "--jobs 1" in done.stderr
 
 
 def test_the_check_of_a_state_machine(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("raftudp.cli.simulate.find_tested_machine", Mock())
     monkeypatch.setattr(subprocess, "run", failing_start())
-    done = CommandRunner().invoke(main, ["simulate", "--machine=bank:Bank"])
+    done = CliRunner().invoke(main, ["simulate", "--machine=bank:Bank"])
     assert done.exit_code == 3 and NO_PROCESSES in done.stderr
 
 

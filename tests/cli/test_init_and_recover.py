@@ -6,13 +6,12 @@ import json
 from pathlib import Path
 
 import pytest
-from click.testing import Result
+from click.testing import CliRunner, Result
 
 from raftudp.cli import administration
 from raftudp.cli import init as init_module
 from raftudp.cli import recover as recover_module
 from raftudp.system.marker.content import MarkerState
-from tests.command_runner import CommandRunner
 from tests.operations.administration.recovery_operator import CLUSTER_ID, Operator
 
 ID = CLUSTER_ID.hex()
@@ -37,10 +36,10 @@ class Command:
 
     def recover(self, *options: str, typed: str | None = None) -> Result:
         arguments = [*self.options, "--from", "ss-0", "--accept-data-loss", *options]
-        return CommandRunner().invoke(recover_module.recover, arguments, input=typed)
+        return CliRunner().invoke(recover_module.recover, arguments, input=typed)
 
     def init(self, *options: str) -> Result:
-        return CommandRunner().invoke(init_module.init, [*self.options, *options])
+        return CliRunner().invoke(init_module.init, [*self.options, *options])
 
 
 @pytest.fixture
@@ -114,7 +113,7 @@ def test_another_text_typed_changes_nothing(command: Command, typed: str) -> Non
 
 def test_help_explains_gone_and_the_recovery_epoch() -> None:
     """With an example that has `--gone`."""
-    told = CommandRunner().invoke(recover_module.recover, ["--help"]).stdout
+    told = CliRunner().invoke(recover_module.recover, ["--help"]).stdout
     assert "--gone ss-1 --gone ss-2" in " ".join(told.replace("\\", " ").split())
     assert "2 after the first recovery" in " ".join(told.split())
 
@@ -122,7 +121,7 @@ def test_help_explains_gone_and_the_recovery_epoch() -> None:
 def test_the_loss_of_data_must_be_accepted(command: Command) -> None:
     """By an option of its own."""
     arguments = [*command.options, "--from", "ss-0", "--yes", ID]
-    result = CommandRunner().invoke(recover_module.recover, arguments)
+    result = CliRunner().invoke(recover_module.recover, arguments)
     assert result.exit_code == 2
     assert "--accept-data-loss" in result.stderr
     assert command.operator.state() is MarkerState.CREATED

@@ -16,13 +16,13 @@ from pathlib import Path
 from subprocess import DEVNULL, PIPE, Popen, run
 
 import pytest
+from click.testing import CliRunner
 
 from raftudp.cli import log_places
 from raftudp.cli.log_places import has_up_moved
 from raftudp.cli.main import main
 from raftudp.common.connection import recorded
 from raftudp.server.runtime.log.loggers import new_logger
-from tests.command_runner import CommandRunner
 from tests.timeline.example_logs import line
 
 
@@ -33,7 +33,7 @@ def test_files_are_merged(tmp_path: Path, log_format: str) -> None:
     with new.open("wb") as file:
         new_logger(log_format, "info", file.fileno()).info("a", server="ss-0", message="Now.", b=1)
     old.write_bytes(gzip.compress(line(1, server="ss-1").encode()))
-    done = CommandRunner().invoke(main, ["logs", str(new), str(old)])
+    done = CliRunner().invoke(main, ["logs", str(new), str(old)])
     assert [row[14:] for row in done.stdout.splitlines()[1::2]] == ["ss-1  At 1.", "ss-0  Now."]
 
 
@@ -49,7 +49,7 @@ def test_files_are_merged(tmp_path: Path, log_format: str) -> None:
 def test_errors(tmp_path: Path, content: bytes | None, error: str) -> None:
     if content is not None:
         (tmp_path / "log").write_bytes(content)
-    done = CommandRunner().invoke(main, ["logs", str(tmp_path / "log")])
+    done = CliRunner().invoke(main, ["logs", str(tmp_path / "log")])
     assert done.exit_code == 1 and error in done.stderr
 
 
@@ -65,7 +65,7 @@ def test_a_pipe_is_followed_until_ctrl_c() -> None:
 
 def test_a_log_with_only_routine_is_no_error(tmp_path: Path) -> None:
     (tmp_path / "log").write_text(line(1, event="membership"))
-    done = CommandRunner().invoke(main, ["logs", str(tmp_path / "log")])
+    done = CliRunner().invoke(main, ["logs", str(tmp_path / "log")])
     assert (done.exit_code, done.stdout) == (0, "")
 
 
@@ -73,10 +73,10 @@ def test_time_and_level_select_lines(tmp_path: Path) -> None:
     lines = (line(1, level="error"), line(2, level="info"), line(3, level="warning"), "Traceback")
     (tmp_path / "log").write_text("\n".join(lines))
     words = ["logs", str(tmp_path / "log"), "--level=warning", "--since=2026-01-02T03:04:02"]
-    rows = CommandRunner().invoke(main, words).stdout.splitlines()
+    rows = CliRunner().invoke(main, words).stdout.splitlines()
     assert [row.split()[-1] for row in rows[1:]] == ["3.", "Traceback"]
     for wrong in ("nan", "25:00", "1801010100000", "9" * 18):
-        assert "such as 10m" in CommandRunner().invoke(main, [*words, f"--since={wrong}"]).stderr
+        assert "such as 10m" in CliRunner().invoke(main, [*words, f"--since={wrong}"]).stderr
 
 
 @pytest.mark.parametrize("form", ["{0:%H:%M}", "{0.hour}:{0:%M:%S}.000", "{1}", "@{1}", "82800"])
@@ -85,7 +85,7 @@ def test_forms_of_since(tmp_path: Path, form: str) -> None:
     lines = (line(hours, timestamp=str(at + timedelta(hours=hours))) for hours in (-1, 1))
     (tmp_path / "log").write_text("\n".join(lines))
     words = ["logs", str(tmp_path / "log"), "--since", form.format(at, int(at.timestamp()))]
-    rows = CommandRunner().invoke(main, words).stdout.splitlines()
+    rows = CliRunner().invoke(main, words).stdout.splitlines()
     assert [row.split()[-1] for row in rows[1:]] == ["1."]
 
 
@@ -109,12 +109,12 @@ def test_a_script_gets_the_logs_of_up_or_of_a_directory(
 ) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
     monkeypatch.chdir(tmp_path)
-    assert "no files ss-*.log" in CommandRunner().invoke(main, [name, "."]).stderr
+    assert "no files ss-*.log" in CliRunner().invoke(main, [name, "."]).stderr
     (tmp_path / "ss-0.log").write_text(
         line(1, event="become_leader", term=1, server="ss-0", incarnation="c935f4bd", index=1)
     )
     (tmp_path / "key").touch()
-    assert CommandRunner().invoke(main, [name, "."]).exit_code == 0
+    assert CliRunner().invoke(main, [name, "."]).exit_code == 0
     with recorded("ss-0=127.0.0.1:1", tmp_path / "key", tmp_path / "marker"):
         command = [sys.executable, "-m", "raftudp", name]
         done = run(command, stdin=DEVNULL, capture_output=True, text=True, check=True)
@@ -178,7 +178,7 @@ def test_under_nohup_kubectl_leaves_the_session_of_the_terminal(kubectl: Path) -
     kubectl.write_text(f"#!/bin/sh\nexec {shlex.join(command)}")
     before = signal.signal(signal.SIGHUP, signal.SIG_IGN)
     try:
-        assert "failed: True" in CommandRunner().invoke(main, ["logs", "--kubernetes"]).stderr
+        assert "failed: True" in CliRunner().invoke(main, ["logs", "--kubernetes"]).stderr
     finally:
         signal.signal(signal.SIGHUP, before)
 
@@ -196,7 +196,7 @@ def test_pending_pods_are_named_with_a_service_account(kubectl: Path) -> None:
     ]
     pods = json.dumps({"items": items})
     kubectl.write_text(f"#!/bin/sh\ncase $* in *--request-timeout*) exit 1; esac; echo '{pods}'")
-    shown = CommandRunner().invoke(main, ["logs", "--kubernetes", "--level=warning"]).stdout
+    shown = CliRunner().invoke(main, ["logs", "--kubernetes", "--level=warning"]).stdout
     assert "ss-0  Kubernetes: The pod is Pending: Insufficient cpu." in shown
     assert "ss-1  Kubernetes: The pod is Pending, and has no log yet." in shown
 
@@ -204,13 +204,13 @@ def test_pending_pods_are_named_with_a_service_account(kubectl: Path) -> None:
 @pytest.mark.parametrize("content", ["#!/missing/interpreter\n", "<html>Not found</html>"])
 def test_a_kubectl_that_cannot_start_is_named(kubectl: Path, content: str) -> None:
     kubectl.write_text(content)
-    done = CommandRunner().invoke(main, ["logs", "--kubernetes"])
+    done = CliRunner().invoke(main, ["logs", "--kubernetes"])
     assert done.exit_code == 1 and f"{kubectl} can't be started (" in done.stderr
 
 
 def test_kubernetes_needs_kubectl(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
-    done = CommandRunner().invoke(main, ["logs", "--namespace=a"])
+    done = CliRunner().invoke(main, ["logs", "--namespace=a"])
     assert done.exit_code == 1 and "kubectl is not on the PATH" in done.stderr
 
 
@@ -392,6 +392,6 @@ def test_a_replica_name_in_a_pod_leads_to_kubectl(monkeypatch: pytest.MonkeyPatc
     monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "kubernetes.invalid")
     monkeypatch.setenv("RAFTUDP_SERVERS", "ss-0.invalid:6000")
 
-    told = CommandRunner().invoke(main, ["logs", "ss-0"]).stderr
+    told = CliRunner().invoke(main, ["logs", "ss-0"]).stderr
 
     assert "kubectl logs NAME" in told and "raftudp up" not in told

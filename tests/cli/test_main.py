@@ -7,6 +7,7 @@ from pathlib import Path
 
 import click
 import pytest
+from click.testing import CliRunner
 
 from raftudp.cli.administration import destination
 from raftudp.cli.dispatch import is_for_shell, program
@@ -15,12 +16,11 @@ from raftudp.common.connection import recorded
 from raftudp.common.program import run
 from raftudp_shell.program.options import WrongSettings
 from raftudp_shell.program.shell_program import main as shell_command
-from tests.command_runner import CommandRunner
 
 
 def examples_of(command: click.Command, name: str) -> list[list[str]]:
     """The words of each example in a help text that is 80 columns wide."""
-    text = CommandRunner().invoke(command, ["--help"], terminal_width=80).output
+    text = CliRunner().invoke(command, ["--help"], terminal_width=80).output
     assert max(map(len, text.splitlines())) <= 80
     _, found, tail = text.partition("Example")
     assert found, f"{name} --help has an example"
@@ -64,13 +64,13 @@ def test_both_programs_take_the_usual_options(
 )
 def test_a_misspelt_command_gets_a_suggestion(typed: str, meant: str) -> None:
     """Also if it is a command of the shell."""
-    done = CommandRunner().invoke(main, [typed])
+    done = CliRunner().invoke(main, [typed])
     assert done.exit_code == 2
     assert done.stderr.endswith(f"'{typed}' is unknown. Did you mean {meant}?\n")
 
 
 def test_the_help_lists_each_subcommand_once_and_up_first() -> None:
-    text = CommandRunner().invoke(main, ["--help"], terminal_width=80).output
+    text = CliRunner().invoke(main, ["--help"], terminal_width=80).output
     listed = re.findall(r"^  (\w[\w-]*)  ", text, re.MULTILINE)
     assert listed[:2] == ["up", "shell"]
     assert sorted(name for name in listed if not is_for_shell(name)) == sorted(COMMANDS)
@@ -111,7 +111,7 @@ def test_wrong_usage_creates_nothing(
     """The error says what is wrong."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("sys.path", list(sys.path))  # `--machine` adds the working directory
-    done = CommandRunner().invoke(main, line.split())
+    done = CliRunner().invoke(main, line.split())
     assert done.exit_code == 2 and text in done.stderr
     assert not done.stdout and not any(tmp_path.iterdir())
 
@@ -126,4 +126,4 @@ def test_no_backup_is_written_to_a_terminal(monkeypatch: pytest.MonkeyPatch) -> 
 def test_the_help_imports_no_subcommand(monkeypatch: pytest.MonkeyPatch) -> None:
     """That would take three times as long as a `get`."""
     monkeypatch.setattr("raftudp.cli.main.import_module", pytest.fail)
-    assert "Create the key of a cluster." in CommandRunner().invoke(main, ["--help"]).output
+    assert "Create the key of a cluster." in CliRunner().invoke(main, ["--help"]).output

@@ -7,12 +7,12 @@ from pathlib import Path
 
 import click
 import pytest
+from click.testing import CliRunner
 
 from raftudp.cli.main import COMMANDS, main
 from raftudp.cli.misspelt_settings import OTHER_OPTIONS, SETTINGS, misspelt_settings
 from raftudp.common.program import variable
 from raftudp.operations.local.ports import ReservedPorts
-from tests.command_runner import CommandRunner
 
 
 def test_the_settings_are_those_of_all_commands() -> None:
@@ -63,7 +63,7 @@ def test_a_setting_that_is_set_is_not_suggested() -> None:
 
 def test_commands_warn_of_it() -> None:
     """On standard error, because the output may be data."""
-    done = CommandRunner().invoke(main, ["keygen"], env={"RAFTUDP_KEYFILE": "key"})
+    done = CliRunner().invoke(main, ["keygen"], env={"RAFTUDP_KEYFILE": "key"})
     assert done.stderr == (
         "Warning: RAFTUDP_KEYFILE is no setting, and is ignored; did you mean RAFTUDP_KEY_FILE?\n"
     )

@@ -2,9 +2,9 @@
 
 import click
 import pytest
+from click.testing import CliRunner
 
 from raftudp.common.program import option
-from tests.command_runner import CommandRunner
 
 
 @pytest.mark.parametrize("value", ["ss 0", "ss 0\r", "\ufeffss 0\r\n", "\xa0ss 0\xa0"])
@@ -16,4 +16,4 @@ def test_what_an_editor_left_around_a_value_is_no_part_of_it(value: str) -> None
     def command(name: str) -> None:
         click.echo(repr(name))
 
-    assert CommandRunner().invoke(command, env={"RAFTUDP_NAME": value}).output == "'ss 0'\n"
+    assert CliRunner().invoke(command, env={"RAFTUDP_NAME": value}).output == "'ss 0'\n"

@@ -1,9 +1,9 @@
 """`simulate --machine` warns about a `read` that fails."""
 
 import pytest
+from click.testing import CliRunner
 
 from raftudp.cli.simulate import simulate
-from tests.command_runner import CommandRunner
 from tests.simulation.counter_machine import Counter
 
 
@@ -28,7 +28,7 @@ def test_a_failing_read_gives_one_warning(
 ) -> None:
     monkeypatch.setattr("raftudp.cli.simulate.hash_order_problem", lambda _: None)
     options = ["--seeds=1", "--seconds=1", "--jobs=1", "--faults=none"]
-    ended = CommandRunner().invoke(simulate, [f"--machine={__name__}:{machine.__name__}", *options])
+    ended = CliRunner().invoke(simulate, [f"--machine={__name__}:{machine.__name__}", *options])
 
     assert ended.exit_code == 0
     assert ended.stderr.count(f"Warning: {machine.__name__}.read(") == (0 if warning is None else 1)

@@ -5,10 +5,10 @@ import json
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 
 from raftudp.cli.main import main
 from raftudp.simulation.schedules.scenes import SCENES
-from tests.command_runner import CommandRunner
 
 LINE = {
     "timestamp": "2026-01-02T03:04:05.000006Z",
@@ -29,7 +29,7 @@ def test_logs_of_kubectl_and_other_programs(tmp_path: Path) -> None:
     others.append(json.dumps(LINE | {"timestamp": "2026-01-02T03:04:06", "term": 1 << 70}))
     lines = [f"[pod/ss-0/raftudp] {json.dumps(LINE)}", *others]
     log.write_bytes("\n".join(lines).encode() + b"\n\xff\xfe\x00")
-    done = CommandRunner().invoke(main, ["timeline", str(log), "--output", str(output)])
+    done = CliRunner().invoke(main, ["timeline", str(log), "--output", str(output)])
     assert done.exit_code == 0, done.output
     assert done.stderr == (
         f"{log}: 6 of 8 lines left out, because they are no JSON log lines of a replica\n"
@@ -46,7 +46,7 @@ def test_a_replica_without_log_lines_is_named(tmp_path: Path) -> None:
     logs[1].write_text("2026-01-02 [info] started\n")
     logs[2].touch()
     output = tmp_path / "run.html"
-    done = CommandRunner().invoke(main, ["timeline", *map(str, logs), "--output", str(output)])
+    done = CliRunner().invoke(main, ["timeline", *map(str, logs), "--output", str(output)])
     assert done.exit_code == 0
     assert done.stderr.splitlines()[:-1] == [
         f"{logs[1]}: 1 of 1 lines left out, because they are no JSON log lines of a replica",
@@ -67,7 +67,7 @@ def test_a_file_without_log_lines(tmp_path: Path, text: str, told: str) -> None:
     """The error names the file and says how to get a log that can be read."""
     log = tmp_path / "log"
     log.write_text(text)
-    done = CommandRunner().invoke(main, ["timeline", str(log), "--output", str(tmp_path / "out")])
+    done = CliRunner().invoke(main, ["timeline", str(log), "--output", str(tmp_path / "out")])
     assert done.exit_code == 1
     assert str(log) in done.stderr and told in done.stderr
     assert not (tmp_path / "out").exists()
@@ -77,7 +77,7 @@ def test_a_log_is_not_overwritten(tmp_path: Path) -> None:
     """A log that is also given as the output is kept."""
     log = tmp_path / "log"
     log.write_text(json.dumps(LINE))
-    done = CommandRunner().invoke(main, ["timeline", str(log), "--output", str(log)])
+    done = CliRunner().invoke(main, ["timeline", str(log), "--output", str(log)])
     assert done.exit_code == 2
     assert json.loads(log.read_text()) == LINE
 
@@ -86,10 +86,10 @@ def test_a_log_is_not_overwritten(tmp_path: Path) -> None:
 def test_each_scene(tmp_path: Path, scene: str) -> None:
     """It runs as its text says, and has a page. Without a page, it is printed."""
     output = tmp_path / "run.html"
-    done = CommandRunner().invoke(main, ["simulate", "--scene", scene, "--timeline", str(output)])
+    done = CliRunner().invoke(main, ["simulate", "--scene", scene, "--timeline", str(output)])
     assert done.exit_code == 0, done.output
     assert output.read_text().startswith("<!doctype html>")
-    printed = CommandRunner().invoke(main, ["simulate", "--scene", scene])
+    printed = CliRunner().invoke(main, ["simulate", "--scene", scene])
     assert " -> " in printed.stdout and "2:setup" in printed.stdout
     assert "**" not in printed.stdout and "!!" not in printed.stdout
 
@@ -100,7 +100,7 @@ def test_a_scene_is_wrapped_between_words_only_at_a_terminal(
     """A pipe gets each explanation on one line."""
     arguments = ["simulate", "--scene", "lost-datagram"]
     monkeypatch.setenv("COLUMNS", "80")
-    piped = CommandRunner().invoke(main, arguments).stdout
+    piped = CliRunner().invoke(main, arguments).stdout
     monkeypatch.setattr("sys.stdout.isatty", lambda: True)
     main(arguments, standalone_mode=False)
     wrapped = capsys.readouterr().out
@@ -111,7 +111,7 @@ def test_a_scene_is_wrapped_between_words_only_at_a_terminal(
 
 def test_a_printed_scene() -> None:
     """It has the messages, and the logs with their committed part."""
-    printed = CommandRunner().invoke(main, ["simulate", "--scene", "figure-8"]).stdout
+    printed = CliRunner().invoke(main, ["simulate", "--scene", "figure-8"]).stdout
     lines = [" ".join(line.split()) for line in printed.partition("\n\nA is cut")[0].splitlines()]
     assert "A -> C [x=1] after 4 (lost)" in lines
     assert "B 1:members 2:no-op 2:setup 2:setup | 2:x=1" in lines
@@ -130,7 +130,7 @@ def test_a_printed_scene() -> None:
 def test_a_planted_bug(tmp_path: Path, bug: str, sentence: str) -> None:
     """The command and its page name the property of figure 3."""
     output = tmp_path / "run.html"
-    done = CommandRunner().invoke(main, ["simulate", "--plant", bug, "--timeline", str(output)])
+    done = CliRunner().invoke(main, ["simulate", "--plant", bug, "--timeline", str(output)])
     assert done.exit_code == 0, done.output
     assert done.stdout.startswith(f"{bug} caught by") and sentence in done.stdout
     assert sentence.partition(".")[0] in output.read_text()
@@ -140,7 +140,7 @@ def test_a_seed(tmp_path: Path) -> None:
     """`--seed` is another name of `--replay`. Losses, crashes and commits are on the page."""
     output = tmp_path / "run.html"
     options = ["--seed", "8", "--seconds", "5", "--faults", "loss,amnesia"]
-    done = CommandRunner().invoke(main, ["simulate", *options, "--timeline", str(output)])
+    done = CliRunner().invoke(main, ["simulate", *options, "--timeline", str(output)])
     assert done.exit_code == 0, done.output
     text = output.read_text()
     for kind in ("crash", "commit", "lost", "again", "refusal", "vote", "leader"):
@@ -158,7 +158,7 @@ def test_a_seed(tmp_path: Path) -> None:
 )
 def test_options_that_do_not_fit(options: list[str]) -> None:
     """They are refused before anything runs."""
-    done = CommandRunner().invoke(main, ["simulate", *options])
+    done = CliRunner().invoke(main, ["simulate", *options])
     assert done.exit_code == 2 and "Error: " in done.stderr
 
 
@@ -166,7 +166,7 @@ def test_a_compressed_log_that_breaks_off_is_used(tmp_path: Path) -> None:
     """A note says that its end is missing."""
     log = tmp_path / "log.gz"
     log.write_bytes(gzip.compress(f"{json.dumps(LINE)}\n".encode() * 3)[:-4])
-    done = CommandRunner().invoke(main, ["timeline", str(log), "--output", str(tmp_path / "out")])
+    done = CliRunner().invoke(main, ["timeline", str(log), "--output", str(tmp_path / "out")])
     assert done.exit_code == 0 and f"{log}: the end is missing" in done.stderr
 
 
@@ -178,5 +178,5 @@ def test_a_wrong_file_name(tmp_path: Path, log: str, output: str, told: str) -> 
     """The error has the reason that the system gave."""
     (tmp_path / "log").write_text(json.dumps(LINE))
     words = ["timeline", str(tmp_path / log), "--output", str(tmp_path / output)]
-    done = CommandRunner().invoke(main, words)
+    done = CliRunner().invoke(main, words)
     assert done.exit_code == 1 and told in done.stderr and "No such file" in done.stderr

@@ -6,10 +6,10 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from click.testing import CliRunner
 
 from raftudp.cli import up
 from raftudp.common.connection import ConnectionSettings
-from tests.command_runner import CommandRunner
 
 
 def test_the_command_for_a_second_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -41,7 +41,7 @@ def test_a_temporary_directory_that_cannot_be_created(
 ) -> None:
     """The error names the place, and says how to choose another one."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path / "missing"))
-    done = CommandRunner().invoke(up.up, ["-c", "exit"])
+    done = CliRunner().invoke(up.up, ["-c", "exit"])
     assert done.exit_code == 1
     assert f"(No such file or directory: {tmp_path}/missing" in done.stderr
     assert "set TMPDIR" in done.stderr

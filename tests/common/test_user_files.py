@@ -3,10 +3,10 @@
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 
 from raftudp.cli.main import main
 from raftudp.common.user_files import read_limited, why_not_new, why_odd
-from tests.command_runner import CommandRunner
 
 ODD = [
     '"/data"',
@@ -60,6 +60,6 @@ def test_a_command_creates_nothing_at_such_a_path(
 ) -> None:
     """The user would not find the key."""
     monkeypatch.chdir(tmp_path)
-    done = CommandRunner().invoke(main, ["keygen", "$KEY"])
+    done = CliRunner().invoke(main, ["keygen", "$KEY"])
     assert done.exit_code == 2 and "contains a variable" in done.stderr
     assert not any(tmp_path.iterdir())

@@ -5,13 +5,13 @@ from unittest.mock import Mock
 
 import click
 import pytest
+from click.testing import CliRunner
 
 from raftudp.cli import lease_run, lock
 from raftudp.cli.administration import explaining
 from raftudp.common import python_advice
 from raftudp.diagnosis.advice import ERROR_UP_SILENT
 from raftudp.errors import ClientError, NoAnswer
-from tests.command_runner import CommandRunner
 from tests.shell.fakes import Captured, FakeCluster, run
 
 FOR_PYTHON = re.compile(r"`with`|`after`|block|\bcall\b|\(\)|new client|next read")
@@ -50,7 +50,7 @@ def test_a_command_that_runs_another(
 ) -> None:
     monkeypatch.setattr(module, "Supervisor", Mock())
     monkeypatch.setattr(module, "Client", Mock(side_effect=ERROR))
-    ended = CommandRunner().invoke(command, ["--servers", "127.0.0.1:6000", *words])
+    ended = CliRunner().invoke(command, ["--servers", "127.0.0.1:6000", *words])
     assert_is_for_people(ended.stderr)
 
 

@@ -1,13 +1,13 @@
 """Commands from a file or pipe, in the encodings that editors use."""
 
 import pytest
+from click.testing import CliRunner
 
 from raftudp.errors import ConfigurationError
 from raftudp_shell.printing.command_results import ExitStatus
 from raftudp_shell.program.options import client_addresses
 from raftudp_shell.program.session import run_shell
 from raftudp_shell.program.shell_program import main
-from tests.command_runner import CommandRunner
 from tests.shell.fakes import Captured, FakeCluster, run_piped
 
 TEXT = "submit write año “1”\r\n# naïve\r\nsubmit write b 2"
@@ -74,18 +74,18 @@ def test_pasted_servers() -> None:
 def test_a_command_after_the_options() -> None:
     """It can have options of its own. It runs after the commands of -c."""
     options = ["--servers", "127.0.0.1:9", "-c", "help exit"]
-    result = CommandRunner().invoke(main, [*options, "status", "ss-0", "--live"])
+    result = CliRunner().invoke(main, [*options, "status", "ss-0", "--live"])
     assert result.exit_code == ExitStatus.WRONG_USAGE
     assert result.stdout.startswith("exit  leave the shell")
     assert "command 2: --live shows all servers: leave out the name" in result.stderr
-    result = CommandRunner().invoke(main, [*options, "help", "two words"])
+    result = CliRunner().invoke(main, [*options, "help", "two words"])
     assert "'two words' is unknown" in result.stderr
     assert result.stdout.startswith("exit  leave the shell")
 
 
 def test_the_error_of_a_single_command_has_no_number() -> None:
     """There is no other command that could be meant."""
-    result = CommandRunner().invoke(main, ["--servers", "127.0.0.1:9", "statsu"])
+    result = CliRunner().invoke(main, ["--servers", "127.0.0.1:9", "statsu"])
     assert result.stderr.startswith("Error: 'statsu' is unknown. Did you mean 'status'")
 
 

@@ -14,13 +14,13 @@ from threading import Thread
 from unittest import mock
 
 import pytest
+from click.testing import CliRunner
 
 from raftudp_shell.printing.command_results import ExitStatus
 from raftudp_shell.printing.output import Output
 from raftudp_shell.program.session import run_shell
 from raftudp_shell.program.shell_program import main
 from raftudp_shell.shell import Shell
-from tests.command_runner import CommandRunner
 from tests.shell.fakes import (
     ADDRESSES,
     Captured,
@@ -123,7 +123,7 @@ def test_an_unmet_condition_does_not_end_a_script(line: str) -> None:
 def test_only_keep_going_runs_a_command_after_an_error(server: str, options: list[str]) -> None:
     arguments = ["--servers", server, *options, "-c", "statsu", "-c", "help exit"]
 
-    result = CommandRunner().invoke(main, arguments)
+    result = CliRunner().invoke(main, arguments)
 
     assert result.exit_code == ExitStatus.WRONG_USAGE
     assert ("leave the shell" in result.stdout) == bool(options)
@@ -133,7 +133,7 @@ def test_only_keep_going_runs_a_command_after_an_error(server: str, options: lis
 def test_keep_going_contradicts_stop_on_error(server: str) -> None:
     options = ["--servers", server, "--keep-going", "--stop-on-error"]
 
-    result = CommandRunner().invoke(main, [*options, "help"])
+    result = CliRunner().invoke(main, [*options, "help"])
 
     assert (result.exit_code, result.stdout) == (ExitStatus.WRONG_USAGE, "")
     assert "leave out one of them" in result.stderr

@@ -7,7 +7,7 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
-from click.testing import Result
+from click.testing import CliRunner, Result
 
 from raftudp.cli import simulate as command
 from raftudp.cli.simulate import simulate
@@ -17,7 +17,6 @@ from raftudp.simulation.planted_bugs.planting import Missed, planted
 from raftudp.simulation.schedules.scenes import BUG_SCENES
 from raftudp.simulation.settings import FAULTS, Settings
 from raftudp.simulation.world import RunResult, World
-from tests.command_runner import CommandRunner
 from tests.simulation.planted_bugs.all_bugs import find_planted_bug
 
 FIELDS = [
@@ -27,7 +26,7 @@ FIELDS = [
 
 
 def run(*arguments: str) -> Result:
-    return CommandRunner().invoke(simulate, ["--seconds", "2", "--jobs", "1", *arguments])
+    return CliRunner().invoke(simulate, ["--seconds", "2", "--jobs", "1", *arguments])
 
 
 def test_a_clean_run_reports_what_happened() -> None:
@@ -217,10 +216,10 @@ def test_a_missed_bug_is_a_failure(monkeypatch: pytest.MonkeyPatch, tmp_path: Pa
 def test_options_come_from_the_environment_too() -> None:
     """The command line has priority. RAFTUDP_SERVERS is ignored if it is a list of addresses."""
     settings = {"RAFTUDP_SEEDS": "2", "RAFTUDP_SERVERS": "1", "RAFTUDP_JSON": "1"}
-    shown = CommandRunner(env=settings).invoke(simulate, ["--seconds", "1", "--seeds", "1"])
+    shown = CliRunner(env=settings).invoke(simulate, ["--seconds", "1", "--seeds", "1"])
     assert [json.loads(shown.stdout)[name] for name in ("seeds", "servers")] == [1, 1]
     settings["RAFTUDP_SERVERS"] = "127.0.0.1:6000,127.0.0.1:6001"
-    shown = CommandRunner(env=settings).invoke(simulate, ["--seconds", "1"])
+    shown = CliRunner(env=settings).invoke(simulate, ["--seconds", "1"])
     assert [json.loads(shown.stdout)[name] for name in ("seeds", "servers")] == [2, 3]
 
 

@@ -6,6 +6,7 @@ from itertools import count
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 
 from raftudp.cli.hash_order import hash_order_problem
 from raftudp.cli.simulate import simulate
@@ -19,7 +20,6 @@ from raftudp.simulation.settings import Settings
 from raftudp.simulation.state_machines.machine_replay import MachineReplay
 from raftudp.simulation.state_machines.machine_trial import try_machine
 from raftudp.simulation.world import World
-from tests.command_runner import CommandRunner
 from tests.simulation.counter_machine import Counter
 
 NUMBERS: Iterator[int] = count()
@@ -209,13 +209,11 @@ def test_an_answer_that_the_log_does_not_explain_is_found(
 
 def test_a_mistake_is_told_shortly() -> None:
     """In one line. If it needs a cluster, with the command that runs this cluster again."""
-    ended = CommandRunner().invoke(simulate, ["--machine", f"{__name__}:{LoadsNothing.__name__}"])
+    ended = CliRunner().invoke(simulate, ["--machine", f"{__name__}:{LoadsNothing.__name__}"])
     assert ended.exit_code == 1
     assert ended.stderr.startswith("save and load: ") and ended.stderr.count("\n") == 1
     machine = f"{__name__}:{ReadChanges.__name__}"
-    ended = CommandRunner().invoke(
-        simulate, ["--machine", machine, "--seconds", "3", "--jobs", "1"]
-    )
+    ended = CliRunner().invoke(simulate, ["--machine", machine, "--seconds", "3", "--jobs", "1"])
     assert ended.exit_code == 1
     reason, _, command = ended.stderr.splitlines()[-3:]
     assert reason.startswith("seed 0: violation: deterministic: the state machine differs")
@@ -283,7 +281,7 @@ def words(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def test_the_order_of_a_set_is_found(words: Path) -> None:
     """It is the same on all simulated replicas, so this needs several processes."""
     words.write_text(SET)
-    ended = CommandRunner().invoke(simulate, ["--machine", "words:Words", "--seeds", "1"])
+    ended = CliRunner().invoke(simulate, ["--machine", "words:Words", "--seeds", "1"])
     assert ended.exit_code == 1
     assert "words:Words differs between two processes" in ended.stderr
 
@@ -316,7 +314,7 @@ def test_a_random_command_may_be_a_bytearray(words: Path) -> None:
     words.with_name("arrays.py").write_text(BYTEARRAYS)
     options = ["--machine", "arrays:Words", "--seeds", "1", "--seconds", "1", "--faults", "loss"]
 
-    ended = CommandRunner().invoke(simulate, options)
+    ended = CliRunner().invoke(simulate, options)
 
     assert ended.exit_code == 0, ended.stderr
 
@@ -328,6 +326,6 @@ def test_a_machine_needs_commands_for_tests(
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(sys, "path", list(sys.path))
     monkeypatch.setattr(Counter, "random_command", None)
-    ended = CommandRunner().invoke(simulate, ["--machine", f"{__name__}:Counter"])
+    ended = CliRunner().invoke(simulate, ["--machine", f"{__name__}:Counter"])
     assert ended.exit_code == 2
     assert "has no static method random_command; add one" in ended.stderr

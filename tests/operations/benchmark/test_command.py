@@ -1,16 +1,15 @@
 """`raftudp benchmark` refuses what can't be measured, before it sends anything."""
 
 import pytest
-from click.testing import Result
+from click.testing import CliRunner, Result
 
 from raftudp.cli.benchmark import benchmark
-from tests.command_runner import CommandRunner
 
 SERVERS = ("--servers", "127.0.0.1:1")
 
 
 def run(*arguments: str, environment: dict[str, str] | None = None) -> Result:
-    return CommandRunner().invoke(benchmark, arguments, env=environment)
+    return CliRunner().invoke(benchmark, arguments, env=environment)
 
 
 @pytest.mark.parametrize(

@@ -3,12 +3,12 @@
 import base64
 
 import pytest
+from click.testing import CliRunner
 
 from raftudp.cli.keygen import keygen
 from raftudp.errors import ConfigurationError, KubernetesError
 from raftudp.formats.wire.envelope import KeyRing
 from raftudp.server.runtime.key_files.key_secret import fill_secret
-from tests.command_runner import CommandRunner
 from tests.system.kubernetes.api_server import ApiServer
 
 PATH = "/api/v1/namespaces/here/secrets/raftudp-key"
@@ -57,6 +57,6 @@ def test_errors(server: ApiServer, monkeypatch: pytest.MonkeyPatch) -> None:
     with pytest.raises(ConfigurationError, match="secret:NAMESPACE/NAME"):
         fill_secret("secret:name", server.api())
     monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
-    result = CommandRunner().invoke(keygen, [PLACE])
+    result = CliRunner().invoke(keygen, [PLACE])
     assert result.exit_code == 2
     assert "only from a pod" in result.stderr

@@ -11,6 +11,7 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
+from click.testing import CliRunner
 from structlog.testing import capture_logs
 
 from raftudp.cli.keygen import keygen
@@ -41,7 +42,6 @@ from raftudp.server.runtime import loop
 from raftudp.server.runtime.status import status_publisher
 from raftudp.server.runtime.stopping import stop_intent
 from raftudp.server.runtime.stopping.stop_intent import LEAVES, RETURNS, Intent, StopIntent, at_once
-from tests.command_runner import CommandRunner
 from tests.in_memory_cluster import CLUSTER
 from tests.server.runtime import running_replica
 from tests.server.runtime.running_replica import KEYS, ME, WAIT_S, Running
@@ -364,7 +364,7 @@ def logged_errors(
     capfd: pytest.CaptureFixture[str], arguments: Sequence[str], **settings: str
 ) -> list[str]:
     """The errors in the log of a replica that does not start. Nothing else is printed."""
-    result = CommandRunner().invoke(serve, arguments, env=settings)
+    result = CliRunner().invoke(serve, arguments, env=settings)
     assert result.exit_code == 2 and result.output == result.stderr == ""
     lines = [json.loads(line) for line in capfd.readouterr().out.splitlines()]
     assert {line["event"] for line in lines} == {"wrong_setting"}
@@ -392,7 +392,7 @@ def test_wrong_settings_are_logged_as_they_were_written(capfd: pytest.CaptureFix
 
 def test_the_chosen_log_format_is_used_for_errors(capfd: pytest.CaptureFixture[str]) -> None:
     """Also for people, whose format has the message first."""
-    CommandRunner().invoke(serve, ["--log-format", "console"])
+    CliRunner().invoke(serve, ["--log-format", "console"])
     lines = capfd.readouterr().out.splitlines()
     assert all("This replica can't run with its settings. --" in line for line in lines)
     assert len(lines) == 3
@@ -425,11 +425,11 @@ def test_a_port_that_is_taken_is_a_wrong_setting(capfd: pytest.CaptureFixture[st
 def test_keygen_makes_a_key_that_only_its_owner_reads(tmp_path: Path) -> None:
     """The file has one key, and is never overwritten."""
     path = tmp_path / "key"
-    assert CommandRunner().invoke(keygen, [str(path)]).exit_code == 0
+    assert CliRunner().invoke(keygen, [str(path)]).exit_code == 0
     made = path.read_text()
     assert len(KeyRing.parse(made).key_ids_hex()) == 1
     assert path.stat().st_mode & 0o777 == 0o600
-    again = CommandRunner().invoke(keygen, [str(path)])
+    again = CliRunner().invoke(keygen, [str(path)])
     assert again.exit_code == 1
     assert "no key was written" in again.stderr
     assert path.read_text() == made
@@ -437,7 +437,7 @@ def test_keygen_makes_a_key_that_only_its_owner_reads(tmp_path: Path) -> None:
 
 def test_keygen_prints_the_key_without_a_file() -> None:
     """Each time another one."""
-    first, second = (CommandRunner().invoke(keygen).stdout for _ in range(2))
+    first, second = (CliRunner().invoke(keygen).stdout for _ in range(2))
     assert first != second
     assert KeyRing.parse(first)
 

@@ -14,7 +14,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from click.testing import Result
+from click.testing import CliRunner, Result
 
 import raftudp
 from raftudp import LocalCluster
@@ -26,7 +26,6 @@ from raftudp.gateways.shared.access.token_file import create_token_file, read_to
 from raftudp.server.runtime.key_files.key_creation import new_key_text
 from raftudp.system.kubernetes.api import KubernetesApi
 from raftudp.system.kubernetes.secret_fields import Secret, SecretName
-from tests.command_runner import CommandRunner
 from tests.suites.features.both_clients import LONG_S
 from tests.suites.features.subcommands import subcommand
 from tests.suites.features.tried import TRIED, Test, tries
@@ -79,7 +78,7 @@ class Program:
     def in_this_process(self, line: str) -> Result:
         self.lines.append(line)
         name, *words = shlex.split(line)
-        return CommandRunner().invoke(subcommand(name), words)
+        return CliRunner().invoke(subcommand(name), words)
 
 
 def runs(*commands: str) -> Callable[[Test], Test]:

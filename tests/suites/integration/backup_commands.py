@@ -4,11 +4,10 @@ import json
 import subprocess
 from typing import Any
 
-from click.testing import Result
+from click.testing import CliRunner, Result
 
 from raftudp import LocalCluster
 from raftudp.cli.backup import backup_command
-from tests.command_runner import CommandRunner
 from tests.suites.integration.commands import call
 from tests.suites.integration.replicas import RealCluster
 
@@ -43,7 +42,7 @@ def on(cluster: RealCluster, *words: str) -> subprocess.CompletedProcess[str]:
 
 
 def backup(*words: object) -> Result:
-    return CommandRunner().invoke(backup_command, list(map(str, words)), catch_exceptions=False)
+    return CliRunner().invoke(backup_command, list(map(str, words)), catch_exceptions=False)
 
 
 def where(cluster: LocalCluster) -> list[str]:

@@ -4,10 +4,11 @@ import os
 import subprocess
 import sys
 
+from click.testing import CliRunner
+
 from raftudp.cli.dispatch import is_for_shell
 from raftudp.cli.main import main
 from raftudp_shell.program.program_arguments import separate
-from tests.command_runner import CommandRunner
 from tests.suites.integration.replicas import ROOT, TIMEOUT_S, RealCluster, clean_environment
 from tests.suites.terminal_process import TerminalProcess
 
@@ -23,7 +24,7 @@ def call(*words: object) -> subprocess.CompletedProcess[str]:
     if is_for_shell(arguments[0]):
         arguments = ["shell", *separate(arguments).in_order()]
     environment = dict.fromkeys(os.environ) | _environment()  # None removes a variable
-    result = CommandRunner().invoke(
+    result = CliRunner().invoke(
         main, arguments, env=environment, catch_exceptions=False, prog_name="raftudp"
     )
     return subprocess.CompletedProcess(arguments, result.exit_code, result.stdout, result.stderr)

@@ -4,6 +4,7 @@ import json
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 
 from raftudp import LocalCluster
 from raftudp.cli.inspect import inspect_command
@@ -14,7 +15,6 @@ from raftudp.core.store.slices import MachineSlice
 from raftudp.limits import MIB
 from raftudp.operations.administration import member_backup
 from raftudp.operations.administration.backup_file import OwnBackup, items, verify
-from tests.command_runner import CommandRunner
 from tests.suites.integration.backup_commands import backup, where
 from tests.suites.integration.commands import call
 from tests.suites.integration.replicas import TIMEOUT_S
@@ -60,7 +60,7 @@ def test_a_member_that_restarted_alone(tmp_path: Path, monkeypatch: pytest.Monke
         assert "--from ss-0 backup-of-ss-0" in asked.stderr
         silent = backup(file, "--from=ss-1", "--timeout=4", *where(cluster))
         assert "ss-1 does not answer" in silent.stderr
-    assert "data of ss-0 alone" in CommandRunner().invoke(inspect_command, [str(file)]).stdout
+    assert "data of ss-0 alone" in CliRunner().invoke(inspect_command, [str(file)]).stdout
     with LocalCluster(1) as new:
         restored = call("restore", str(file), *where(new), f"--marker={new.marker_file}")
         assert restored.returncode == 0 and "may be missing" in restored.stderr

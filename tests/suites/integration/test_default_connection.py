@@ -7,10 +7,10 @@ from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 
 from raftudp import AsyncClient, ChangesLost, Client, ConfigurationError, LockLost, NoAnswer
 from raftudp.cli.main import main
-from tests.command_runner import CommandRunner
 from tests.suites.integration.emulator import Emulator
 from tests.suites.integration.up_process import DEADLINE_S, environment, free_base_port, started_up
 
@@ -31,7 +31,7 @@ def test_up_is_found_until_it_is_killed(tmp_path: Path, monkeypatch: pytest.Monk
         with Client(timeout=DEADLINE_S) as client:
             assert [item.value for item in client.list()] == [b"1"]
         for command in ("backup", "restore"):
-            done = CommandRunner().invoke(main, [command, str(tmp_path / "backup")])
+            done = CliRunner().invoke(main, [command, str(tmp_path / "backup")])
             assert done.exit_code == 0, done.output
     with pytest.raises(ConfigurationError, match="no `raftudp up` runs"):
         Client()

@@ -9,6 +9,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from click.testing import CliRunner
 from google.protobuf import json_format
 from starlette.routing import Route
 
@@ -21,7 +22,6 @@ from raftudp.gateways.http.loading import gateway_api
 from raftudp.gateways.http.shared_state import HttpState
 from raftudp.gateways.shared.authentication import RECORD_AGE_US_MAXIMUM
 from raftudp_shell.shell import Shell
-from tests.command_runner import CommandRunner
 from tests.gateways.etcd.raw_http2 import RawClient, grpc_fields, json_fields, message, serve
 from tests.gateways.http.world import GatewayWorld, Served
 from tests.suites.reads.outdated_leader import KEY, ChangingCluster
@@ -119,7 +119,7 @@ class CommandReader(Reader):
     def read(self, request: str) -> str:
         arguments = self.filled(request).split()
         variables = {"RAFTUDP_SERVERS": ",".join(self.servers)}
-        result = CommandRunner().invoke(main, arguments, env=variables)
+        result = CliRunner().invoke(main, arguments, env=variables)
         assert result.exit_code == 0, result.stderr
         return result.stdout
 

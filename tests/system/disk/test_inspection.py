@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 
 import pytest
-from click.testing import Result
+from click.testing import CliRunner, Result
 
 from raftudp.cli.inspect import inspect_command
 from raftudp.common.old_data.levels import KEYSPACE, MACHINES
@@ -18,7 +18,6 @@ from raftudp.formats.encoding.records import encode_command
 from raftudp.formats.encoding.snapshots import SnapshotEncoder
 from raftudp.system.disk.files import RealFiles
 from raftudp.system.disk.snapshot_file import snapshot_name
-from tests.command_runner import CommandRunner
 from tests.operations.administration.backup_source import Source, backed_up
 from tests.system.disk.written_instance import (
     ME,
@@ -50,7 +49,7 @@ def directory(tmp_path: Path) -> Path:
 
 
 def inspect(path: Path, *options: str) -> Result:
-    return CommandRunner().invoke(inspect_command, [str(path), *options])
+    return CliRunner().invoke(inspect_command, [str(path), *options])
 
 
 def test_it_says_what_is_there_and_changes_nothing(directory: Path) -> None:

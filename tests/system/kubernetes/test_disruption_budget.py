@@ -4,11 +4,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 
 from raftudp.cli.disruption_budget import disruption_budget
 from raftudp.errors import ConfigurationError, KubernetesError
 from raftudp.system.kubernetes.disruption_budget import create_disruption_budget
-from tests.command_runner import CommandRunner
 from tests.system.kubernetes.api_server import ApiServer, running_api_server
 
 SELECTOR = {"matchLabels": {"app": "rep"}}
@@ -57,7 +57,7 @@ def test_a_failure_names_its_cause(server: ApiServer, monkeypatch: pytest.Monkey
     with pytest.raises(ConfigurationError, match="NAMESPACE/NAME"):
         create_disruption_budget("ss", server.api())
     monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
-    result = CommandRunner().invoke(disruption_budget, ["here/ss"])
+    result = CliRunner().invoke(disruption_budget, ["here/ss"])
     assert result.exit_code == 2
     assert "only in a pod" in result.stderr
 

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 from structlog.testing import capture_logs
 
 from raftudp.cli.sync_secrets import sync_secrets
@@ -13,7 +14,6 @@ from raftudp.formats.wire.keys import application_key_text
 from raftudp.server.runtime.key_files.key_creation import new_key_text
 from raftudp.system.kubernetes.secret_fields import Secret, SecretName
 from raftudp.system.kubernetes.secret_sync import SecretSync
-from tests.command_runner import CommandRunner
 from tests.system.kubernetes.api_server import ApiServer, running_api_server
 
 pytestmark = pytest.mark.thorough
@@ -81,6 +81,6 @@ def test_errors(name: str, error: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """An invalid name, and a process outside a pod."""
     monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
     words = ["--cluster-key", name, "--application-key", "a/b"]
-    result = CommandRunner().invoke(sync_secrets, words)
+    result = CliRunner().invoke(sync_secrets, words)
     assert result.exit_code == 2
     assert error in result.stderr

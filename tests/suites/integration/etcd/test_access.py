@@ -12,6 +12,7 @@ from typing import Any
 
 import grpc
 import pytest
+from click.testing import CliRunner
 
 from raftudp import LocalCluster
 from raftudp.cli.access import access
@@ -19,7 +20,6 @@ from raftudp.errors import ConfigurationError
 from raftudp.gateways.shared.access.management import add_token, remove_token, rights_from
 from raftudp.gateways.shared.certificate import Certificate
 from raftudp.gateways.shared.settings import GatewaySettings
-from tests.command_runner import CommandRunner
 from tests.gateways.shared.authority import Authority
 from tests.suites.integration.etcd.clients import BY_NAME, DENIED, Grpc, Json
 from tests.suites.integration.etcd.servers import administrator_token, etcdctl, log_of, server
@@ -259,9 +259,7 @@ def test_every_certificate_of_the_authority_and_nobody_else(
             ",".join(cluster.addresses.values()),
             f"--key-file={cluster.key_file}",
         )
-        assert (
-            "--users-file" in CommandRunner().invoke(access, ["remove", "removed", *named]).stderr
-        )
+        assert "--users-file" in CliRunner().invoke(access, ["remove", "removed", *named]).stderr
         with caller(*authority.issue("removed")) as client:
             assert client.error("DeleteRange", key=b"a") == DENIED
         with caller(*own, token=token) as client:

@@ -8,6 +8,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 
 from raftudp import LocalCluster
 from raftudp.cli.http import http as command
@@ -15,7 +16,6 @@ from raftudp.cli.keygen import keygen
 from raftudp.formats.wire.keys import application_key_text
 from raftudp.gateways.http.local_gateway import LocalGateway
 from raftudp.gateways.shared.access.token_file import read_token_file
-from tests.command_runner import CommandRunner
 from tests.suites.integration.http_gateway.callers import (
     TIMEOUT_S,
     Http,
@@ -51,7 +51,7 @@ def test_a_changed_token_file_and_a_stop(cluster: LocalCluster, tmp_path: Path) 
 
 def test_keygen_makes_a_token_file(tmp_path: Path) -> None:
     """The manual and the errors recommend it. The token is its last line."""
-    text = CommandRunner().invoke(keygen).stdout
+    text = CliRunner().invoke(keygen).stdout
     (tmp_path / "token").write_text(text)
     assert read_token_file(tmp_path / "token") == text.splitlines()[-1:]
 
@@ -105,7 +105,7 @@ def test_wrong_settings(
     given = options.format(
         application=application, token=gateway.token_file, taken=gateway.port
     ).split()
-    result = CommandRunner().invoke(command, [listen, *cluster_options(cluster), *given])
+    result = CliRunner().invoke(command, [listen, *cluster_options(cluster), *given])
     assert result.exit_code == 2 and words in result.stderr
 
 

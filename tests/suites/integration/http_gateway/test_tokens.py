@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from itertools import islice
 
 import pytest
+from click.testing import CliRunner
 
 from raftudp import Client, LocalCluster
 from raftudp.cli.access import access as command
@@ -13,7 +14,6 @@ from raftudp.gateways.http import sign_in
 from raftudp.gateways.http.local_gateway import LocalGateway
 from raftudp.gateways.shared.access.tokens import hash_of, record_key
 from raftudp.operations.administration.restore_lock import LOCK
-from tests.command_runner import CommandRunner
 from tests.suites.integration.http_gateway.callers import (
     Answer,
     Http,
@@ -28,7 +28,7 @@ Access = Callable[..., str]
 @pytest.fixture(scope="module")
 def access(cluster: LocalCluster) -> Access:
     def run(line: str, status: int = 0) -> str:
-        result = CommandRunner().invoke(command, [*line.split(), *cluster_options(cluster)])
+        result = CliRunner().invoke(command, [*line.split(), *cluster_options(cluster)])
         assert result.exit_code == status, result.stderr
         return (result.stderr if status else result.stdout).strip()
 
@@ -200,9 +200,7 @@ def test_a_cookie_expires(http: Http, monkeypatch: pytest.MonkeyPatch) -> None:
 def test_the_command_prints_a_link(gateway: LocalGateway) -> None:
     """The code is in the fragment, which no server gets."""
     options = ["--url", gateway.url, "--token-file", str(gateway.token_file)]
-    url, _, code = (
-        CommandRunner().invoke(command, ["sign-in", *options]).stdout.partition("/#code=")
-    )
+    url, _, code = CliRunner().invoke(command, ["sign-in", *options]).stdout.partition("/#code=")
     assert url == gateway.url
     assert Http(gateway.port)("POST /v1/session", {"code": code})["administrator"]
 
