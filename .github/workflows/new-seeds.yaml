@@ -23,7 +23,7 @@ jobs:
       - uses: actions/checkout@v7
       - uses: actions/setup-python@v7
         with:
-          python-version: "3.13"
+          python-version: "3.15"
       - run: pip install .
       - name: Simulate
         timeout-minutes: 40 # after the job's own timeout, the next step would not run

@@ -20,7 +20,7 @@ jobs:
       - uses: actions/checkout@v7
       - uses: actions/setup-python@v7
         with:
-          python-version: "3.13"
+          python-version: "3.15"
       - uses: azure/setup-helm@v5
       - name: Check that the tag is the version of the package
         run: grep --line-regexp --fixed-strings "__version__ = \"${GITHUB_REF_NAME#v}\"" raftudp/version.py

@@ -32,5 +32,5 @@ jobs:
       - if: env.ON_HOST != 'true'
         run: |
           docker run --privileged --init --shm-size 1g --env CI --env STAGE \
-            --workdir /checkout --volume "$PWD:/checkout" --volume "$(type -P micromamba):/usr/local/bin/micromamba" python:3.13-bookworm \
+            --workdir /checkout --volume "$PWD:/checkout" --volume "$(type -P micromamba):/usr/local/bin/micromamba" python:3.15-bookworm \
             bash -c 'git config --global --add safe.directory /checkout && .ci/run "$STAGE"'

@@ -32,13 +32,10 @@ def in_python_dotenv(path: Path) -> Any:
 
 
 def in_node(path: Path) -> Any:
-    """Older versions read no values with several lines."""
-    has_parser = "process.exit(require('util').parseEnv ? 0 : 1)"
-    if (
-        not shutil.which("node")
-        or subprocess.run(["node", "-e", has_parser], check=False).returncode
-    ):
-        pytest.skip("needs Node 20.12 or later")
+    is_current = "process.exit(parseInt(process.versions.node) >= 26 ? 0 : 1)"
+    if not shutil.which("node") or subprocess.call(["node", "-e", is_current]):
+        pytest.skip("Node.js 26 is not installed")
+
     command = ["node", f"--env-file={path}", "-p", "JSON.stringify(process.env)"]
     return json.loads(subprocess.check_output(command))
 

@@ -6,6 +6,7 @@ import subprocess
 import sys
 import tomllib
 from configparser import ConfigParser
+from pathlib import Path
 
 import pytest
 
@@ -78,14 +79,18 @@ def test_each_environment_has_the_pip_that_installs_into_it() -> None:
     assert runners == {"testenv": "virtualenv"}
 
 
-def test_the_lowest_versions_are_those_of_the_package() -> None:
-    project = PROJECT["project"]
-    extras = project["optional-dependencies"]
-    required = str([project["dependencies"], extras["http"], extras["etcd"]])
-    pinned = (ROOT / "tests/lowest-versions.txt").read_text()
-    assert dict(re.findall(r"([\w-]+)==([\d.]+)", pinned)) == dict(
-        re.findall(r"([\w-]+)>=([\d.]+)", required)
-    )
+def test_all_files_agree_on_the_versions_of_python() -> None:
+    versions = (ROOT / ".python-version").read_text().split()
+    lowest, main = versions
+    environments = re.findall(r"py3(\d+)", TOX["tox"]["env_list"])
+    commands = re.findall(r"(?m)^(\S+) -m venv", (ROOT / "README.md").read_text())
+    workflows = "".join(map(Path.read_text, ROOT.glob(".github/workflows/*.yaml")))
+
+    assert PROJECT["project"]["requires-python"] == f">={lowest}"
+    assert PROJECT["tool"]["mypy"]["python_version"] == lowest
+    assert [f"3.{minor}" for minor in environments] == versions
+    assert commands == [f"python{main}"] * 2  # under pyenv, `python3` is the lowest version
+    assert set(re.findall(r'python(?::|-version: ")([\d.]+)', workflows)) == {main}
 
 
 def test_a_quick_run_has_the_folders_of_direct_importers() -> None:
