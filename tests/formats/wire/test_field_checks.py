@@ -16,7 +16,7 @@ from tests.formats.wire.checked_decoding import is_exactly
 from tests.formats.wire.one_at_a_time import DECODERS
 
 ID = b"i" * 16
-pytestmark = pytest.mark.every_python  # which includes the lowest version of msgspec
+pytestmark = pytest.mark.every_python
 
 
 class Inner(NamedTuple):
