@@ -23,6 +23,7 @@ from raftudp.operations.systemd.machine_files import (
     MachineSettings,
 )
 from raftudp.system.disk.durability import whole_file
+from raftudp.version import __version__
 
 HIDDEN: Final = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")  # noqa: S108  # nothing is put there
 """The directories that raftudp's systemd units hide from their services, so raftudp and Python must
@@ -32,6 +33,8 @@ SERVICE_PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin"
 """The PATH in which a systemd service looks for programs."""
 USUAL_ENVIRONMENT: Final = Path("/opt/raftudp")
 """The virtual environment into which the manual installs raftudp."""
+USUAL_PYTHON: Final = Path("/opt/python3.15/bin/python3")
+"""The Python that the manual installs for the services."""
 NOBODY: Final = 65_534
 """The ID of the user and of the group that have no rights of their own."""
 
@@ -101,14 +104,21 @@ def _service_identity() -> dict[str, Any]:
 def _unusable(programs: Path, what: str) -> ConfigurationError:
     """The error that advises a new installation, because a service can't run `what`."""
     place = USUAL_ENVIRONMENT
-    steps = ["umask 022", f"/usr/bin/python3 -m venv {place}", f"{place}/bin/pip install '.[etcd]'"]
+    if place.exists() and programs.parent != place:
+        # Services may be running from it, and load more of its files later.
+        place = place.with_name(f"{place.name}-{__version__}")
+
+    steps = ["umask 022", f"{USUAL_PYTHON} -m venv {place}", f"{place}/bin/pip install '.[etcd]'"]
     if programs.parent == place:
         # In an existing environment, `venv` keeps the modes and the link to the old Python.
         steps.insert(1, f"mv --backup=numbered -T {place} {place}.old")
 
     return ConfigurationError(
-        f"a service can't run {what}. Install raftudp with the system's Python, where all users can"
-        f" read it. In a clone of its repository, run:\n({' && '.join(steps)})"
+        f"a service can't run {what}. Python and raftudp must be outside of the home directories,"
+        " where all users can read them. Install such a Python (see"
+        " raftudp/docs/guides/hosts/systemd.md#install-python). Then run this in a clone of"
+        f" raftudp's repository, and repeat `setup` with {place}/bin/raftudp:\n"
+        f"({' && '.join(steps)})"
     )
 
 

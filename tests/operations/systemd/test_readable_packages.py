@@ -12,6 +12,7 @@ import pytest
 
 from raftudp.errors import ConfigurationError
 from raftudp.operations.systemd import installation
+from raftudp.version import __version__
 
 FILES = [
     "bin/raftudp",
@@ -191,7 +192,22 @@ def test_an_unusable_environment_is_moved_before_it_is_made_again(
     with pytest.raises(ConfigurationError, match="can't run /no/python") as refusal:
         installation.require_suitable_machine(program.parent)
 
-    assert f"-T {environment} {environment}.old && /usr/bin/python3 -m venv" in str(refusal.value)
+    advice = f"-T {environment} {environment}.old && {installation.USUAL_PYTHON} -m venv"
+    assert advice in str(refusal.value)
+
+
+def test_the_advice_leaves_the_environment_of_running_services_alone(
+    environment: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """This is an upgrade with a raftudp in a home directory."""
+    monkeypatch.setattr(installation, "USUAL_ENVIRONMENT", environment)
+    monkeypatch.setattr(installation, "HIDDEN", ("/home",))
+
+    with pytest.raises(ConfigurationError, match="can't run a program in /home") as refusal:
+        installation.require_usable_installation(Path("/home/me/bin"))
+
+    assert f"-m venv {environment}-{__version__} && " in str(refusal.value)
+    assert "mv " not in str(refusal.value)
 
 
 def test_the_printed_command_exposes_no_other_file(environment: Path) -> None:

@@ -57,9 +57,9 @@ def test_each_machine_knows_of_the_cluster_after_a_replacement_and_a_loss(
 
 
 def test_backups_go_on_after_going_back(machines: Machines, tmp_path: Path) -> None:
-    """By the guide. A search path with the previous release takes the place of `pip install`."""
+    """By the guide. A search path with the previous release takes the place of its environment."""
     steps = block("guides/operate/upgrade.md", "systemctl start").text
-    _install, setup, start = unchained(steps).splitlines()
+    *_, setup, start = unchained(steps).splitlines()
     machines.ports = {"ss-0": machines.ports["ss-0"]}
     machines.set_up("ss-0", "--backups")
     machines.backups.mkdir()
@@ -67,9 +67,11 @@ def test_backups_go_on_after_going_back(machines: Machines, tmp_path: Path) -> N
     previous = tmp_path / "previous"
     previous.mkdir()
     unpack_package(PREVIOUS, previous)
-    words = re.sub("ss-0=.*", f"ss-0=127.0.0.1:{machines.ports['ss-0']}", setup).split()
+    _, *words = re.sub("ss-0=.*", f"ss-0=127.0.0.1:{machines.ports['ss-0']}", setup).split()
     subprocess.run(
-        [sys.executable, "-m", *words, "--root", machines.first], cwd=previous, check=True
+        [sys.executable, "-m", "raftudp", *words, "--root", machines.first],
+        cwd=previous,
+        check=True,
     )
     unit = (machines.first / "etc/systemd/system/raftudp-backup.service").read_text()
     released = next(previous.glob("raftudp/**/units/raftudp-backup.service")).read_text()

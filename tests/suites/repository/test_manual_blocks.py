@@ -21,6 +21,7 @@ from tests.suites.manual import DOCS, GUIDES, CodeBlock, block, blocks
 NOT_RUN = {
     "it installs packages": [
         ("tutorials/shell.md", "pip install"),
+        ("guides/hosts/systemd.md", "micromamba create"),
     ],
     "kind must pull its node image": [
         ("tutorials/kubernetes.md", "kind-with-registry.sh"),

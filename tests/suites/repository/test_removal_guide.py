@@ -14,6 +14,7 @@ def test_no_file_is_left(tmp_path: Path) -> None:
     wanted = MachineSettings("ss-2", {"ss-2": "10.0.0.3:6000"}, Path("/opt/raftudp/bin"))
     wanted = wanted._replace(may_create_key=True, has_gateway=True, has_etcd=True, has_backups=True)
     others = ["var/lib/raftudp/ss-2/manifest", "var/lib/raftudp-marker/marker", "opt/raftudp/bin/x"]
+    others += ["opt/raftudp-0.13.0/bin/x", "opt/raftudp-previous/bin/x"]
     for name in [*machine_files(tmp_path, wanted), *others]:
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).touch()

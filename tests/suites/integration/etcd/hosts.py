@@ -11,6 +11,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+from raftudp import __version__
 from tests.suites.integration.cluster_status import answers
 from tests.suites.integration.etcd.servers import accepts, program
 from tests.suites.integration.http_gateway.callers import until
@@ -36,7 +37,8 @@ class Hosts(Machines):
         for folder in ("raftudp", "raftudp-marker", "raftudp-backups"):
             (root / "var/lib" / folder).mkdir(parents=True)
         (root / "opt").mkdir()
-        (root / "opt/raftudp").symlink_to(root)
+        for environment in ("raftudp", f"raftudp-{__version__}"):
+            (root / "opt" / environment).symlink_to(root)
         shell = UserShell(root, self.addresses, PATH=f"{root}/usr/local/bin:{root}/bin")
         (root / "bin/patronictl").symlink_to(Path(sys.executable).with_name("patronictl"))
         return shell
@@ -85,7 +87,7 @@ class Hosts(Machines):
         peer = "--name {} --initial-advertise-peer-urls http://{}".format
         changes = {
             r"\\\n|(?<=\|)\n": " ",
-            r".*pip install \S+( && )?": "",
+            r".*(-m venv|pip install) \S+( && )?": "",
             r"(?<![\w/])/(etc|opt|var)/": rf"{root}\g<0>",
             f"ssh 10.0.0.1 cat {root}": f"cat {self.first}",
             r"setup --name \S+": f"setup --root {root} --name {name}",

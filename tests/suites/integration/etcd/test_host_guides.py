@@ -65,7 +65,8 @@ def maintain(hosts: Hosts) -> None:
     hosts.follow("raftudp put colour blue")
     hosts.follow(confirmed(restore))
 
-    hosts.follow(*blocks("guides/operate/upgrade.md", section="With systemd"))
+    for step in blocks("guides/operate/upgrade.md", section="With systemd"):
+        hosts.follow(step)
     hosts.wait_until_ready()
 
     hosts.replace("ss-2", "10.0.0.4")
