@@ -13,13 +13,13 @@ what changes. A new cluster starts at the highest level that all its members sup
 from typing import Final
 
 FLOOR: Final = 10
-"""The highest feature level of the previous release. A new leader raises its log to at least this
-level.
+"""The highest feature level that all compatible releases support. A new leader raises its log to at
+least this level.
 """
 SERVING_LEVEL: Final = 6
 """The lowest feature level at which a replica serves clients. From this level on, the log uses the
-current revision numbers and size limits. It does not rise with `FLOOR`, because a leader of the
-previous release may keep its log below `FLOOR`.
+current revision numbers and size limits. It does not rise with `FLOOR`, because a leader of an
+earlier release may keep its log below `FLOOR`.
 """
 BACKUP_LEVEL: Final = 6
 """The highest feature level that is written into a backup. Later levels have added nothing that a

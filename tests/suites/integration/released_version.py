@@ -19,7 +19,7 @@ from typing import Any
 import pytest
 
 from raftudp import Client
-from raftudp.feature_level import COUNTERS, LASTING_TIMES
+from raftudp.feature_level import COUNTERS, FIXED_EXPIRY, LASTING_TIMES
 from tests.suites.integration.cluster_status import wait_for_voters
 from tests.suites.integration.http_gateway.callers import Http
 from tests.suites.integration.replicas import (
@@ -33,6 +33,8 @@ from tests.suites.integration.writers import Told, Writers
 from tests.suites.released.sources import (
     COMMITS,
     COMPATIBLE,
+    LAST_AT_FLOOR,
+    PREVIOUS,
     TOO_OLD,
     build_native_module,
     can_build_native_module,
@@ -41,8 +43,14 @@ from tests.suites.released.sources import (
 
 NEW = "new"
 """Stands for this checkout in place of a release."""
-LEVELS = (COUNTERS, LASTING_TIMES)
-"""The feature levels that a cluster of a compatible release can have."""
+LEVELS = {
+    COMPATIBLE[0]: (COUNTERS, LASTING_TIMES),
+    LAST_AT_FLOOR: (COUNTERS, LASTING_TIMES),
+    PREVIOUS: (LASTING_TIMES, FIXED_EXPIRY),
+}
+"""The feature levels that a cluster of each of these releases can have."""
+CREATORS = {COUNTERS: TOO_OLD, LASTING_TIMES: LAST_AT_FLOOR}
+"""For each level, a release whose new clusters begin there."""
 SOURCES = ROOT / ".pytest_cache" / "releases"
 
 
@@ -54,6 +62,15 @@ def in_tiers(releases: Sequence[str], *at_each_push: str) -> list[Any]:
     ]
 
 
+def with_levels(releases: Sequence[str], *at_each_push: str) -> list[Any]:
+    """As `in_tiers`, but each parameter is a release and one of its `LEVELS`."""
+    return [
+        pytest.param(one, level, marks=() if one in at_each_push else pytest.mark.release)
+        for one in releases
+        for level in LEVELS[one]
+    ]
+
+
 @cache
 def released_source(release: str) -> Path:
     """A folder with the package of a release. Skips the test where there is none.
@@ -62,7 +79,7 @@ def released_source(release: str) -> Path:
     """
     if release == NEW:
         return ROOT
-    has_native_module = release in COMPATIBLE and can_build_native_module()
+    has_native_module = can_build_native_module(release)
     source = SOURCES / f"{COMMITS[release]}{'-native' if has_native_module else ''}"
     SOURCES.mkdir(parents=True, exist_ok=True)
     with source.with_suffix(".lock").open("w") as lock:
@@ -75,7 +92,7 @@ def released_source(release: str) -> Path:
             except (OSError, subprocess.CalledProcessError) as error:
                 pytest.skip(f"a release needs git and the whole history: {error}")
             if has_native_module:
-                build_native_module(source, "-O0")  # it has decoders of its own
+                build_native_module(source)  # it has decoders of its own
             # Otherwise all replicas of the first cluster compile the same files at the same time.
             command = [sys.executable, "-m", "raftudp", "serve", "--help"]
             subprocess.check_output(command, cwd=source)
@@ -101,11 +118,11 @@ def cluster_of(
 def running_at(
     level: int, release: str, durability: str, directory: Path, count: int = 3, **options: Any
 ) -> Iterator[RealCluster]:
-    """A ready cluster of a compatible release, with one of `LEVELS`.
+    """A ready cluster of a compatible release, with one of its `LEVELS`.
 
     Only a cluster that comes from the release before has the lower one.
     """
-    creator = TOO_OLD if level == LEVELS[0] else release
+    creator = release if level == max(LEVELS[release]) else CREATORS[level]
 
     with cluster_of(creator, durability, directory, count, **options) as cluster:
         if creator != release:

@@ -15,7 +15,6 @@ from raftudp.core.consensus.vocabulary import SnapshotHead
 from raftudp.core.store.keys.slices import RecordsSlice
 from raftudp.core.store.slices import PartsSlice
 from raftudp.errors import RestoreInProgress
-from raftudp.feature_level import FLOOR
 from raftudp.formats.encoding.snapshots import SnapshotEncoder
 from raftudp.operations.administration import backup_file
 from raftudp.operations.administration.backup_places import NewFile
@@ -25,7 +24,7 @@ from tests.suites.integration.backup_commands import INTERRUPTED
 from tests.suites.integration.commands import COMMAND_TIMEOUT_S, at_a_terminal, places, raftudp
 from tests.suites.integration.released_version import NEW, cluster_of, python_of, start
 from tests.suites.integration.replicas import ROOT, TIMEOUT_S, RealCluster, clean_environment, id_of
-from tests.suites.released.sources import PREVIOUS
+from tests.suites.released.sources import PREVIOUS, PREVIOUS_LEVEL
 
 pytestmark = pytest.mark.timeout(300)
 DATA = {b"key-%d" % number: b"%d" % number * 600_000 for number in range(6)}
@@ -104,7 +103,7 @@ def test_the_first_restore_needs_only_a_majority(tmp_path: Path, file: Path) -> 
         start(cluster, NEW, "ss-0", "ss-1")
         client.get("key-0")
         assert "No restore" in raftudp(cluster, "restore", "--cancel").stdout
-        assert client.feature_level().level == FLOOR
+        assert client.feature_level().level == PREVIOUS_LEVEL
         done = raftudp(cluster, "restore", str(file))
         assert done.returncode == 0, done.stderr
         assert data_of(client) == DATA

@@ -16,7 +16,7 @@ from tests.suites.integration.released_version import (
     stop,
 )
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
-from tests.suites.released.sources import PREVIOUS
+from tests.suites.released.sources import LAST_AT_FLOOR
 
 pytestmark = pytest.mark.timeout(300)
 OLD = "ss-0"
@@ -115,9 +115,9 @@ def test_an_old_member_under_a_leader_of_0_11_stops_the_rollout(tmp_path: Path) 
         wait_until_ready(cluster, *cluster.names)
         for name in ("ss-2", "ss-1"):
             stop(cluster, name)
-            start(cluster, PREVIOUS, name)
+            start(cluster, LAST_AT_FLOOR, name)
             wait_until_ready(cluster, *cluster.names)
-        python_of(PREVIOUS, cluster, "-m", "raftudp", "leader", "transfer", "ss-1")
+        python_of(LAST_AT_FLOOR, cluster, "-m", "raftudp", "leader", "transfer", "ss-1")
 
         stop(cluster, "ss-2")
         start(cluster, NEW, "ss-2")

@@ -33,7 +33,7 @@ from tests.suites.integration.replicas import (
     until_timeout,
     wait_until,
 )
-from tests.suites.released.sources import PREVIOUS
+from tests.suites.released.sources import LAST_AT_FLOOR
 from tests.suites.terminal_process import TerminalProcess
 
 pytestmark = pytest.mark.timeout(300)
@@ -277,7 +277,7 @@ def test_a_member_without_a_pod_is_removed(tmp_path: Path) -> None:
 def test_the_level_is_raised_after_an_upgrade(tmp_path: Path) -> None:
     """The advice names no servers, so the command runs where the settings have them."""
     cluster = RealCluster(tmp_path, 1, disks={"ss-0": tmp_path / "data"})
-    cluster.sources["ss-0"] = released_source(PREVIOUS)
+    cluster.sources["ss-0"] = released_source(LAST_AT_FLOOR)
     with cluster, cluster.client(timeout=TIMEOUT_S) as client:
         cluster.kill("ss-0")
         cluster.sources.clear()

@@ -8,13 +8,13 @@ from raftudp import __version__
 from tests.suites.integration.etcd.clients import Grpc
 from tests.suites.integration.released_servers import servers_of
 from tests.suites.integration.released_version import (
-    LEVELS,
     NEW,
     check_all_understood,
     cluster_of,
     in_tiers,
     run_program,
     running_at,
+    with_levels,
 )
 from tests.suites.integration.replicas import (
     STABLE_LEADER,
@@ -22,10 +22,10 @@ from tests.suites.integration.replicas import (
     RealCluster,
     wait_until,
 )
-from tests.suites.released.sources import COMPATIBLE, PREVIOUS
+from tests.suites.released.sources import COMPATIBLE, LAST_AT_FLOOR, PREVIOUS
 
 pytestmark = pytest.mark.timeout(300)
-
+TESTED = (COMPATIBLE[0], LAST_AT_FLOOR, PREVIOUS)
 
 SMALL_STORE = (
     "--data-bytes-maximum",
@@ -66,7 +66,7 @@ def use_servers(release: str, cluster: RealCluster) -> None:
         assert http("GET /v1/status")["servers"] and etcd("Status").leader
 
 
-@pytest.mark.parametrize("release", in_tiers([COMPATIBLE[0], PREVIOUS], PREVIOUS))
+@pytest.mark.parametrize("release", in_tiers(TESTED, PREVIOUS))
 def test_clients_and_gateways_can_be_upgraded_last(release: str, tmp_path: Path) -> None:
     """They use all that their release offers."""
     with cluster_of(NEW, "memory", tmp_path, options=[*SMALL_STORE, *STABLE_LEADER]) as cluster:
@@ -75,8 +75,7 @@ def test_clients_and_gateways_can_be_upgraded_last(release: str, tmp_path: Path)
         check_all_understood(cluster)
 
 
-@pytest.mark.parametrize("level", LEVELS)
-@pytest.mark.parametrize("release", in_tiers([COMPATIBLE[0], PREVIOUS], PREVIOUS))
+@pytest.mark.parametrize(("release", "level"), with_levels(TESTED, PREVIOUS))
 def test_clients_and_gateways_can_be_upgraded_first(
     release: str, level: int, tmp_path: Path
 ) -> None:

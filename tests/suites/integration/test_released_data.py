@@ -8,7 +8,7 @@ import pytest
 from raftudp import Client, RestoreInProgress
 from raftudp.client.restore_requests import RestoreRequests
 from raftudp.core.store.restores.commands import SwitchRestore
-from raftudp.feature_level import FLOOR
+from raftudp.feature_level import FIXED_EXPIRY, FLOOR
 from raftudp.operations.administration.member_backup import MachineChoice, back_up_directory
 from tests.suites.integration.cluster_status import wait_for_tick, wait_for_voters
 from tests.suites.integration.commands import call
@@ -62,6 +62,7 @@ def test_a_stopped_cluster_starts(release: str, other: RealCluster, tmp_path: Pa
     """A majority is enough, and the last replica follows. All keep their data and identity."""
     since = RELEASES[: RELEASES.index(release) + 1]
     has_lasting_times = "0.11.0" in since
+    level = FIXED_EXPIRY if "0.12.0" in since else FLOOR
     backup = tmp_path / "backup"
     export = tmp_path / "export.jsonl"
     with cluster_of(release, "disk", tmp_path) as cluster:
@@ -91,7 +92,7 @@ def test_a_stopped_cluster_starts(release: str, other: RealCluster, tmp_path: Pa
                 assert now.instance_id.hex() == before[name]
                 assert now.cluster == cluster.marker.read().cluster
             assert client.compare().equal
-            wait_until(lambda: client.feature_level().level == FLOOR)
+            wait_until(lambda: client.feature_level().level == level)
             if "0.9.0" in since:
                 use_typed_data(client)
     pairs = [item[:2] for item in written]

@@ -22,12 +22,14 @@ from tests.suites.integration.released_version import (
     ReleasedWriter,
     check_all_understood,
     cluster_of,
+    in_tiers,
     python_of,
     roll,
     run_program,
     running_at,
     start,
     stop,
+    with_levels,
 )
 from tests.suites.integration.replicas import (
     STABLE_LEADER,
@@ -37,7 +39,13 @@ from tests.suites.integration.replicas import (
     wait_until,
 )
 from tests.suites.integration.writers import Writers, check_nothing_lost
-from tests.suites.released.sources import COMPATIBLE, PREVIOUS, TOO_OLD, can_build_native_module
+from tests.suites.released.sources import (
+    COMPATIBLE,
+    LAST_AT_FLOOR,
+    PREVIOUS,
+    PREVIOUS_LEVEL,
+    can_build_native_module,
+)
 
 pytestmark = pytest.mark.timeout(600)
 LONG_TIMEOUT_S = 2 * TIMEOUT_S
@@ -81,11 +89,12 @@ def level_of(client: Client) -> int:
     return next(level for _ in until_timeout() if (level := client.feature_level().level))
 
 
+@pytest.mark.parametrize("durability", ["disk", "memory"])
 @pytest.mark.parametrize(
-    ("old", "level", "durability"),
+    ("old", "level"),
     [
-        *[(PREVIOUS, level, durability) for level in LEVELS for durability in ("disk", "memory")],
-        pytest.param(COMPATIBLE[0], LEVELS[0], "disk", marks=pytest.mark.release),
+        *with_levels([LAST_AT_FLOOR, PREVIOUS], PREVIOUS),
+        pytest.param(COMPATIBLE[0], COUNTERS, marks=pytest.mark.release),
     ],
 )
 def test_update_and_back(old: str, level: int, durability: str, tmp_path: Path) -> None:
@@ -120,7 +129,7 @@ def test_update_and_back(old: str, level: int, durability: str, tmp_path: Path) 
                     writers.wait_for_more(30, TIMEOUT_S)
                     assert client.compare().equal
                     check_all_understood(cluster)
-        assert level_of(client) == FLOOR
+        assert level_of(client) == max(level, FLOOR)
         check_all_done(client, writers)
         check_all_done(client, released.writers)
 
@@ -135,10 +144,10 @@ def write_large_values(client: Client) -> dict[bytes, bytes]:
     return values
 
 
-def exchange_large_values(cluster: RealCluster, client: Client) -> None:
+def exchange_large_values(old: str, cluster: RealCluster, client: Client) -> None:
     """The clients of both versions read what the other one has written."""
     values = write_large_values(client)
-    assert run_program(PREVIOUS, cluster, "reverse_large_values") == len(values)
+    assert run_program(old, cluster, "reverse_large_values") == len(values)
 
     assert {one.key: one.value[::-1] for one in client.list("large/")} == values
     assert client.compare().equal
@@ -146,20 +155,21 @@ def exchange_large_values(cluster: RealCluster, client: Client) -> None:
 
 
 @pytest.mark.parametrize("durability", ["disk", "memory"])
-def test_update_with_large_values(durability: str, tmp_path: Path) -> None:
-    """Datagrams are small, as between machines, so the values travel in runs of pieces. The release
+@pytest.mark.parametrize("old", in_tiers([LAST_AT_FLOOR, PREVIOUS], PREVIOUS))
+def test_update_with_large_values(old: str, durability: str, tmp_path: Path) -> None:
+    """Datagrams are small, as between machines, so the values travel in runs of pieces. 0.11.13
     cuts and joins them in its C module, if this machine can build that. Each version leads each
     mix, and each upgraded replica must catch up.
     """
     options = ("--datagram-bytes", str(DATAGRAM_BYTES_MINIMUM))
-    reported = f"{PREVIOUS}+native" if can_build_native_module() else PREVIOUS
+    reported = f"{old}+native" if can_build_native_module(old) else old
 
     with (
-        running_at(LEVELS[-1], PREVIOUS, durability, tmp_path, options=options) as cluster,
+        running_at(max(LEVELS[old]), old, durability, tmp_path, options=options) as cluster,
         cluster.client(timeout=LONG_TIMEOUT_S) as client,
     ):
         assert {one.answer.version for one in client.status()} == {reported}
-        exchange_large_values(cluster, client)
+        exchange_large_values(old, cluster, client)
 
         for number, name in enumerate(cluster.names):
             stop(cluster, name)
@@ -170,13 +180,13 @@ def test_update_with_large_values(durability: str, tmp_path: Path) -> None:
             # This replica is new, and the next one, if there is one, is old.
             for leader in cluster.names[number : number + 2]:
                 make_leader(cluster, client, leader)
-                exchange_large_values(cluster, client)
+                exchange_large_values(old, cluster, client)
 
 
 def test_only_a_new_leader_raises_the_level_to_the_floor(tmp_path: Path) -> None:
     """New clients and followers work below it. A counter has a lease only until then."""
     with (
-        running_at(COUNTERS, PREVIOUS, "disk", tmp_path, options=STABLE_LEADER) as cluster,
+        running_at(COUNTERS, LAST_AT_FLOOR, "disk", tmp_path, options=STABLE_LEADER) as cluster,
         cluster.client(timeout=LONG_TIMEOUT_S) as client,
     ):
         new = min(set(cluster.names) - {cluster.leader(client)})
@@ -196,16 +206,16 @@ def test_only_a_new_leader_raises_the_level_to_the_floor(tmp_path: Path) -> None
 
 
 @pytest.mark.release
-@pytest.mark.parametrize("successor", [NEW, PREVIOUS])
+@pytest.mark.parametrize("successor", [NEW, LAST_AT_FLOOR])
 def test_old_times_outlast_a_leader_after_the_level_is_raised(
     successor: str, tmp_path: Path
 ) -> None:
     """Until then an idle cluster writes nothing. `successor` is the version of the next leader."""
     with (
-        running_at(COUNTERS, PREVIOUS, "disk", tmp_path, options=STABLE_LEADER) as cluster,
+        running_at(COUNTERS, LAST_AT_FLOOR, "disk", tmp_path, options=STABLE_LEADER) as cluster,
         cluster.client(timeout=LONG_TIMEOUT_S) as client,
     ):
-        run_program(PREVIOUS, cluster, "leave_data")
+        run_program(LAST_AT_FLOOR, cluster, "leave_data")
         make_leader(cluster, client, "ss-2")
         roll(cluster, client, NEW, "ss-0")
         roll(cluster, client, successor, "ss-1")
@@ -244,7 +254,7 @@ def test_an_increment_restarts_a_time_until_the_level_is_raised(tmp_path: Path) 
         assert client.update("n", lambda n: str(int(n) + 1), keep_lease=True).value == b"1"
 
     with (
-        cluster_of(PREVIOUS, "disk", tmp_path, 1) as cluster,
+        cluster_of(LAST_AT_FLOOR, "disk", tmp_path, 1) as cluster,
         cluster.client(timeout=LONG_TIMEOUT_S) as client,
     ):
         assert restarts_time(slide)
@@ -262,10 +272,10 @@ def test_an_increment_restarts_a_time_until_the_level_is_raised(tmp_path: Path) 
 
 def test_a_release_refuses_a_directory_with_a_level_that_it_lacks(tmp_path: Path) -> None:
     """`level raise` reaches the highest level. The directory stays usable."""
-    lacking = PREVIOUS if LEVEL_SUPPORTED > FLOOR else TOO_OLD
+    lacking = PREVIOUS if LEVEL_SUPPORTED > PREVIOUS_LEVEL else LAST_AT_FLOOR
 
     with (
-        cluster_of(PREVIOUS, "disk", tmp_path, 1) as cluster,
+        cluster_of(lacking, "disk", tmp_path, 1) as cluster,
         cluster.client(timeout=LONG_TIMEOUT_S) as client,
     ):
         roll(cluster, client, NEW)

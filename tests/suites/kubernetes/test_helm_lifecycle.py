@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from raftudp import __version__
-from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED
+from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.operations.administration.backup_file import items
 from tests.suites.kubernetes.cluster import TAG, TIMEOUT_S
 from tests.suites.kubernetes.conftest import image_of, namespace
@@ -19,7 +19,7 @@ from tests.suites.kubernetes.gateway import forwarded
 from tests.suites.kubernetes.load import Load
 from tests.suites.kubernetes.release import WAIT, Release, needs_helm
 from tests.suites.manual import CodeBlock, block
-from tests.suites.released.sources import PREVIOUS
+from tests.suites.released.sources import PREVIOUS, PREVIOUS_LEVEL
 
 pytestmark = [pytest.mark.timeout(1200), needs_helm]
 UPGRADE = block("guides/operate/upgrade.md", "helm upgrade")
@@ -85,7 +85,7 @@ def test_an_upgrade_keeps_data_key_and_instances(release: Release) -> None:
     before = release.instance_ids(), release.key()
     change_version(release, UPGRADE, __version__)
     assert (release.instance_ids(), release.key()) == before
-    assert release.shell("level")[0]["level"] == FLOOR
+    assert release.shell("level")[0]["level"] == PREVIOUS_LEVEL
     assert release.shell("level raise --yes")[0]["level"] == LEVEL_SUPPORTED
     with forwarded(release, release.name) as gateway:
         assert gateway.curl("keys/upgraded") == "yes"

@@ -42,7 +42,6 @@ from tests.suites.performance.report.data import Measured, Rounds, spread_text
 from tests.suites.performance.report.rows import Compared, Row
 from tests.suites.performance.report.sections import RELEASE_ROWS, ROWS
 from tests.suites.performance.report.verdict import ROUNDS_MINIMUM, Estimate, Verdict
-from tests.suites.released.sources import can_build_native_module
 from tests.suites.repository.generated import render
 
 GROUPS = (
@@ -143,8 +142,7 @@ def release_of(load: str) -> list[str]:
     if not any(row.load == load for row in RELEASE_ROWS):
         return []
 
-    module = "with" if can_build_native_module() else "without"
-    return [f"baseline release {RELEASE} {module} its C module"]
+    return [f"baseline release {RELEASE}"]
 
 
 def measure(group: Group, options: argparse.Namespace) -> Iterator[tuple[str, Measured]]:

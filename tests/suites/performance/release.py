@@ -9,18 +9,13 @@ from pathlib import Path
 from tests.suites.performance.comparison.group import Pair, pair_of
 from tests.suites.performance.measuring import AbsentError, write_bytecode
 from tests.suites.performance.sides import Raftudp
-from tests.suites.released.sources import (
-    PREVIOUS,
-    build_native_module,
-    can_build_native_module,
-    unpack_package,
-)
+from tests.suites.released.sources import PREVIOUS, unpack_package
 
 RELEASE = PREVIOUS
 
 
 def build_release(directory: Path) -> Path:
-    """A folder with the released package. It has its C module if this machine can build it.
+    """A folder with the released package.
 
     Python takes the package from there if it is started in this folder. Raises AbsentError.
     """
@@ -28,8 +23,6 @@ def build_release(directory: Path) -> Path:
     source.mkdir()
     try:
         unpack_package(RELEASE, source)
-        if can_build_native_module():
-            build_native_module(source, "-O2")
     except (OSError, subprocess.CalledProcessError) as error:
         raise AbsentError(f"the release needs git and the whole history: {error}") from None
     write_bytecode(source)

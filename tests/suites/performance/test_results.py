@@ -124,7 +124,7 @@ def test_a_comparison_with_a_release_saves_its_version(load: str, names_it: bool
     pair = Pair(None, dict.fromkeys(compare.peers_of(load)))
     group = Group(lambda _: nullcontext(pair), {load: lambda *_: {RATE: 1}})
     [(_, one)] = compare.measure(group, compare.parse_options(["--rounds=1"]))
-    assert (f"baseline release {PREVIOUS} with" in ", ".join(one.versions)) == names_it
+    assert (f"baseline release {PREVIOUS}" in one.versions) == names_it
 
 
 def test_several_peers_take_turns_and_the_readme_has_the_fastest_other_system() -> None:

@@ -7,15 +7,15 @@ from pathlib import Path
 import pytest
 
 from raftudp.core.store.state_machine import ReplicatedState
-from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED
+from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.formats.encoding.records import decode_command
 from raftudp.version import __version__
 from tests.marks import thorough
 from tests.suites.released.entries import apply
-from tests.suites.released.sources import RELEASES
+from tests.suites.released.sources import PREVIOUS_LEVEL, RELEASES
 
 LOGS = Path(__file__).parent / "files" / "logs"
-VERSIONS = dict.fromkeys((*RELEASES, __version__)) if LEVEL_SUPPORTED > FLOOR else RELEASES
+VERSIONS = (*RELEASES, __version__) if LEVEL_SUPPORTED > PREVIOUS_LEVEL else RELEASES
 RECORDED = [version for version in VERSIONS if version.endswith(".0") and version != "0.9.0"]
 """The versions with logs of their own, also this one if it has a new feature level. Those of a
 patch release and of 0.9.0 equal the logs of the release before it.

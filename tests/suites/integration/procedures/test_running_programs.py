@@ -13,13 +13,13 @@ from typing import NamedTuple
 
 import pytest
 
-from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED
+from raftudp.feature_level import LEVEL_SUPPORTED
 from tests.suites.integration.commands import call
 from tests.suites.integration.procedures.programs import Programs
 from tests.suites.integration.procedures.site import ETCD_GATEWAY, HTTP_GATEWAY, Site
 from tests.suites.integration.released_version import NEW
 from tests.suites.manual import CodeBlock, block, blocks, unchained
-from tests.suites.released.sources import PREVIOUS
+from tests.suites.released.sources import PREVIOUS, PREVIOUS_LEVEL
 
 pytestmark = [pytest.mark.release, pytest.mark.timeout(1_800)]
 
@@ -93,8 +93,8 @@ def upgrade(site: Site, _: Programs) -> Iterator[Step]:
         assert json.loads(why(site))["cause"] in {"none", *BUSY_CAUSES}
     site.operate(save)
 
-    yield from roll(site, NEW, *blocks(UPGRADE, section="With systemd"))
-    assert ("raftudp level raise" in why(site)) == (LEVEL_SUPPORTED > FLOOR)
+    yield from roll(site, NEW, block(UPGRADE, "ln -s"))
+    assert ("raftudp level raise" in why(site)) == (LEVEL_SUPPORTED > PREVIOUS_LEVEL)
 
 
 def go_back(site: Site, _: Programs) -> Iterator[Step]:
