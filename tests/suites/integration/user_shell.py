@@ -16,7 +16,7 @@ import pytest
 from tests.suites.integration.replicas import TIMEOUT_S, free_ports
 from tests.suites.integration.up_process import environment
 
-PROGRAMS = "cat chown curl env etcdctl etcdutl grep install jq ls mv openssl rm sh sleep tail"
+PROGRAMS = "cat chown curl env etcdctl etcdutl grep install jq ln ls mv openssl rm sh sleep tail"
 """Commands find only these and raftudp, so that a new example can't run `systemctl` by mistake."""
 _HOST = r"(?:\d+\.\d+\.\d+\.\d+|localhost|\[::\])"
 
