@@ -17,7 +17,6 @@ import itertools
 import random
 from collections.abc import Callable, Sequence
 from functools import cached_property, partial
-from typing import TypeVar
 
 from raftudp.common.old_data.levels import KEYSPACE
 from raftudp.core.congestion.runs import cut_runs
@@ -80,10 +79,9 @@ ELECTION_US = 2_000_000
 SETTLING_US = 200_000
 """A few heartbeats, after which all followers know the commit index."""
 TIME_OF_DAY_US = 10**15
-A = TypeVar("A")
 
 
-def only(answers: Sequence[Answer], kind: type[A]) -> A:
+def only[A](answers: Sequence[Answer], kind: type[A]) -> A:
     """There is exactly one answer, and it is of this kind."""
     (answer,) = answers
     assert isinstance(answer, kind), answer
@@ -386,7 +384,7 @@ class InMemoryClient:
         node.answers = [one for one in node.answers if one.origin != self.origin]
         return [one.answer for one in mine]
 
-    def ask(self, node: Node, request: Request, kind: type[A]) -> A:
+    def ask[A](self, node: Node, request: Request, kind: type[A]) -> A:
         """Send a request that gets one answer of this kind."""
         return only(self.send(node, request), kind)
 

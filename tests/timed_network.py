@@ -9,7 +9,7 @@ from collections.abc import Callable, Coroutine, Sequence
 from itertools import count
 from random import Random
 from types import SimpleNamespace
-from typing import Any, TypeVar
+from typing import Any
 from unittest import mock
 
 from raftudp.client.connection.link import Link
@@ -22,7 +22,6 @@ from raftudp.server.runtime.stopping.graceful_shutdown import ANNOUNCEMENT_US, G
 from tests.in_memory_async_client import InMemoryAsyncClient, InMemoryLink
 from tests.in_memory_cluster import InMemoryCluster, Node
 
-T = TypeVar("T")
 DELAY_S = 0.0005
 
 
@@ -51,7 +50,7 @@ class TimedNetwork:
         self._timers: dict[Node, asyncio.TimerHandle] = {}
         self._arrival_s: dict[object, float] = {}
 
-    def run(self, work: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, work: Coroutine[Any, Any, T]) -> T:
         clock = SimpleNamespace(
             clock_gettime=lambda _: self.cluster.now_us / 1e6,
             clock_gettime_ns=lambda _: self.cluster.now_us * 1_000,

@@ -234,7 +234,7 @@ def _print_table(titles: list[str], rows: Iterable[list[str]]) -> None:
     lines = [titles, *(list(map(visible, row)) for row in rows)]
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
     for line in lines:
-        click.echo("  ".join(map(str.ljust, line, widths)).rstrip())
+        click.echo("  ".join(map(str.ljust, line, widths, strict=True)).rstrip())
 
 
 def _right_cells(rights: Rights) -> list[str]:

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, suppress
 from datetime import timedelta
 from functools import cached_property, partial
-from typing import Any, Final, Self, TypeVar, overload
+from typing import Any, Final, Self, overload
 
 from raftudp.client import calls, methods
 from raftudp.client.calls import (
@@ -88,7 +88,6 @@ NO_LOOP: Final = (
     "an AsyncClient needs a running event loop of asyncio. In a forked process, start a new one"
     " with `asyncio.run`"
 )
-T = TypeVar("T")
 
 
 class AsyncClient(ClientBase):
@@ -493,7 +492,7 @@ class AsyncClient(ClientBase):
         return AsyncMirror(lambda: self.watch(prefix, timeout=timeout), on_change, wait=wait)
 
     @overload
-    def view(self, prefix: str | bytes, kind: type[T]) -> AsyncTypedView[T]: ...
+    def view[T](self, prefix: str | bytes, kind: type[T]) -> AsyncTypedView[T]: ...
 
     @overload
     def view(self, prefix: str | bytes, kind: object) -> AsyncTypedView[Any]: ...
@@ -503,7 +502,7 @@ class AsyncClient(ClientBase):
         return AsyncTypedView(self, prefix, kind)
 
     @overload
-    def queue(
+    def queue[T](
         self,
         prefix: str | bytes,
         kind: type[T],
@@ -550,7 +549,7 @@ class AsyncClient(ClientBase):
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
         return self._raftudp_block(lambda: (PresenceJob(key, value, ttl, timeout_s), None))
 
-    async def run_as_leader(
+    async def run_as_leader[T](
         self,
         name: str,
         function: Callable[[AsyncHeld], Awaitable[T]],
@@ -614,7 +613,7 @@ class AsyncClient(ClientBase):
             lambda: existing_lease(AsyncLease, lease, timeout_s, self._own_locks)
         )
 
-    def _raftudp_block(
+    def _raftudp_block[T](
         self, new_job: Callable[[], tuple[KeeperJob, T]]
     ) -> AbstractAsyncContextManager[T]:
         return AsyncKeptBlock(lambda: self._keeper, new_job)
@@ -765,7 +764,7 @@ class AsyncClient(ClientBase):
             async with asyncio.timeout(seconds):
                 await event.wait()
 
-    async def _raftudp_run_slow(self, function: Callable[[], T]) -> T:
+    async def _raftudp_run_slow[T](self, function: Callable[[], T]) -> T:
         return await asyncio.to_thread(function)
 
     def _raftudp_link(self) -> Link:

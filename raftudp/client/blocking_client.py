@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Self, overload
 
 from raftudp.client import calls, methods
 from raftudp.client.blocking_base import BlockingBase
@@ -65,8 +65,6 @@ from raftudp.limits import INTEGER_MAXIMUM, REVISION_MINIMUM_MAXIMUM
 
 if TYPE_CHECKING:
     from raftudp.client.connection.link import Link
-
-T = TypeVar("T")
 
 
 class Client(BlockingBase):
@@ -425,7 +423,7 @@ class Client(BlockingBase):
         return Mirror(lambda: self.watch(prefix, timeout=timeout), on_change, wait=wait)
 
     @overload
-    def view(self, prefix: str | bytes, kind: type[T]) -> TypedView[T]: ...
+    def view[T](self, prefix: str | bytes, kind: type[T]) -> TypedView[T]: ...
 
     @overload
     def view(self, prefix: str | bytes, kind: object) -> TypedView[Any]: ...
@@ -438,7 +436,7 @@ class Client(BlockingBase):
         return TypedView(self, prefix, kind)
 
     @overload
-    def queue(
+    def queue[T](
         self,
         prefix: str | bytes,
         kind: type[T],
@@ -495,7 +493,7 @@ class Client(BlockingBase):
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
         return self._raftudp_block(lambda: (PresenceJob(key, value, ttl, timeout_s), None))
 
-    def run_as_leader(
+    def run_as_leader[T](
         self,
         name: str,
         function: Callable[[Held], T],
@@ -621,7 +619,7 @@ class Client(BlockingBase):
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
         return self._raftudp_block(lambda: existing_lease(Lease, lease, timeout_s, self._own_locks))
 
-    def _raftudp_block(
+    def _raftudp_block[T](
         self, new_job: Callable[[], tuple[KeeperJob, T]]
     ) -> AbstractContextManager[T]:
         return KeptBlock(lambda: self._keeper, new_job)
@@ -791,5 +789,5 @@ class Client(BlockingBase):
     async def _raftudp_wait(self, event: threading.Event, seconds: float) -> None:
         event.wait(seconds)
 
-    async def _raftudp_run_slow(self, function: Callable[[], T]) -> T:
+    async def _raftudp_run_slow[T](self, function: Callable[[], T]) -> T:
         return function()

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from datetime import timedelta
 from enum import Enum
 from math import inf, isfinite
-from typing import Any, Final, Protocol, TypeAlias, TypeGuard, TypeVar
+from typing import Any, Final, Protocol, TypeGuard
 
 from raftudp.client.requests import AskMachine, ClientOperation, Get, ListKeys, Question
 from raftudp.client.results import Replied, Reported, Value
@@ -29,8 +29,6 @@ from raftudp.errors import (
 )
 from raftudp.formats.wire.client_messages import LifetimeRequest, StatusAnswer
 from raftudp.limits import INTEGER_MAXIMUM, LEASE_TTL_MS_MAXIMUM
-
-ValueT = TypeVar("ValueT", bound=Value)
 
 TIMEOUT_S: Final = 10.0
 LOCK_TTL_S: Final = 10.0
@@ -170,7 +168,7 @@ class HasLeaseId(Protocol):
         """The ID of the lease."""
 
 
-LeaseOrId: TypeAlias = HasLeaseId | int
+type LeaseOrId = HasLeaseId | int
 
 
 def lease_seconds(ttl: object, typed: str | None = None) -> int:
@@ -256,7 +254,7 @@ class NoCondition(Enum):
 
 NO_CONDITION: Final = NoCondition.NO_CONDITION
 """The value of `expected` for an unconditional write. None would require an absent key."""
-Expected: TypeAlias = str | bytes | int | None
+type Expected = str | bytes | int | None
 """What a conditional write expects: a value, a revision, or None for an absent key."""
 
 
@@ -321,7 +319,7 @@ class Driver(Protocol):
         """
 
 
-async def run(
+async def run[ValueT: Value](
     driver: Driver, operation: ClientOperation, kind: type[ValueT], timeout: float | None
 ) -> ValueT:
     """Run an operation whose result has this type. Raises ClientError."""
@@ -330,7 +328,7 @@ async def run(
     return outcome if isinstance(outcome, kind) else value_or_raise(outcome, kind)
 
 
-def value_or_raise(outcome: Value | ClientError, kind: type[ValueT]) -> ValueT:
+def value_or_raise[ValueT: Value](outcome: Value | ClientError, kind: type[ValueT]) -> ValueT:
     """Return the result of an operation, or raise its error."""
     if isinstance(outcome, ClientError):
         raise outcome
@@ -343,7 +341,9 @@ def lifetime(key: str | bytes) -> Question:
     return Question(LifetimeRequest(0, in_bytes(key)))
 
 
-def answers(outcomes: Mapping[str, Value | ClientError], kind: type[ValueT]) -> dict[str, ValueT]:
+def answers[ValueT: Value](
+    outcomes: Mapping[str, Value | ClientError], kind: type[ValueT]
+) -> dict[str, ValueT]:
     """Return the outcomes of the type `kind`, by server. Servers with errors are omitted."""
     return {server: outcome for server, outcome in outcomes.items() if isinstance(outcome, kind)}
 

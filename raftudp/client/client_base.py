@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from pathlib import Path
 from random import SystemRandom
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from raftudp.client import calls
 from raftudp.client.contention import CallLines
@@ -33,8 +33,7 @@ if TYPE_CHECKING:
     from raftudp.client.keys import Keyspace
     from raftudp.common.connection import ConnectionSettings
 
-T = TypeVar("T")
-Overridable: TypeAlias = Callable[..., Awaitable[T] | T]
+type Overridable[T] = Callable[..., Awaitable[T] | T]
 """The type of a public client method that other methods call, because a subclass may override it,
 for example to encrypt values. An override may lack newer parameters, so pass a new option only if
 the user has given it.
@@ -214,7 +213,7 @@ class ClientBase(NotCopied):
         return SystemRandom().random()
 
     @abstractmethod
-    async def _raftudp_run_slow(self, function: Callable[[], T]) -> T:
+    async def _raftudp_run_slow[T](self, function: Callable[[], T]) -> T:
         """Call a blocking function. `AsyncClient` runs it in a thread, to keep the event
         loop free.
         """
@@ -223,11 +222,6 @@ class ClientBase(NotCopied):
     @abstractmethod
     def _raftudp_keys(self) -> Keyspace:
         """The client's `Keyspace`, which offers etcd's ranges, transactions and leases."""
-
-    @property
-    def keys(self) -> Keyspace:
-        """Ranges, transactions and leases as etcd has them. Not for applications."""
-        return self._raftudp_keys
 
     def begin_anew(self) -> None:
         """Continue with the next cluster that answers, after a new one has replaced the old one.

@@ -13,13 +13,12 @@ import threading
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable
 from enum import Enum
-from typing import Any, Final, Literal, Protocol, TypeAlias, TypeVar
+from typing import Any, Final, Literal, Protocol
 
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.errors import NotDone, OutcomeUnknown
 from raftudp.formats.wire.forks import fork_count
 
-T = TypeVar("T")
 RESERVE_S: Final = 1.0
 """Seconds that must be left before the deadline for a call such as `update` to try again after a
 conflict. Half of the timeout is used if that is shorter. With less time, the write could time out
@@ -47,7 +46,7 @@ CONFLICT: Final = _Conflict.CONFLICT
 """The result of a read-modify-write attempt that must be repeated, usually because the key changed
 between the read and the write.
 """
-Conflict: TypeAlias = Literal[_Conflict.CONFLICT]
+type Conflict = Literal[_Conflict.CONFLICT]
 
 
 class WaitingClient(Protocol):
@@ -224,7 +223,7 @@ class ContendedCall:
             " spread the data over more keys"
         )
 
-    async def run(self, attempt: Callable[[ContendedCall], Awaitable[T | Conflict]]) -> T:
+    async def run[T](self, attempt: Callable[[ContendedCall], Awaitable[T | Conflict]]) -> T:
         """Repeat `attempt` until it has no conflict. Raises NotDone if the time is over first."""
         waiter = self._waiter
         try:

@@ -1,16 +1,13 @@
 """Lets the blocking client run the coroutines that both clients share."""
 
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, ParamSpec, TypeAlias, TypeVar
+from typing import Any
 
-P = ParamSpec("P")
-T = TypeVar("T")
-
-MaybeAsync: TypeAlias = Callable[..., Awaitable[T] | T]
+type MaybeAsync[T] = Callable[..., Awaitable[T] | T]
 """A function that blocks or is a coroutine function, depending on the client. See `awaited`."""
 
 
-async def awaited(result: Awaitable[T] | T) -> T:
+async def awaited[T](result: Awaitable[T] | T) -> T:
     """Return the result of a method of either client, awaiting it if it is awaitable."""
     return await result if isinstance(result, Awaitable) else result
 
@@ -19,7 +16,7 @@ class StoppedIteration(RuntimeError):
     """Carries the StopIteration of a user's function, which can't leave a coroutine."""
 
 
-def run_blocking(
+def run_blocking[**P, T](
     function: Callable[P, Coroutine[Any, Any, T]], /, *arguments: P.args, **options: P.kwargs
 ) -> T:
     """Run a coroutine function for a `Client`. Its requests block, so it never suspends.
@@ -37,6 +34,6 @@ def run_blocking(
     raise AssertionError("only the calls of an `AsyncClient` suspend")
 
 
-def blocking(call: Coroutine[Any, Any, T]) -> T:
+def blocking[T](call: Coroutine[Any, Any, T]) -> T:
     """Like `run_blocking`, for a coroutine that exists already."""
     return run_blocking(lambda: call)

@@ -1,14 +1,13 @@
 """Runs a user's `async def` function in a task of its own, and cancels it when it must end.
 
 The task's own `cancelling()` does not show whether the function was told to end. An
-`asyncio.timeout` in the function raises that count for a while, and before Python 3.13 a failed
-`TaskGroup` raises it for ever.
+`asyncio.timeout` in the function raises that count for a while.
 """
 
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 SLOW_END_S: Final = 10.0
 """Seconds after which a function that was told to end, and still runs, causes a warning."""
@@ -28,10 +27,8 @@ _GOES_ON: Final = (
 )
 _LOG: Final = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
-
-class FunctionTask(Generic[T]):
+class FunctionTask[T]:
     """One call of a user's function: that of a leader, a job, or a mirror's `on_change`."""
 
     def __init__(

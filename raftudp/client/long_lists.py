@@ -5,14 +5,11 @@ They can't use `list`, because they keep only one page in memory, or read severa
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import TypeVar
 
 from raftudp.client.results import Listing
 from raftudp.client.session.range_reads import STARTS_MAXIMUM, too_many_changes
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.errors import Compacted
-
-T = TypeVar("T")
 
 
 class ListCursor:
@@ -52,7 +49,7 @@ class ListCursor:
         self.more = True
 
 
-async def read_with_restarts(read: Callable[[], Awaitable[T]]) -> T:
+async def read_with_restarts[T](read: Callable[[], Awaitable[T]]) -> T:
     """Return the result of `read()`, starting again if its revision is compacted meanwhile. Raises
     NoAnswer after `STARTS_MAXIMUM` attempts, as `Client.list` does.
     """

@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator,
 from dataclasses import replace
 from datetime import timedelta
 from functools import partial
-from itertools import islice
-from typing import Any, Final, TypeVar
+from itertools import batched
+from typing import Any, Final
 
 from raftudp.client import admin_calls, calls, counting
 from raftudp.client.calls import (
@@ -68,7 +68,6 @@ from raftudp.formats.wire.admin_messages import (
 from raftudp.formats.wire.client_messages import LifetimeAnswer, Request, Status, StatusAnswer
 from raftudp.limits import INTEGER_MAXIMUM
 
-T = TypeVar("T")
 LIFETIMES_AT_A_TIME: Final = 64
 ATTEMPT_S_MAXIMUM: Final = 4.0
 """Longest timeout of one `status` call in `wait_for_answer`, in seconds. A longer timeout helps to
@@ -217,9 +216,8 @@ def lifetimes(
     client: ClientBase, keys: Iterable[bytes], *, timeout: float | None
 ) -> Iterator[tuple[bytes, float | None]]:
     """Like `lifetime`, for many keys. Only the blocking client has it."""
-    remaining = iter(keys)
     timeout_s = calls.call_timeout(timeout, client._timeout_s)
-    while some := list(islice(remaining, LIFETIMES_AT_A_TIME)):
+    for some in batched(keys, LIFETIMES_AT_A_TIME, strict=False):
         answers = run_blocking(client._results_of, list(map(calls.lifetime, some)), timeout_s)
         for key, answer in zip(some, answers, strict=True):
             left_us = calls.value_or_raise(answer, LifetimeAnswer).left_us
@@ -543,7 +541,7 @@ async def _reports(client: ClientBase, timeout: float | None) -> list[ServerRepo
     return await call_override(client, status, fits, timeout=timeout)
 
 
-async def _answers(
+async def _answers[T](
     client: ClientBase,
     question: Callable[..., Awaitable[Mapping[str, T]]],
     kind: type[T],

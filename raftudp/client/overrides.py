@@ -7,11 +7,11 @@ The manual allows both.
 """
 
 import inspect
+from annotationlib import Format
 from collections.abc import Awaitable, Callable, Mapping
 from contextvars import ContextVar
-from typing import Final, TypeVar, cast
+from typing import Final, cast
 
-T = TypeVar("T")
 _RUNNING: Final[ContextVar[tuple[tuple[int, str], ...]]] = ContextVar("overrides", default=())
 """The overridable methods that `call_override` is running in this context, as pairs of the client's
 `id()` and the method name. This prevents endless recursion if a subclass's `status` calls
@@ -30,7 +30,7 @@ def overrides_any(client: object, names: frozenset[str]) -> bool:
     return False
 
 
-async def call_override(
+async def call_override[T](
     client: object,
     default: Callable[..., Awaitable[T]],
     fits: Callable[[object], bool],
@@ -61,7 +61,8 @@ def _takes(
     method: Callable[..., object], arguments: tuple[object, ...], options: Mapping[str, object]
 ) -> bool:
     try:
-        inspect.signature(method).bind(*arguments, **options)
+        signature = inspect.signature(method, annotation_format=Format.FORWARDREF)
+        signature.bind(*arguments, **options)
     except TypeError:  # also if it is no function
         return False
     return True

@@ -1,7 +1,7 @@
 """All requests to a session, and the limits that are checked before anything is sent."""
 
 from collections import Counter
-from typing import Final, NamedTuple, Protocol, TypeAlias, assert_never
+from typing import Final, NamedTuple, Protocol, assert_never
 
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.commands import (
@@ -59,7 +59,7 @@ from raftudp.limits import (
     VALUE_BYTES_MAXIMUM,
 )
 
-WriteOperation: TypeAlias = (
+type WriteOperation = (
     Put
     | Delete
     | CompareAndSet
@@ -280,7 +280,7 @@ class Question(NamedTuple):
     """
 
 
-TimedQuestions: TypeAlias = list[tuple[Question, float]]
+type TimedQuestions = list[tuple[Question, float]]
 """Questions to different servers, each with its timeout in seconds."""
 
 
@@ -288,10 +288,10 @@ class Administer(NamedTuple):
     """An administrative request to the given `server`, or to the leader if `server` is None."""
 
     server: str | None
-    action: "AdminAction"
+    action: AdminAction
 
 
-_Other: TypeAlias = (
+type _Other = (
     WriteOperation
     | Release
     | Get
@@ -302,7 +302,7 @@ _Other: TypeAlias = (
     | ReadChanges
     | Administer
 )
-ClientOperation: TypeAlias = _Other | KeyspaceWrite
+type ClientOperation = _Other | KeyspaceWrite
 
 
 def changes_nothing(operation: ClientOperation) -> bool:
@@ -531,7 +531,7 @@ def check_ttl(ttl_ms: int) -> None:
         )
 
 
-def _check_action(action: "AdminAction") -> None:
+def _check_action(action: AdminAction) -> None:
     if isinstance(action, Transfer):
         _check_name(action.target)
     elif isinstance(action, RemoveMember | AddMember):

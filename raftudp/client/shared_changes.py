@@ -10,7 +10,6 @@ class SharedChanges(tuple[KeyChange, ...]):
     """
 
     def __init__(self, _changes: object) -> None:
-        # Not a `cached_property`: in Python 3.11 it has a lock, which a fork may leave locked.
         self.converted: list[Change | None] = [None] * len(self)
         """The `Change` object for the change at each index, or None until `convert` has made it.
         Converting a large revision in one step would take too long.

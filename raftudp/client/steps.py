@@ -9,10 +9,10 @@ from functools import partial
 
 from raftudp.client import calls, methods
 from raftudp.client.blocking_base import BlockingBase
-from raftudp.client.calls import ValueT, run
+from raftudp.client.calls import run
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.requests import Administer, ClientOperation, Question
-from raftudp.client.results import Administered, Fetched, Reported, ServerReport
+from raftudp.client.results import Administered, Fetched, Reported, ServerReport, Value
 from raftudp.core.consensus.vocabulary import Cluster, Membership
 from raftudp.errors import ClientError
 from raftudp.formats.wire.admin_messages import (
@@ -43,7 +43,9 @@ class AdminSteps:
             return Question(Backup(0, token, number), server)
         return Question(MemberBackup(0, token, number), self._backup_from)
 
-    def _call(self, operation: ClientOperation, kind: type[ValueT], timeout: float) -> ValueT:
+    def _call[ValueT: Value](
+        self, operation: ClientOperation, kind: type[ValueT], timeout: float
+    ) -> ValueT:
         return run_blocking(run, self._client, operation, kind, timeout)
 
     def ask_status(

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from functools import partial, reduce
 from pathlib import Path
-from typing import Any, Final, NoReturn, TypeVar
+from typing import Any, Final, NoReturn
 
 import click
 from click.core import ParameterSource
@@ -29,7 +29,6 @@ SETTINGS: Final = {"help_option_names": ["-h", "--help"]}
 """The settings of click for all programs and subcommands."""
 UNITS: Final = "Units work too, as in 5s or 2m."
 """The end of the help for an option of the type `Duration`."""
-PathT = TypeVar("PathT", bound=str | Path | None)
 
 
 def examples(*commands: str) -> str:
@@ -84,7 +83,9 @@ def together(*options: Callable[[Any], Any]) -> Callable[[FC], FC]:
     return lambda command: reduce(lambda made, add: add(made), reversed(options), command)
 
 
-def possible_path(_context: click.Context, _option: click.Parameter, path: PathT) -> PathT:
+def possible_path[PathT: str | Path | None](
+    _context: click.Context, _option: click.Parameter, path: PathT
+) -> PathT:
     """A click callback that refuses a path which does not exist and looks like a mistake, such as a
     path with an unexpanded `~`.
     """
@@ -93,7 +94,7 @@ def possible_path(_context: click.Context, _option: click.Parameter, path: PathT
     return path
 
 
-def _possible_path_in_variable(
+def _possible_path_in_variable[PathT: str | Path | None](
     context: click.Context, option: click.Parameter, path: PathT
 ) -> PathT:
     source = context.get_parameter_source(option.name or "")
@@ -102,7 +103,7 @@ def _possible_path_in_variable(
     return path
 
 
-class Duration(click.ParamType):  # type: ignore[type-arg]  # it is not generic in click 8.1
+class Duration(click.ParamType[float]):
     """The type of an option that takes a length of time, such as `30`, `10m` or `1h30m`. Its value
     is in seconds.
     """

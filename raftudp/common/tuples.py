@@ -1,13 +1,13 @@
 """Creates named tuples cheaply, for code that runs for each request."""
 
 from collections.abc import Iterable
-from typing import Any, Final, Protocol, TypeVar, cast
-
-TupleT = TypeVar("TupleT", bound=tuple[Any, ...])
+from typing import Any, Final, Protocol, cast
 
 
 class _Make(Protocol):
-    def __call__(self, kind: type[TupleT], fields: Iterable[object], /) -> TupleT: ...
+    def __call__[TupleT: tuple[Any, ...]](
+        self, kind: type[TupleT], fields: Iterable[object], /
+    ) -> TupleT: ...
 
 
 make: Final = cast("_Make", tuple.__new__)

@@ -211,5 +211,3 @@ def _until_error(
             yield decoder.encoding.codec_info.decode(error.object[: error.start], "replace")[0]
             name = decoder.encoding.name.upper()
             raise TextError(f"byte 0x{error.object[error.start]:02X} is not {name}") from None
-        except UnicodeError as error:  # before Python 3.13: the codec utf-16 found no mark
-            raise TextError(str(error)) from None

@@ -2,13 +2,13 @@
 
 import shlex
 from collections.abc import Iterable, Sequence
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from raftudp.diagnosis.places import NOWHERE, Places, Prompt
 from raftudp.system.kubernetes.pod_names import set_and_ordinal
 from raftudp.system.network.addresses import is_short_form
 
-NamedAddresses: TypeAlias = Sequence[tuple[str, str]]
+type NamedAddresses = Sequence[tuple[str, str]]
 """The name and `host:port` of each server."""
 
 
@@ -64,7 +64,7 @@ class CommandLine(str):
     note = ""
     """A sentence that says what to write in place of the command's placeholders."""
 
-    def remedy(self, text: str, places: Places) -> "Remedy":
+    def remedy(self, text: str, places: Places) -> Remedy:
         """Return this command as a `Remedy` that is introduced by `text`, such as "To do this".
 
         If the user is in the raftudp shell and the command is a separate program, the remedy says

@@ -55,7 +55,7 @@ class Places(NamedTuple):
     is_pod_guessed: bool = False
     """Whether `pod` is the pod of a replica other than this process's own, and so may not run."""
 
-    def with_pod_among(self, names: Collection[str]) -> "Places":
+    def with_pod_among(self, names: Collection[str]) -> Places:
         """Return these places with a guessed pod replaced by the first of the servers in `names`,
         unless it is one of them. Only servers of the same StatefulSet count.
         """

@@ -1,7 +1,7 @@
 """What an administrator is about to do. `plan_rules.py` finds the objection, if any."""
 
 from collections.abc import Collection
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from raftudp.diagnosis.commands import Site
 
@@ -48,4 +48,4 @@ class SkipIndex(NamedTuple):
     stopped_at: int
 
 
-RepairPlan: TypeAlias = Init | InitAfterLoss | Recover | FinishRecovery | Wipe | SkipIndex
+type RepairPlan = Init | InitAfterLoss | Recover | FinishRecovery | Wipe | SkipIndex

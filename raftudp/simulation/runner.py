@@ -172,7 +172,7 @@ class Report:
             self._digest.update(f"{outcome.seed} {outcome.check}".encode())
             return
         self._digest.update(outcome.digest.encode())
-        self.total = Counts(*map(add, self.total, outcome.counts))
+        self.total = Counts(*map(add, self.total, outcome.counts, strict=True))
 
     @property
     def digest(self) -> str:

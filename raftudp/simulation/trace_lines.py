@@ -1,6 +1,6 @@
 """Formats the events of a run as lines: time, process, event, term and index."""
 
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from raftudp.core.consensus.messages import AddressedMessage
 from raftudp.core.consensus.replication_messages import AppendEntries, AppendEntriesResponse
@@ -20,7 +20,7 @@ class Incident(NamedTuple):
     log_index: int = -1
 
 
-TracedEvent: TypeAlias = tuple[int, str, object]
+type TracedEvent = tuple[int, str, object]
 """An event of a run, as `(time in microseconds, process name, what happened)`. The last item is a
 `TraceEvent`, an `Incident`, or a packet that arrived.
 """

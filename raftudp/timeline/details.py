@@ -1,10 +1,10 @@
 """The timeline data that only a simulation has: messages, election timers and Raft logs."""
 
 from collections.abc import Sequence
-from typing import Literal, NamedTuple, TypeAlias
+from typing import Literal, NamedTuple
 
-MessageKind: TypeAlias = Literal["election", "entries", "heartbeat", "membership"]
-Mark: TypeAlias = Literal["answer", "refusal", "lost", "again"]
+type MessageKind = Literal["election", "entries", "heartbeat", "membership"]
+type Mark = Literal["answer", "refusal", "lost", "again"]
 
 
 class Arrow(NamedTuple):

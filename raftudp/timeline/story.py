@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import zip_longest
-from typing import Final, Literal, NamedTuple, TypeAlias
+from typing import Final, Literal, NamedTuple
 
 from raftudp.common.sentences import listed
 from raftudp.formats.wire.replica_states import QUORUM_LOST, TOTAL_LOSS
@@ -12,7 +12,7 @@ from raftudp.timeline.events import Event
 from raftudp.timeline.records import SILENT, Leadership, Record, records_of
 from raftudp.timeline.timing import SILENT_US
 
-Severity: TypeAlias = Literal["good", "warning", "error"]
+type Severity = Literal["good", "warning", "error"]
 
 _FAILURES: Final[Mapping[str, str]] = {
     "stopped": "{was} stopped",

@@ -13,8 +13,7 @@ import sys
 before = set(sys.modules)
 from raftudp import Client, Item, NotDone, Written
 assert "raftudp.client.connection.link" not in sys.modules
-with Client(sys.argv[1]) as client:
-    client.keys
+Client(sys.argv[1]).close()
 print(*set(sys.modules) - before)
 """
 SLOW = {"asyncio", "click", "importlib.metadata", "ssl", "structlog"}

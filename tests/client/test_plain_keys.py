@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+from raftudp.client.client_base import keyspace_of
 from raftudp.client.keys import Range
 from raftudp.client.requests import Get, check_limits
 from raftudp.core.store.commands import Put
@@ -36,7 +37,7 @@ def test_a_get_replaces_a_range_only_if_it_tells_the_same() -> None:
     async def main() -> None:
         client, kinds = recording(store)
         async with client:
-            keys = client.keys
+            keys = keyspace_of(client)
             await keys.put(PutKey(b"twice", b"1"))
             await keys.put(PutKey(b"twice", b"2", (await keys.grant(10)).id))
             for key in (b"old", b"twice", b"absent", b"raftudp/locks/a", b"", b"k" * 100_000):

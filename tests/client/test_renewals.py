@@ -101,7 +101,7 @@ def test_renewals_of_callers_that_have_gone_are_not_sent() -> None:
 
 
 def test_a_failure_after_a_cancel_is_not_logged(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Python 3.14 logs the error of a shielded task, although another caller reads it."""
+    """Python logs the error of a shielded task, although another caller reads it."""
 
     async def main() -> None:
         leader = Leader()

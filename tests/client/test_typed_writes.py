@@ -153,7 +153,7 @@ def has_same_items(written: Any, read: Any) -> bool:
         return written == read
     if isinstance(read, frozenset):
         return all(any(has_same_items(one, other) for other in read) for one in written)
-    return len(written) == len(read) and all(map(has_same_items, written, read))
+    return len(written) == len(read) and all(map(has_same_items, written, read, strict=True))
 
 
 # ---- chosen cases
@@ -181,7 +181,7 @@ class Cat:
 
 
 @dataclass(eq=False)
-class Box(Generic[T]):
+class Box(Generic[T]):  # noqa: UP046  # users write generic classes in both ways
     content: T
     note: str = field(default="", compare=False)
     id: UUID = field(default_factory=uuid4)
@@ -202,7 +202,7 @@ class Entity:
     __hash__ = None
 
 
-class Page(BaseModel, Generic[T]):
+class Page[T](BaseModel):
     items: list[T]
 
 

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from raftudp import AsyncClient, Client, InvalidRequest
+from raftudp.client.client_base import keyspace_of
 from raftudp.client.keys import Compare, DeleteRange, Relation, Target, Txn
 from raftudp.limits import NAME_BYTES_MAXIMUM, TRANSACTION_DEPTH_MAXIMUM, TRANSACTION_KEYS_MAXIMUM
 
@@ -73,11 +74,11 @@ def comparing(target: Target, operand: bytes | int) -> Txn:
 )
 def test_a_wrong_transaction_of_etcd_is_refused(silent_server: str, txn: Txn, text: str) -> None:
     """The replicas would not accept it."""
-    assert_refused(silent_server, lambda client: client.keys.txn(txn), text)
+    assert_refused(silent_server, lambda client: keyspace_of(client).txn(txn), text)
 
 
 @pytest.mark.parametrize("ttl_s", [0, 9_000_000_001])
 def test_a_lease_of_etcd_has_limits(silent_server: str, ttl_s: int) -> None:
     """The error names them."""
     text = "a lease lasts 1 to 9,000,000,000 seconds"
-    assert_refused(silent_server, lambda client: client.keys.grant(ttl_s), text)
+    assert_refused(silent_server, lambda client: keyspace_of(client).grant(ttl_s), text)

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from itertools import count
 from random import Random
-from typing import Any, TypeVar
+from typing import Any
 
 from raftudp import Rejected, __version__
 from raftudp.client.requests import ClientOperation
@@ -95,7 +95,6 @@ ORIGIN = Origin(("", 0), bytes(16))
 
 USE_MACHINE = encode_command(Command(bytes(16), 0, 0, 0, UseMachine("Counter", 1)))
 
-T = TypeVar("T")
 Script = Callable[[Request], list[Answer] | None]
 """What a replica answers instead of its own; None for its own."""
 
@@ -167,7 +166,7 @@ def once(script: Script) -> Script:
     return run
 
 
-def expect(outcome: object, kind: type[T], *texts: str, **fields: object) -> T:
+def expect[T](outcome: object, kind: type[T], *texts: str, **fields: object) -> T:
     """Check the type of a result or error, parts of its text, and its fields. Returns it."""
     assert isinstance(outcome, kind), repr(outcome)
     for text in texts:
@@ -564,7 +563,7 @@ class SessionWorld:
         """No replica answers any more."""
         self.change(is_up=False)
 
-    def received(self, kind: type[T]) -> list[T]:
+    def received[T](self, kind: type[T]) -> list[T]:
         """The requests of this kind that the replicas have got."""
         replicas = self.replicas.values()
         return [one for replica in replicas for one in replica.received if isinstance(one, kind)]

@@ -1,6 +1,7 @@
 """The code that each command declares fits the command's row in the table."""
 
 import inspect
+from annotationlib import Format
 from unittest import mock
 
 import pytest
@@ -30,15 +31,17 @@ def code_of(command: ShellCommand) -> CommandCode:
 
 @each_command
 def test_a_flag_is_a_bool_and_a_value_is_text(command: ShellCommand) -> None:
-    parameters = inspect.signature(code_of(command).run).parameters
+    parameters = inspect.signature(
+        code_of(command).run, annotation_format=Format.FORWARDREF
+    ).parameters
 
     for option in command.options:
         if option.value is None:
             flag = parameters[option.keyword]
-            assert flag.annotation == "bool" and flag.default is False
+            assert flag.annotation is bool and flag.default is False
         else:  # `from` can't be the name of a parameter
             value = parameters.get(option.keyword) or parameters["options"]
-            assert value.annotation in ("str", "str | None")
+            assert value.annotation in (str, str | None)
 
 
 @each_command

@@ -1,4 +1,4 @@
-"""`import` names the cause of an error, in the same words on each version of Python."""
+"""`import` names the cause of an error."""
 
 import json
 from itertools import permutations

@@ -5,7 +5,6 @@ import json
 import sys
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeAlias
 
 import pytest
 
@@ -17,7 +16,7 @@ from raftudp_shell.program import shell_program
 from tests.operations.administration import etcd_files
 from tests.operations.administration.backup_source import stream
 
-Export: TypeAlias = Callable[..., tuple[object, list[object], str]]
+type Export = Callable[..., tuple[object, list[object], str]]
 KEYS = (b"app/a", b"app/\xff", b"other", b"raftudp/lock/x", b"raftudp/system/x")
 APP = ["app/a", {"base64": "YXBwL/8="}]
 

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
 from itertools import pairwise
 from random import Random
-from typing import Final, TypeAlias
+from typing import Final
 
 import pytest
 
@@ -28,7 +28,7 @@ LINK: Final = Uplink(rtt_us=0, bytes_per_second=100_000 * MBIT)
 SHORTEST_TIMER_US: Final = 1_000
 ROUNDS: Final = range(8)
 
-CallLoop: TypeAlias = Callable[[ClientProcess], AsyncIterator[None]]
+type CallLoop = Callable[[ClientProcess], AsyncIterator[None]]
 """It yields after each round."""
 
 

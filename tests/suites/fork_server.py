@@ -21,7 +21,7 @@ import time
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from pathlib import Path
-from typing import IO, Any, TypeAlias
+from typing import IO, Any
 
 from raftudp.server.runtime.stopping.parent_death_signal import PARENT_VARIABLE, kill_after
 
@@ -124,7 +124,7 @@ class ForkedProcess:
         self.wait()
 
 
-StartedProcess: TypeAlias = subprocess.Popen[bytes] | ForkedProcess
+type StartedProcess = subprocess.Popen[bytes] | ForkedProcess
 
 
 class Launcher:

@@ -10,7 +10,7 @@ import os
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from random import Random
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from raftudp.client.connection.key_file import ClientKeys
 from raftudp.client.connection.server_addresses import ServerAddresses, is_in_pod, parse_servers
@@ -91,7 +91,7 @@ WAIT_S_MAXIMUM: Final = 3_600.0
 """Longest single wait for the socket, in seconds. Selectors refuse to wait for more than some days.
 """
 
-_Addressed: TypeAlias = tuple[tuple[SocketAddress, Cluster | None], Request | Run | bytes]
+type _Addressed = tuple[tuple[SocketAddress, Cluster | None], Request | Run | bytes]
 """A request, which may be encoded already, with its address and the cluster that it names."""
 
 

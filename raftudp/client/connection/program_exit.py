@@ -1,7 +1,6 @@
 """What happens to the threads of blocking clients when the program ends."""
 
 import atexit
-import threading
 import time
 from typing import Final, Protocol
 from weakref import WeakSet
@@ -24,7 +23,6 @@ class RunningThread(Protocol):
     @property
     def has_locks(self) -> bool: ...
     def tell_blocks(self) -> None: ...
-    def freeze(self) -> None: ...
 
 
 RUNNING: Final[WeakSet[RunningThread]] = WeakSet()
@@ -41,20 +39,3 @@ def _release_locks_at_exit() -> None:
         thread.tell_blocks()
     while monotonic_us() < end_us and any(thread.has_locks for thread in threads):
         time.sleep(LOCKS_POLL_S)
-
-
-class _FreezeAtExit:
-    """Pauses the session threads for good, between two loop iterations, when the program ends.
-
-    Before version 3.14, Python kills daemon threads wherever they are, which aborts the process if
-    a thread is inside cbor2. The threads are paused in `__del__`, because `atexit` functions may
-    still use clients, and Python drops this object only after the last of those functions.
-    """
-
-    def __del__(self) -> None:
-        if not threading.main_thread().is_alive():
-            for thread in list(RUNNING):
-                thread.freeze()
-
-
-atexit.register(lambda _kept: None, _FreezeAtExit())

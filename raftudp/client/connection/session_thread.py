@@ -19,7 +19,7 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from functools import partial
 from queue import Empty, SimpleQueue
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from raftudp.client import calls
 from raftudp.client.connection.program_exit import LOCKS_POLL_S, RUNNING
@@ -42,9 +42,7 @@ WAKE_BYTES: Final = 4_096
 LOCKS_END_US: Final = 3_000_000
 """How long a client that is closed waits for answers that show whether its locks are released."""
 TURN_END_S: Final = 5.0
-"""The longest time that an exiting program waits for the session thread to finish its current loop
-iteration. `join` adds the same time to its wait.
-"""
+"""The time that `join` allows for the session thread to finish its current loop iteration."""
 STANDSTILL_CHECK_S: Final = 0.25
 STANDSTILL_CHECKS: Final = 4
 """Number of consecutive checks that must find the session thread stalled before a caller that is
@@ -58,9 +56,8 @@ STANDS_STILL: Final = (
     " `on_recovery`, which runs in that thread"
 )
 
-T = TypeVar("T")
 
-ResultQueue: TypeAlias = SimpleQueue[Value | ClientError]
+type ResultQueue = SimpleQueue[Value | ClientError]
 """The queue that gets the result of a call. A Future is not used: an interrupted caller could leave
 the Future's lock held, and the session thread would then block for ever.
 """
@@ -74,7 +71,7 @@ class _Callback(NamedTuple):
     put: Callable[[Value | ClientError], None]
 
 
-_Outcome: TypeAlias = ResultQueue | _Callback
+type _Outcome = ResultQueue | _Callback
 
 
 class _Submission(NamedTuple):
@@ -125,7 +122,6 @@ class SessionThread:
             self._selector.register(self.link.socket, selectors.EVENT_READ)
 
             self._lock = threading.Lock()
-            self._in_turn = threading.Lock()
             self._submissions: deque[_Submission] = deque()
             self._taken: deque[_Submission] = deque()
             """Submissions that the thread is passing to the session."""
@@ -201,16 +197,15 @@ class SessionThread:
             else:
                 must_receive = True
 
-        with self._in_turn:
-            if self._submissions or self._renewals or self._interrupted:
-                self._take_submissions()
-            if must_receive:
-                self._hand_out(self.link.turn())
+        if self._submissions or self._renewals or self._interrupted:
+            self._take_submissions()
+        if must_receive:
+            self._hand_out(self.link.turn())
 
-            self._has_unsent = not must_receive
-            self._keeper_wait_s = self.keeper.run()
-            if self._has_unsent:
-                self._hand_out(self.link.send_submitted())
+        self._has_unsent = not must_receive
+        self._keeper_wait_s = self.keeper.run()
+        if self._has_unsent:
+            self._hand_out(self.link.send_submitted())
 
     def _hand_out(self, completions: list[Completion]) -> None:
         for handle, value in completions:
@@ -316,7 +311,7 @@ class SessionThread:
             return OutcomeUnknown(f"outcome unknown: {STANDS_STILL}", "")
         return None
 
-    def _take_while_running(self, answers: SimpleQueue[T], timeout_s: float) -> T:
+    def _take_while_running[T](self, answers: SimpleQueue[T], timeout_s: float) -> T:
         """Wait for the thread's answer. Raises Empty if the thread is stalled after `timeout_s`.
 
         A thread that runs may take longer: the timeout of a list is for each of its pages.
@@ -534,11 +529,6 @@ class SessionThread:
     def _is_needed(self) -> bool:
         has_locks = self.keeper.has_work or self.link.session.is_ending_locks
         return self._has_calls or self.is_closed or has_locks
-
-    def freeze(self) -> None:
-        """Let the session thread finish its current loop iteration, and prevent further ones."""
-        if not self.link.is_forked:
-            self._in_turn.acquire(timeout=TURN_END_S)
 
     def tell_blocks(self) -> None:
         """Ask the `with` blocks that hold a lock to end, by telling them that the client is

@@ -3,7 +3,7 @@
 See raftudp/docs/reference/json-output.md.
 """
 
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from raftudp.client.keys.types import LeaseInfo
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from raftudp.core.store.keys.items import Item
     from raftudp.diagnosis.reports import Explanation
 
-JsonObject: TypeAlias = dict[str, Any]
+type JsonObject = dict[str, Any]
 
 
 def text_or_base64(value: bytes | None) -> str | JsonObject | None:

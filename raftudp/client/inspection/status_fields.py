@@ -60,7 +60,7 @@ def _status(answer: StatusAnswer, diagnosis: DiagnosisAnswer | None) -> JsonObje
         }
     if answer.role == "leader":
         losses = follower_losses(diagnosis, len(answer.followers))
-        fields["followers"] = list(map(_follower, answer.followers, losses))
+        fields["followers"] = list(map(_follower, answer.followers, losses, strict=True))
     return fields
 
 

@@ -5,7 +5,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from copy import copy
 from functools import partial
-from typing import Final, TypeAlias, TypeVar
+from itertools import batched
+from typing import Final
 
 from raftudp.client import calls
 from raftudp.client.calls import (
@@ -88,11 +89,10 @@ from raftudp.limits import (
     TTL_MS_MINIMUM,
 )
 
-Outcomes: TypeAlias = Sequence[Value | ClientError]
-ResultReceiver: TypeAlias = Callable[[Value | ClientError], None]
-RunOperation: TypeAlias = Callable[[ClientOperation, float], Awaitable[Value | ClientError]]
+type Outcomes = Sequence[Value | ClientError]
+type ResultReceiver = Callable[[Value | ClientError], None]
+type RunOperation = Callable[[ClientOperation, float], Awaitable[Value | ClientError]]
 """A function that runs an operation of a session, with a timeout in seconds."""
-T = TypeVar("T")
 
 
 def new_lease_id() -> int:
@@ -311,7 +311,7 @@ class Keyspace:
 
         return await self.txn_then(txn, with_keys, within=within, stale=stale, timeout=timeout)
 
-    async def txn_then(
+    async def txn_then[T](
         self,
         txn: Txn,
         finish: Callable[[TxnResult, RangeReads, list[Page | None]], Awaitable[T]],
@@ -447,8 +447,7 @@ class Keyspace:
         can take seconds, and must not delay the other leases. Renew an omitted lease again at once.
         """
         timeout_s = call_timeout(timeout, self._timeout_s)
-        size = wire.RENEWALS_MAXIMUM
-        batches = [leases[at : at + size] for at in range(0, len(leases), size)]
+        batches = list(batched(leases, wire.RENEWALS_MAXIMUM, strict=False))
         questions = [Question(wire.renewal_of(b"".join(map(lease_name, one)))) for one in batches]
 
         results: dict[int, LeaseInfo | ClientError] = {}

@@ -7,7 +7,7 @@ that its lease may have ended before the leader deletes the keys.
 import threading
 from datetime import timedelta
 from math import inf
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from raftudp.client import calls
 from raftudp.client.calls import CLOSED, value_or_raise
@@ -50,8 +50,6 @@ _LATE: Final = (
 )
 _ENDED: Final = "its block has ended"
 _FORKED: Final = "it belongs to the parent process"
-
-LeaseT = TypeVar("LeaseT", "Lease", "AsyncLease")
 
 
 class _Kept(NotCopied):
@@ -282,7 +280,7 @@ class _ExistingLeaseJob(_LeaseJob):
         yield from self._confirm_first(sent_us)
 
 
-def new_lease(
+def new_lease[LeaseT: (Lease, AsyncLease)](
     kind: type[LeaseT], ttl: int | timedelta, lease_id: int, timeout_s: float, own_locks: OwnLocks
 ) -> tuple[KeeperJob, LeaseT]:
     """Create the keeper's job for `Client.lease`, and the lease object that the `with` block gets.
@@ -294,7 +292,7 @@ def new_lease(
     return job_class(lease, timeout_s, own_locks), lease
 
 
-def existing_lease(
+def existing_lease[LeaseT: (Lease, AsyncLease)](
     kind: type[LeaseT], existing: calls.LeaseOrId, timeout_s: float, own_locks: OwnLocks
 ) -> tuple[KeeperJob, LeaseT]:
     """Like `new_lease`, for `Client.keep_lease_alive`. The first renewal tells the time to live."""

@@ -33,7 +33,11 @@ class Pages:
 
     def items(self) -> list[KeyValue]:
         """All keys."""
-        return [item for page in self.pages for item in map(key_value_of, page.keys, page.records)]
+        return [
+            item
+            for page in self.pages
+            for item in map(key_value_of, page.keys, page.records, strict=True)
+        ]
 
 
 class AfterFirstPage(NamedTuple):

@@ -83,5 +83,5 @@ class Renewals:
             self._close(batch)
             try:
                 return await self._space.renew(batch.leases)
-            except ClientError as error:  # after a cancel, `shield` of Python 3.14 would log it
+            except ClientError as error:  # after a cancel, `shield` would log it
                 return dict.fromkeys(batch.leases, error)

@@ -1,7 +1,5 @@
 """Builds transactions, and makes their receipts into results. It has no I/O."""
 
-from typing import TypeAlias
-
 from raftudp.client.calls import (
     Expected,
     LeaseOrId,
@@ -34,7 +32,7 @@ from raftudp.formats.encoding.keyspace import encode_operation
 from raftudp.formats.wire.client_messages import TxnRequest
 from raftudp.limits import RESERVED_PREFIX
 
-RangeReads: TypeAlias = dict[int, ReadRange]
+type RangeReads = dict[int, ReadRange]
 """The requests that fetch the keys for a transaction's range reads, by the index of each read in
 `TxnResult.steps`.
 """

@@ -7,7 +7,7 @@ may undo changes, and the revisions of another cluster mean something else.
 
 import re
 from collections import deque
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from raftudp.client.calls import in_bytes
 from raftudp.client.keys.failures import error_of
@@ -44,7 +44,7 @@ This range can be read at any revision, even one that the history no longer has.
 identifies the cluster, and a revision from before a recovery or restore is refused.
 """
 
-WatchStep: TypeAlias = ListKeys | ReadChanges | ReadRange
+type WatchStep = ListKeys | ReadChanges | ReadRange
 
 
 class Position(NamedTuple):

@@ -7,7 +7,7 @@ import inspect
 import signal
 import threading
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from raftudp.client.function_task import FunctionTask, cancellation_count
 from raftudp.client.locks.async_lock import AsyncLock
@@ -15,8 +15,6 @@ from raftudp.client.locks.held_lock import AsyncHeld
 from raftudp.client.locks.leader_loop import Candidate, WrongFunction, check_function
 from raftudp.client.locks.task_keeper import AsyncLostEvent
 from raftudp.client.locks.termination import EARLIER_HANDLER_S, SigtermHandler
-
-T = TypeVar("T")
 
 
 class _AsyncCandidate(Candidate[AsyncLock, AsyncHeld]):
@@ -30,7 +28,7 @@ class _AsyncCandidate(Candidate[AsyncLock, AsyncHeld]):
         await asyncio.sleep(seconds)
 
 
-async def run_as_leader_async(
+async def run_as_leader_async[T](
     lock: AsyncLock, function: Callable[[AsyncHeld], Awaitable[T]]
 ) -> T | None:
     """See `AsyncClient.run_as_leader`."""
@@ -106,7 +104,7 @@ class _AsyncTermination(SigtermHandler):
         self.passed_on.set()
 
 
-async def until_terminated(
+async def until_terminated[T](
     start: Callable[[], Coroutine[Any, Any, T]], stop: Callable[[], None] | None = None
 ) -> T | None:
     """Run the coroutine `start()`, and return its result. SIGTERM calls `stop`, or cancels the

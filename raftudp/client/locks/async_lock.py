@@ -2,19 +2,16 @@
 
 import asyncio
 import inspect
-import sys
 from collections.abc import Callable, Coroutine, Generator
 from functools import cached_property, partial
 from math import inf
-from typing import Any, TypeVar
+from typing import Any
 from weakref import ref
 
 from raftudp.client.locks.held_lock import AsyncHeld, LockJob, LockObject, LockUser
 from raftudp.client.locks.keeper_job import GIVEN_UP_S, JobSteps, Pause
 from raftudp.client.locks.release_guard import current_caller
 from raftudp.client.locks.task_keeper import TaskKeeper
-
-FunctionT = TypeVar("FunctionT", bound=Callable[..., Coroutine[Any, Any, Any]])
 
 
 class _HandoverJob(LockJob[TaskKeeper, AsyncHeld]):
@@ -59,14 +56,6 @@ class _Optional(Coroutine[Any, Any, None]):
         self._started.close()
 
 
-def _awaited(function: FunctionT) -> FunctionT:
-    """Tell mocks and frameworks that a plain function returns a coroutine."""
-    if sys.version_info >= (3, 12):
-        return inspect.markcoroutinefunction(function)
-    vars(function)["_is_coroutine"] = vars(asyncio.coroutines)["_is_coroutine"]
-    return function
-
-
 def _has_ended(coroutine: Callable[[], Any]) -> bool:
     """Whether a weakly referenced coroutine has ended. Also true after a cancellation before its
     start, which runs none of its code.
@@ -94,7 +83,7 @@ class AsyncLock(LockObject[TaskKeeper, AsyncHeld]):
     `take` raised an error.
     """
 
-    @_awaited
+    @inspect.markcoroutinefunction
     def acquire(
         self, blocking: bool = True, timeout: float | None = None
     ) -> Coroutine[Any, Any, bool]:
@@ -107,7 +96,7 @@ class AsyncLock(LockObject[TaskKeeper, AsyncHeld]):
         call.has_ended = partial(_has_ended, ref(started))
         return started
 
-    @_awaited
+    @inspect.markcoroutinefunction
     def release(self) -> Coroutine[Any, Any, None]:
         """Release the lock after `acquire`. See `Lock.release`.
 

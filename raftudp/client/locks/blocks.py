@@ -14,7 +14,7 @@ from contextlib import (
     asynccontextmanager,
 )
 from functools import wraps
-from typing import TYPE_CHECKING, Any, Final, Generic, Self, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Self
 
 from raftudp.client.locks.keeper import Keeper
 from raftudp.client.locks.keeper_job import GIVEN_UP_S, KeeperJob
@@ -24,9 +24,7 @@ from raftudp.errors import ClientError, InvalidRequest
 if TYPE_CHECKING:  # a blocking program does not load asyncio
     from raftudp.client.locks.task_keeper import TaskKeeper  # noqa: F401  # in a quoted type
 
-T = TypeVar("T")
-KeeperT = TypeVar("KeeperT", bound=Keeper)
-Decorated: TypeAlias = Callable[..., Any]
+type Decorated = Callable[..., Any]
 
 _NOT_COVERED: Final = (
     "this decorator can't cover the whole run of {!r}. Put it directly above the `def`, or use a"
@@ -39,7 +37,7 @@ _KINDS_THAT_RUN_LATER: Final = (
 )
 
 
-class _OneUse(Generic[KeeperT, T]):
+class _OneUse[KeeperT: Keeper, T]:
     """The base of the single-use context managers that run a `KeeperJob` during a `with` block. The
     job belongs to the process that enters the block.
     """
@@ -67,7 +65,7 @@ class _OneUse(Generic[KeeperT, T]):
         return keeper, job, value
 
 
-class KeptBlock(_OneUse[ThreadKeeper, T]):
+class KeptBlock[T](_OneUse[ThreadKeeper, T]):
     """A context manager that keeps a lease or key alive, through a `KeeperJob`, while its block
     runs. As a decorator, it makes a new job for each call.
     """
@@ -118,7 +116,7 @@ class KeptBlock(_OneUse[ThreadKeeper, T]):
             yield
 
 
-class AsyncKeptBlock(_OneUse["TaskKeeper", T]):
+class AsyncKeptBlock[T](_OneUse["TaskKeeper", T]):
     """As `KeptBlock`, for `async with`."""
 
     async def __aenter__(self) -> T:

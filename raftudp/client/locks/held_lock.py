@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from datetime import timedelta
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Final, Generic, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from raftudp.client.calls import lock_timeout
 from raftudp.client.coroutines import run_blocking
@@ -54,9 +54,7 @@ STILL_INSIDE: Final = (
     "not done: another `with` block of this lock object has lost the lock, and has not ended. End"
     " a block when `held.lost` is set"
 )
-HeldT = TypeVar("HeldT", "Held", "AsyncHeld")
-KeeperT = TypeVar("KeeperT", bound=Keeper)
-LockUser: TypeAlias = tuple[int, object]
+type LockUser = tuple[int, object]
 """Identifies a user of a lock object, as a pair: the `fork_count` of the process, and either the
 thread or task of a `with` block or a call of `acquire`.
 """
@@ -206,7 +204,7 @@ class AsyncHeld(_Validity):
         self.lost.set()
 
 
-class LockJob(KeeperJob, Generic[KeeperT, HeldT]):
+class LockJob[KeeperT: Keeper, HeldT: (Held, AsyncHeld)](KeeperJob):
     """Gets, renews and releases the lock for one `with` block or call of `acquire`."""
 
     def __init__(self, keeper: KeeperT, wanted: LockWanted, kind: type[HeldT]) -> None:
@@ -292,7 +290,7 @@ class LockJob(KeeperJob, Generic[KeeperT, HeldT]):
             self._progress.released((yield AskCluster(request, self.end_s, is_cancellable=False)))
 
 
-class LockObject(NotCopied, Generic[KeeperT, HeldT]):
+class LockObject[KeeperT: Keeper, HeldT: (Held, AsyncHeld)](NotCopied):
     """The base of `Lock` and `AsyncLock`. It tracks the `with` blocks that use one lock object;
     each thread or task can have one.
     """

@@ -14,7 +14,7 @@ from collections import deque
 from collections.abc import Callable
 from functools import partial
 from math import inf
-from typing import Final, TypeAlias
+from typing import Final
 
 from raftudp.client.calls import FORKED
 from raftudp.client.locks.keeper_job import AskCluster, JobStep, JobSteps, KeeperJob, Pause, Renew
@@ -36,9 +36,9 @@ SEARCH_INTERVAL_US: Final = 25_000
 ends sooner.
 """
 
-JobReceiver: TypeAlias = Callable[[Value | ClientError], None]
-Cancel: TypeAlias = Callable[[], None]
-Submit: TypeAlias = Callable[[ClientOperation, float, JobReceiver], Cancel]
+type JobReceiver = Callable[[Value | ClientError], None]
+type Cancel = Callable[[], None]
+type Submit = Callable[[ClientOperation, float, JobReceiver], Cancel]
 """A function that starts a request. It takes the operation, a timeout in seconds and a callback,
 and returns a function that cancels the request. The callback gets an outcome even after a
 cancellation.

@@ -5,7 +5,7 @@ A job has no I/O. Its three phases are generators, which yield what the keeper m
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from raftudp.client.requests import ClientOperation
 from raftudp.errors import ClientError, OutcomeUnknown
@@ -56,8 +56,8 @@ class Pause(NamedTuple):
     """
 
 
-JobStep: TypeAlias = AskCluster | Renew | Pause
-JobSteps: TypeAlias = Generator[JobStep, Any]
+type JobStep = AskCluster | Renew | Pause
+type JobSteps = Generator[JobStep, Any]
 
 
 class KeeperJob(ABC):

@@ -7,12 +7,13 @@ import inspect
 import logging
 import time
 from abc import ABC, abstractmethod
+from annotationlib import Format
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack, suppress
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from raftudp.client.coroutines import StoppedIteration, run_blocking
-from raftudp.client.locks.held_lock import AsyncHeld, Held, HeldT, Lock, LockObject, why_lost
+from raftudp.client.locks.held_lock import AsyncHeld, Held, Lock, LockObject, why_lost
 from raftudp.client.locks.termination import Termination
 from raftudp.client.passing_errors import is_passing
 from raftudp.errors import ClientError, InvalidRequest, LockHeld, LockLost
@@ -33,9 +34,6 @@ _LOST: Final = "the lock %r was lost; waiting for it again. The reason: %s"
 _NEEDS_ASYNC: Final = "an `async def` function needs `AsyncClient.run_as_leader`"
 _LOG: Final = logging.getLogger(__name__)
 
-T = TypeVar("T")
-LockT = TypeVar("LockT", bound=LockObject[Any, Any])
-
 
 class WrongFunction(InvalidRequest):
     """The user's function is of the wrong kind for this client, for example an `async def` for
@@ -43,7 +41,7 @@ class WrongFunction(InvalidRequest):
     """
 
 
-class Candidate(ABC, Generic[LockT, HeldT]):
+class Candidate[LockT: LockObject[Any, Any], HeldT: (Held, AsyncHeld)](ABC):
     """The loop of `run_as_leader`, which competes for a lock. Both clients share its coroutines; in
     the subclass for the blocking client, they never suspend.
     """
@@ -87,7 +85,7 @@ class Candidate(ABC, Generic[LockT, HeldT]):
         with suppress(LockLost):  # the caller has seen `held.lost`
             await self._leave()
 
-    async def lead(
+    async def lead[T](
         self, work: Callable[[HeldT], Awaitable[T]], stops: Callable[[], bool] = lambda: False
     ) -> T | None:
         """Acquire the lock, run `work`, and return its result. If the lock was lost meanwhile,
@@ -132,7 +130,11 @@ def check_function(function: Callable[..., object], caller: str, argument: str) 
     """
     try:
         with suppress(ValueError):  # some built-in functions have no signature
-            inspect.signature(function, follow_wrapped=False).bind(None)
+            # An annotation may name a class that is imported only for type checkers.
+            signature = inspect.signature(
+                function, follow_wrapped=False, annotation_format=Format.FORWARDREF
+            )
+            signature.bind(None)
     except TypeError:
         raise InvalidRequest(
             f"{caller} needs a function with one argument, {argument}, not {function!r}"
@@ -158,7 +160,7 @@ def wait_for(lock: Lock, stack: ExitStack, warn: Callable[[str], None]) -> Held 
     return held
 
 
-def run_as_leader(lock: Lock, function: Callable[[Held], T]) -> T | None:
+def run_as_leader[T](lock: Lock, function: Callable[[Held], T]) -> T | None:
     """See `Client.run_as_leader`."""
     check_function(function, "run_as_leader", "the held lock")
     if inspect.iscoroutinefunction(function):

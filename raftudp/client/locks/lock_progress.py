@@ -21,7 +21,7 @@ lock. Until the token is known, the revision is used, but only within its own re
 
 from enum import Enum, auto
 from random import Random
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from raftudp.client.requests import WAIT_MS, Get, ReadChanges, Release
 from raftudp.client.results import Changes, Found, LockTaken, LockUnwanted, Renewed, Swapped, Value
@@ -53,7 +53,7 @@ as the minimum fencing token of the write that takes a lock. After such a write 
 0.11 stops using the lock's queue. In either case, the leader raises the token to its time of day.
 """
 
-LockRequest: TypeAlias = PutWithTtl | Get | ReadChanges | RenewTtl
+type LockRequest = PutWithTtl | Get | ReadChanges | RenewTtl
 
 
 class Holder(NamedTuple):

@@ -31,7 +31,7 @@ class _Turn(NamedTuple):
 
     began_us: int
     ended_us: int
-    progress: "LockProgress"
+    progress: LockProgress
     """The state of the last acquisition of the lock in this period."""
 
 
@@ -39,7 +39,7 @@ class _Held(NamedTuple):
     """A lock that the client holds, with the time since which it has held or kept retaking it."""
 
     turn_began_us: int
-    progress: "LockProgress"
+    progress: LockProgress
 
 
 class OwnLocks:
@@ -60,10 +60,10 @@ class OwnLocks:
         ended.
         """
 
-    def add(self, job: "KeeperJob", on_close: Callable[[], None]) -> None:
+    def add(self, job: KeeperJob, on_close: Callable[[], None]) -> None:
         self._jobs[job] = on_close
 
-    def remove(self, job: "KeeperJob") -> None:
+    def remove(self, job: KeeperJob) -> None:
         del self._jobs[job]
         self.on_end()
 
@@ -127,7 +127,7 @@ class OwnLocks:
             return 0
         return max(turn.ended_us + PAUSE_US - now_us, 0)
 
-    def line_up(self, progress: "LockProgress", now_us: int, timeout_us: int) -> None:
+    def line_up(self, progress: LockProgress, now_us: int, timeout_us: int) -> None:
         """Make a new attempt wait behind other clients if this client released the same lock within
         the last `PAUSE_US`.
         """
@@ -136,7 +136,7 @@ class OwnLocks:
             pause_us = min(self.pause_us(progress.key, now_us), timeout_us // 2)
             progress.wait_behind(turn.progress, pause_us, timeout_us)
 
-    def begin(self, progress: "LockProgress", now_us: int) -> None:
+    def begin(self, progress: LockProgress, now_us: int) -> None:
         """Record that the client has acquired a lock."""
         with self._lock:
             turn = self._ended.pop(progress.key, None)
@@ -144,7 +144,7 @@ class OwnLocks:
             began_us = turn.began_us if turn is not None and continues else now_us
             self._held[progress.key] = _Held(began_us, progress)
 
-    def end(self, progress: "LockProgress", now_us: int) -> None:
+    def end(self, progress: LockProgress, now_us: int) -> None:
         """Record that the client has released or lost a lock."""
         key = progress.key
         with self._lock:

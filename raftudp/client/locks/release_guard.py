@@ -236,10 +236,7 @@ def _pool_job() -> object | None:
         frame = frame.f_back
     if frame is None:
         return None
-    variables = frame.f_locals
-    if sys.version_info < (3, 13):  # a copy, which would keep a job with an error in a cycle
-        variables.pop("self", None)
     # The frame gets a mark, as debuggers do it (PEP 667). The frame itself would keep the job's
     # client alive, and its `id` is used again.
-    mark: object = variables.setdefault("raftudp_job", object())
+    mark: object = frame.f_locals.setdefault("raftudp_job", object())
     return mark

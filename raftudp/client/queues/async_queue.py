@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from raftudp.client import calls
 from raftudp.client.calls import Expected
@@ -17,10 +17,8 @@ from raftudp.client.queues.worker_group import QueueStop
 from raftudp.client.results import Transacted
 from raftudp.client.typed.async_view import AsyncTypedView
 
-T = TypeVar("T")
 
-
-class AsyncJob(JobState[AsyncLease, T]):
+class AsyncJob[T](JobState[AsyncLease, T]):
     """One attempt at a job, as passed to the function of `AsyncJobQueue.work`. See `Job`."""
 
     async def finish(
@@ -35,11 +33,11 @@ class AsyncJob(JobState[AsyncLease, T]):
         return await self._finish(calls.transact(expect, put, delete), timeout)
 
 
-class _FailedView(FailedViewCalls[T], AsyncTypedView[T]):
+class _FailedView[T](FailedViewCalls[T], AsyncTypedView[T]):
     pass
 
 
-class AsyncJobQueue(Generic[T]):
+class AsyncJobQueue[T]:
     """As `JobQueue`, for asyncio."""
 
     def __init__(self, keys: QueueKeys[T], kind: object) -> None:

@@ -4,7 +4,7 @@ import json
 import logging
 from contextlib import suppress
 from datetime import UTC, datetime
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from raftudp.client.coroutines import awaited
 from raftudp.client.typed.typed_keys import key_text
@@ -13,8 +13,6 @@ from raftudp.errors import InvalidValue
 
 REASON_CHARACTERS_MAXIMUM: Final = 1_000
 _LOG: Final = logging.getLogger(__name__)
-
-T = TypeVar("T")
 
 
 class JobFailure(NamedTuple):
@@ -60,7 +58,7 @@ def failure_of(job_id: bytes, data: bytes, record: bytes | None) -> JobFailure:
     return failure
 
 
-class FailedViewCalls(ViewCalls[T]):
+class FailedViewCalls[T](ViewCalls[T]):
     """The calls of a queue's `failed` view. Listing skips jobs that can't be decoded as the queue's
     type. Such jobs are common here, and an error for them would hide all other failed jobs.
     """

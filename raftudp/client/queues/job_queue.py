@@ -2,7 +2,7 @@
 
 import inspect
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from raftudp.client import calls
 from raftudp.client.calls import Expected
@@ -18,10 +18,8 @@ from raftudp.client.queues.worker_group import QueueStop
 from raftudp.client.results import Transacted
 from raftudp.client.typed.view import TypedView
 
-T = TypeVar("T")
 
-
-class Job(JobState[Lease, T]):
+class Job[T](JobState[Lease, T]):
     """One attempt at a job, as passed to the function of `JobQueue.work`."""
 
     def finish(
@@ -40,11 +38,11 @@ class Job(JobState[Lease, T]):
         return run_blocking(self._finish, calls.transact(expect, put, delete), timeout)
 
 
-class _FailedView(FailedViewCalls[T], TypedView[T]):
+class _FailedView[T](FailedViewCalls[T], TypedView[T]):
     pass
 
 
-class JobQueue(Generic[T]):
+class JobQueue[T]:
     """Gives each job to one worker at a time. `Client.queue` returns it.
 
         emails = client.queue("emails/", str)

@@ -3,11 +3,11 @@
 """
 
 from collections.abc import Awaitable, Callable
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from raftudp.client import calls
 from raftudp.client.keys.failures import error_of
-from raftudp.client.keys.leases import AsyncLease, Lease, LeaseT
+from raftudp.client.keys.leases import AsyncLease, Lease
 from raftudp.client.keys.transactions import as_txn
 from raftudp.client.not_copied import NotCopied
 from raftudp.client.queues.queue_keys import JobClaim, QueueKeys
@@ -17,11 +17,8 @@ from raftudp.client.typed.typed_keys import key_text
 from raftudp.core.store.commands import Transaction
 from raftudp.errors import InvalidRequest, JobLost, LeaseNotFound
 
-T = TypeVar("T")
-R = TypeVar("R")
 
-
-class JobState(NotCopied, Generic[LeaseT, T]):
+class JobState[LeaseT: (Lease, AsyncLease), T](NotCopied):
     """One attempt to run a job."""
 
     def __init__(
@@ -84,7 +81,7 @@ class JobState(NotCopied, Generic[LeaseT, T]):
         return result
 
 
-async def end_claim(
+async def end_claim[R, T](
     end: Callable[[JobClaim], Awaitable[R | None]],
     queue: QueueKeys[T],
     claim: JobClaim,
@@ -103,5 +100,5 @@ async def end_claim(
     return result
 
 
-def lost(queue: QueueKeys[T], claim: JobClaim, why: str = "its claim has ended") -> JobLost:
+def lost[T](queue: QueueKeys[T], claim: JobClaim, why: str = "its claim has ended") -> JobLost:
     return JobLost(f"this worker no longer has {queue.describe(claim)}: {why}")

@@ -7,7 +7,8 @@ raftudp/docs/reference/queues.md#keys.
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import timedelta
-from typing import Final, Generic, NamedTuple, TypeVar
+from itertools import batched
+from typing import Final, NamedTuple
 
 from raftudp.client import calls, methods
 from raftudp.client.client_base import ClientBase, keyspace_of
@@ -33,7 +34,6 @@ from raftudp.errors import InvalidRequest, InvalidValue, LeaseNotFound, StoreFul
 from raftudp.formats.wire.client_messages import LifetimeAnswer
 from raftudp.limits import KEY_BYTES_MAXIMUM, TTL_MS_MAXIMUM, TTL_MS_MINIMUM
 
-T = TypeVar("T")
 DROPPED_AT_ONCE: Final = 64
 _DELAY: Final = b"delay"
 _UNFIT: Final = b" unfit"
@@ -116,7 +116,7 @@ class RunningPage(NamedTuple):
         return self.last is None or job_id <= self.last
 
 
-class QueueKeys(Generic[T]):
+class QueueKeys[T]:
     """One queue in the store. It has no state, so threads and forked processes can share it."""
 
     def __init__(
@@ -206,8 +206,8 @@ class QueueKeys(Generic[T]):
             for job_id in recorded
             if job_id not in failed
         ]
-        for at in range(0, len(steps), DROPPED_AT_ONCE):
-            await self._succeeds(Txn((), tuple(steps[at : at + DROPPED_AT_ONCE])))
+        for some in batched(steps, DROPPED_AT_ONCE, strict=False):
+            await self._succeeds(Txn((), some))
 
     def _record_removal(self, job_id: bytes) -> tuple[DeleteRange, ...]:
         key = self._records + job_id
@@ -257,8 +257,7 @@ class QueueKeys(Generic[T]):
         found = await keyspace.range(Range(self._claims, prefix_end(self._claims)))
         claims = [one for one in found.items if not one.lease and one.mod_revision > after]
 
-        for at in range(0, len(claims), DROPPED_AT_ONCE):
-            some = claims[at : at + DROPPED_AT_ONCE]
+        for some in batched(claims, DROPPED_AT_ONCE, strict=False):
             questions = [calls.lifetime(claim.key) for claim in some]
             answers = await keyspace.results_of(questions, self.client._timeout_s)
             # The comparison protects a claim that another worker has made meanwhile.

@@ -5,7 +5,7 @@ import inspect
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from contextvars import ContextVar, copy_context
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from raftudp.client.function_task import FunctionTask, wait_for_end
 from raftudp.client.keys.leases import AsyncLease
@@ -29,10 +29,8 @@ expired. The check is repeated every `EXPIRED_POLL_S`.
 """
 _WORK_OF_TASK: Final[ContextVar[object]] = ContextVar("work", default=None)
 
-T = TypeVar("T")
 
-
-class AsyncWork(Generic[T]):
+class AsyncWork[T]:
     """Runs the workers of one call of `AsyncJobQueue.work`."""
 
     def __init__(
@@ -118,7 +116,7 @@ class AsyncWork(Generic[T]):
             await asyncio.wait(running, timeout=CANCEL_POLL_S)
 
 
-class _Worker(QueueWorker[AsyncLease, T]):
+class _Worker[T](QueueWorker[AsyncLease, T]):
     def __init__(self, work: AsyncWork[T]) -> None:
         super().__init__(work.keys, work.group, until_empty=work.until_empty)
         self._call = work

@@ -9,7 +9,7 @@ import sys
 import threading
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Any, Final, Generic, NoReturn, TypeVar
+from typing import Any, Final, NoReturn
 
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.keys.leases import Lease
@@ -26,10 +26,8 @@ NOT_RUN: Final = (
 )
 _LOG: Final = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
-
-class BlockingWork(Generic[T]):
+class BlockingWork[T]:
     """Runs the workers of one call of `JobQueue.work`."""
 
     def __init__(
@@ -164,7 +162,7 @@ def _start(function: Callable[..., None], *arguments: object) -> threading.Threa
     return thread
 
 
-class _Worker(QueueWorker[Lease, T]):
+class _Worker[T](QueueWorker[Lease, T]):
     def __init__(self, work: BlockingWork[T]) -> None:
         super().__init__(work.keys, work.group, until_empty=work.until_empty)
         self._call = work
@@ -207,7 +205,7 @@ class _Worker(QueueWorker[Lease, T]):
         return job, call
 
 
-class _OnlyWorker(_Worker[T]):
+class _OnlyWorker[T](_Worker[T]):
     """The worker for a `concurrency` of 1. It runs in the caller's thread, so SIGTERM can interrupt
     it while it waits.
     """

@@ -6,9 +6,9 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
-from typing import Final, Generic, TypeVar
+from typing import Final
 
-from raftudp.client.keys.leases import LeaseT
+from raftudp.client.keys.leases import AsyncLease, Lease
 from raftudp.client.locks.leader_loop import RETRY_S, WrongFunction
 from raftudp.client.passing_errors import is_passing
 from raftudp.client.queues.job_search import JobSearch
@@ -29,11 +29,8 @@ same way.
 _EXITED: Final = "the worker ends, because `sys.exit` was called during %s"
 _LOG: Final = logging.getLogger(__name__)
 
-T = TypeVar("T")
-R = TypeVar("R")
 
-
-class QueueWorker(ABC, Generic[LeaseT, T]):
+class QueueWorker[LeaseT: (Lease, AsyncLease), T](ABC):
     """A worker that claims and runs a queue's jobs, one at a time. Both clients share its
     coroutines; in the subclass for the blocking client, they never suspend.
     """
@@ -256,7 +253,7 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
 
         await self._repeat(lambda: end_claim(ended, self._queue, claim, lease), claim)
 
-    async def _repeat(self, request: Callable[[], Awaitable[R]], claim: JobClaim) -> R:
+    async def _repeat[R](self, request: Callable[[], Awaitable[R]], claim: JobClaim) -> R:
         """Repeat a request about a claim after transient errors, unless the worker is stopping.
         Giving up would make the job run again, or lose an attempt.
         """

@@ -6,15 +6,12 @@ Kubernetes. Or a cache of DNS may still give the address that the member had bef
 
 from collections import OrderedDict
 from functools import partial
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from raftudp.client.session.pending import PendingRequests
 from raftudp.client.session.roster import AnswerSource
 from raftudp.formats.wire.client_messages import AddressAnswer, AddressRequest
 from raftudp.system.network.addresses import is_short_form
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 ASK_US: Final = 250_000
 """The shortest time between two requests for the same address."""
@@ -101,7 +98,7 @@ class AddressRequests:
         return reported
 
 
-def _remember(known: OrderedDict[K, V], key: K, value: V) -> None:
+def _remember[K, V](known: OrderedDict[K, V], key: K, value: V) -> None:
     known[key] = value
     if len(known) > REQUESTS_REMEMBERED_MAXIMUM:
         known.popitem(last=False)

@@ -16,7 +16,7 @@ gave, as text.
 from collections.abc import Callable, Sequence
 from itertools import count
 from random import Random
-from typing import Final, TypeAlias
+from typing import Final
 
 from raftudp.client.requests import (
     Administer,
@@ -78,7 +78,7 @@ from raftudp.formats.wire.client_messages import (
 from raftudp.formats.wire.codec import decode_answer, encode_message
 from raftudp.limits import CLIENT_ID_BYTES_SHOWN, IDENTIFIER_BYTES
 
-Completion: TypeAlias = tuple[int, Value | ClientError]
+type Completion = tuple[int, Value | ClientError]
 """The handle that `submit` returned for an operation that has ended, and its outcome."""
 _FREQUENT_WRITES: Final = (Put, PlainPut, Increment, Txn, Transaction)
 PROTOCOL_MINIMUM: Final = 5

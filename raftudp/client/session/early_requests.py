@@ -6,7 +6,7 @@ failed. See raftudp/core/congestion/README.md#early-repetitions.
 
 from collections import OrderedDict
 from dataclasses import dataclass
-from typing import Final, TypeGuard
+from typing import Final, TypeIs
 
 from raftudp.client.session.request_transport import Delivery, RequestTransport
 from raftudp.client.session.roster import KnownServer
@@ -43,7 +43,7 @@ within this time.
 """
 
 
-def _is_held(request: Request | None) -> TypeGuard[Watch | LockWait]:
+def _is_held(request: Request | None) -> TypeIs[Watch | LockWait]:
     """Whether `request` is a Watch or LockWait that allows the replica to delay its answer."""
     return (type(request) is Watch or type(request) is LockWait) and request.wait_ms > 0
 

@@ -7,7 +7,7 @@ happens, the ordinary session takes over, as if it had sent the request itself. 
 the same tests with both.
 """
 
-from typing import Any, Final, NamedTuple, TypeAlias, cast
+from typing import Any, Final, NamedTuple, cast
 
 from raftudp.client.requests import ClientOperation, Get, Release, check_limits, is_long
 from raftudp.client.results import Value
@@ -49,7 +49,7 @@ _WRITES: Final = frozenset(
 _EXECUTED: Final = (Outcome.DONE, Outcome.ABSENT, Outcome.DIFFERENT)
 
 
-SenderIdentity: TypeAlias = tuple[ServerId, bytes, Cluster | None]
+type SenderIdentity = tuple[ServerId, bytes, Cluster | None]
 """The sender of an answer: its identity, its process, and the cluster that it names."""
 
 

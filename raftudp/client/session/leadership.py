@@ -9,7 +9,7 @@ request.
 from collections import OrderedDict
 from collections.abc import Callable, Iterator
 from random import Random
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from raftudp.client.session.roster import OUTDATED_US, AnswerSource, KnownServer, Roster
 from raftudp.client.session.timers import RETRY_US_MINIMUM, RoundTrips, Timer, Timers, retry_us
@@ -64,7 +64,7 @@ class _PendingHello(NamedTuple):
     when_us: int
 
 
-SendHello: TypeAlias = Callable[[str, Hello, int], object]
+type SendHello = Callable[[str, Hello, int], object]
 
 
 class LeaderSearch:

@@ -218,7 +218,7 @@ class PendingRange(PendingQuestion):
             self._size_bytes += page_bytes(keys, records)
 
         if sink is None:
-            self._items += map(key_value_of, keys, records)
+            self._items += map(key_value_of, keys, records, strict=True)
             return
 
         assert self._first is not None
@@ -374,7 +374,7 @@ class PendingList(PendingRange):
     def _keep(self, answer: wire.RangePage) -> None:
         _, keys, records = answer.page
         revisions = map(index_of if answer.has_indexes else revision_of, records)
-        items = list(map(item_of, keys, records, revisions))
+        items = list(map(item_of, keys, records, revisions, strict=True))
         self._items += items
         self._start = keys[-1] + b"\0"
         if self.wanted.size_bytes:

@@ -4,7 +4,7 @@ import heapq
 from collections.abc import Callable, Iterator
 from itertools import count
 from random import Random
-from typing import Final, TypeAlias
+from typing import Final
 
 RETRY_US_MINIMUM: Final = 100_000
 """The lower limit of a request's timeout, before random variation. The timeout doubles with each
@@ -23,7 +23,7 @@ UNUSED_TIMES_MAXIMUM: Final = 1_024
 heap is rebuilt without the deadlines of ended operations.
 """
 
-TimerAction: TypeAlias = Callable[[int], None]
+type TimerAction = Callable[[int], None]
 """A timer's callback. Its argument is the current time in microseconds."""
 
 

@@ -11,7 +11,7 @@ A window limits three things:
 """
 
 from collections import OrderedDict
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from raftudp.client.session.timers import RoundTrips, Timers
 from raftudp.limits import INTEGER_MAXIMUM
@@ -45,10 +45,8 @@ GIVEN_UP_KEPT_US: Final = 1_000_000
 given up.
 """
 
-T = TypeVar("T")
 
-
-class RequestWindow(Generic[T]):
+class RequestWindow[T]:
     """A send window: limits how many requests of one kind are in flight or resent, and queues the
     rest.
     """

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping
 from datetime import timedelta
-from typing import TypeVar, overload
+from typing import overload
 
 from raftudp.client.calls import LeaseOrId
 from raftudp.client.deletion import Deletion
@@ -13,11 +13,8 @@ from raftudp.client.typed.view import ViewCalls
 from raftudp.client.watches.async_watches import TaskMirror
 from raftudp.errors import ClientError
 
-T = TypeVar("T")
-D = TypeVar("D")
 
-
-class AsyncTypedMirror(TaskMirror[str, T]):
+class AsyncTypedMirror[T](TaskMirror[str, T]):
     """As `TypedMirror`. It starts with `async with` or `await`. Reading it needs no `await`."""
 
     _form: TypedForm[T]
@@ -34,14 +31,14 @@ class AsyncTypedMirror(TaskMirror[str, T]):
         super()._require_current()
 
 
-class AsyncTypedView(ViewCalls[T]):
+class AsyncTypedView[T](ViewCalls[T]):
     """As `TypedView`, for asyncio."""
 
     @overload
     async def get(self, key: str, *, timeout: float | None = None) -> T | None: ...
 
     @overload
-    async def get(self, key: str, default: T | D, *, timeout: float | None = None) -> T | D: ...
+    async def get[D](self, key: str, default: T | D, *, timeout: float | None = None) -> T | D: ...
 
     async def get(
         self, key: str, default: object = None, *, timeout: float | None = None

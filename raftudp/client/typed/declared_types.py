@@ -34,7 +34,7 @@ def _alternatives(hint: Any) -> Iterator[Any]:
     """The members of a union, without wrappers such as `Annotated`."""
     origin = get_origin(hint)
     inner: Iterable[Any]
-    if origin in (typing.Union, UnionType):
+    if origin is UnionType:
         inner = get_args(hint)
     elif origin in (typing.Annotated, typing.Final, typing.Required, typing.NotRequired):
         inner = get_args(hint)[:1]
@@ -42,7 +42,7 @@ def _alternatives(hint: Any) -> Iterator[Any]:
         inner = hint.__constraints__ or [hint.__bound__ or Any]
     elif isinstance(hint, typing.NewType):
         inner = [hint.__supertype__]
-    elif type(alias := origin or hint).__name__ == "TypeAliasType":
+    elif type(alias := origin or hint).__name__ == "TypeAliasType":  # also typing_extensions
         inner = [_filled(alias.__value__, _arguments(hint))]
     else:
         yield Any if hint is object else hint
@@ -85,8 +85,7 @@ def _part(hint: Any, step: PathStep) -> list[Any]:
 def _annotations(kind: Any) -> dict[str, Any]:
     if is_model(kind) and hasattr(kind, "model_fields"):
         return {name: info.annotation for name, info in kind.model_fields.items()}
-    parameters = {one.__name__: one for one in getattr(kind, "__type_params__", ())}
-    return typing.get_type_hints(kind, localns={**parameters, kind.__name__: kind})
+    return typing.get_type_hints(kind, localns={kind.__name__: kind})
 
 
 def _arguments(hint: Any) -> dict[Any, Any]:

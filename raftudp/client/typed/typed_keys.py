@@ -4,7 +4,7 @@ import logging
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import date, time, timedelta
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -14,13 +14,12 @@ from raftudp.client.typed.unknown_fields import UnknownFields
 from raftudp.client.typed.value_format import ValueFormat
 from raftudp.errors import InvalidRequest, InvalidValue
 
-T = TypeVar("T")
 _LOG: Final = logging.getLogger(__name__)
 _LOGGED_TYPES: Final[set[str]] = set()
 _EXAMPLES: Final = """true, 5, '"text"' or '{"name": "Ada"}'"""
 
 
-class TypedKeys(Generic[T]):
+class TypedKeys[T]:
     """The keys with one prefix, and the type of their values."""
 
     def __init__(self, prefix: str | bytes, kind: Any) -> None:

@@ -2,7 +2,7 @@
 
 import logging
 from collections.abc import Mapping
-from typing import Final, TypeVar
+from typing import Final
 
 from raftudp.client.results import Change
 from raftudp.client.typed.typed_keys import TypedKeys, key_bytes, key_text
@@ -10,11 +10,10 @@ from raftudp.client.watches.mirror import ThreadMirror
 from raftudp.client.watches.mirror_form import NO_VALUE, MirrorForm, NoValue
 from raftudp.errors import InvalidValue
 
-T = TypeVar("T")
 _LOG: Final = logging.getLogger(__name__)
 
 
-class TypedForm(MirrorForm[str, T]):
+class TypedForm[T](MirrorForm[str, T]):
     """The form of a typed mirror's contents: keys without the prefix, each with its last valid
     decoded value. These values survive a restart of the watch, and a fork.
     """
@@ -60,7 +59,7 @@ class TypedForm(MirrorForm[str, T]):
         self.errors.pop(key, None)
 
 
-class TypedMirror(ThreadMirror[str, T]):
+class TypedMirror[T](ThreadMirror[str, T]):
     """A `Mirror` of a typed view: its keys lack the view's prefix, and its values are decoded. A
     value that does not fit the type causes a warning in the log, and its key keeps the last valid
     value. All readers share the decoded objects, so don't change them.

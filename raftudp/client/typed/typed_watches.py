@@ -1,6 +1,6 @@
 """The watches of typed views."""
 
-from typing import TYPE_CHECKING, Generic, NamedTuple, Self, TypeVar
+from typing import TYPE_CHECKING, NamedTuple, Self
 
 from raftudp.client.results import Change
 from raftudp.client.typed.typed_keys import TypedKeys
@@ -9,11 +9,8 @@ from raftudp.client.watches.watch_iterator import Watch, WatchState
 if TYPE_CHECKING:  # a blocking program does not load asyncio
     from raftudp.client.watches.async_watches import AsyncWatch  # noqa: F401  # in a quoted type
 
-T = TypeVar("T")
-W = TypeVar("W", bound=WatchState)
 
-
-class TypedChange(NamedTuple, Generic[T]):
+class TypedChange[T](NamedTuple):
     """A change from the watch of a typed view. It is like `Change`, but its value is decoded."""
 
     key: str
@@ -24,7 +21,7 @@ class TypedChange(NamedTuple, Generic[T]):
     more: bool
 
 
-class _Decoding(Generic[W, T]):
+class _Decoding[W: WatchState, T]:
     def __init__(self, watch: W, keys: TypedKeys[T]) -> None:
         self._watch = watch
         self._keys = keys
@@ -40,7 +37,7 @@ class _Decoding(Generic[W, T]):
         return TypedChange(self._keys.short(key), value, revision, more)
 
 
-class TypedWatch(_Decoding[Watch, T]):
+class TypedWatch[T](_Decoding[Watch, T]):
     """As `Watch`, but it yields a `TypedChange`. A value that does not fit the type raises
     `InvalidValue`. The iteration can then continue with the next change.
     """
@@ -63,7 +60,7 @@ class TypedWatch(_Decoding[Watch, T]):
         return self._decode(next(self._watch))
 
 
-class AsyncTypedWatch(_Decoding["AsyncWatch", T]):
+class AsyncTypedWatch[T](_Decoding["AsyncWatch", T]):
     """As `TypedWatch`, for `async for` and `async with`."""
 
     async def __aenter__(self) -> Self:

@@ -137,10 +137,7 @@ class ValueFormat:
         """Decode `data`, and return how the result differs from `value`, apart from allowed
         conversions. Raises ValueError if `data` can't be decoded.
         """
-        try:
-            copy = self.read(data)
-        except msgspec.DecodeError as error:  # in msgspec 0.19, this is no ValueError
-            raise ValueError(str(error)) from error
+        copy = self.read(data)
         if self._has_complete_equality and is_equal(value, copy):
             return []
         found = differences(value, copy, as_base_class=True)

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from datetime import timedelta
-from typing import Any, Generic, TypeVar, overload
+from typing import Any, overload
 
 from raftudp.client import methods
 from raftudp.client.calls import LeaseOrId
@@ -14,9 +14,6 @@ from raftudp.client.typed.typed_keys import TypedKeys
 from raftudp.client.typed.typed_mirror import TypedForm, TypedMirror
 from raftudp.client.typed.typed_watches import TypedWatch
 
-T = TypeVar("T")
-D = TypeVar("D")
-
 
 def _given(**options: object) -> dict[str, object]:
     """Return the options that are neither None nor False. Only these are passed to the client's
@@ -25,7 +22,7 @@ def _given(**options: object) -> dict[str, object]:
     return {name: one for name, one in options.items() if one is not None and one is not False}
 
 
-class ViewCalls(Generic[T]):
+class ViewCalls[T]:
     """The logic that `TypedView` and `AsyncTypedView` share. It calls the client's public methods,
     because a subclass of the client may override them, for example to encrypt values.
     """
@@ -34,7 +31,7 @@ class ViewCalls(Generic[T]):
         self._client = client
         self._keys: TypedKeys[T] = TypedKeys(prefix, kind)
 
-    async def _get(self, key: str, default: D, timeout: float | None) -> T | D:
+    async def _get[D](self, key: str, default: D, timeout: float | None) -> T | D:
         full = self._keys.full(key)
         item = await awaited(self._client.get(full, timeout=timeout))
         return default if item is None else self._keys.decode(full, item.value)
@@ -76,7 +73,7 @@ class ViewCalls(Generic[T]):
         return self._client.watch(watched, timeout=timeout, **options)
 
 
-class TypedView(ViewCalls[T]):
+class TypedView[T](ViewCalls[T]):
     """The keys with a prefix, whose values have one type. `Client.view` returns it.
 
         users = client.view("users/", User)
@@ -90,7 +87,7 @@ class TypedView(ViewCalls[T]):
     def get(self, key: str, *, timeout: float | None = None) -> T | None: ...
 
     @overload
-    def get(self, key: str, default: T | D, *, timeout: float | None = None) -> T | D: ...
+    def get[D](self, key: str, default: T | D, *, timeout: float | None = None) -> T | D: ...
 
     def get(self, key: str, default: object = None, *, timeout: float | None = None) -> object:
         """The value of `key`, or `default` if it is absent."""

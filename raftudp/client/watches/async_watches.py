@@ -13,7 +13,7 @@ from raftudp.client.function_task import FunctionTask, cancellation_count
 from raftudp.client.keys.watches import WatchProgress, WatchStep
 from raftudp.client.results import Change, Value
 from raftudp.client.watches.mirror import MirrorState, OnChange
-from raftudp.client.watches.mirror_form import K, MirrorForm, PlainForm, V
+from raftudp.client.watches.mirror_form import MirrorForm, PlainForm
 from raftudp.client.watches.watch_iterator import WatchState
 from raftudp.errors import ClientError
 
@@ -110,7 +110,7 @@ class _Start:
     waiters: int = 0
 
 
-class TaskMirror(MirrorState[AsyncWatch, K, V]):
+class TaskMirror[K, V](MirrorState[AsyncWatch, K, V]):
     """Updates a mirror in an asyncio task."""
 
     def __init__(

@@ -10,7 +10,7 @@ import threading
 from abc import abstractmethod
 from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, ValuesView
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, Generic, Self, TypeAlias, TypeVar, cast, overload
+from typing import TYPE_CHECKING, Final, Self, cast, overload
 
 from raftudp.client import calls
 from raftudp.client.coroutines import run_blocking
@@ -20,7 +20,7 @@ from raftudp.client.passing_errors import is_passing
 from raftudp.client.requests import ListKeys, ReadChanges
 from raftudp.client.results import Changes, Listing
 from raftudp.client.uwsgi import call_in_workers, uwsgi_will_fork
-from raftudp.client.watches.mirror_form import NO_VALUE, K, MirrorForm, NoValue, PlainForm, V
+from raftudp.client.watches.mirror_form import NO_VALUE, MirrorForm, NoValue, PlainForm
 from raftudp.client.watches.watch_iterator import Watch, WatchState
 from raftudp.common.clock import boot_us, monotonic_s
 from raftudp.errors import ChangesLost, ClientError, InvalidRequest, NoAnswer, NotDone
@@ -41,14 +41,12 @@ thread has not started (under uWSGI).
 SYNC_POLL_S: Final = 0.002
 """How often `sync` checks whether the mirror has caught up."""
 
-T = TypeVar("T")
-W = TypeVar("W", bound=WatchState)
-OnChange: TypeAlias = Callable[[dict[K, V]], object]
+type OnChange[K, V] = Callable[[dict[K, V]], object]
 
 _LOG: Final = logging.getLogger(__name__)
 
 
-class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
+class MirrorState[W: WatchState, K, V](NotCopied, Mapping[K, V]):
     """The base of blocking and asyncio mirrors. A subclass runs `_follow` in a thread or a task."""
 
     _has_tried: threading.Event | asyncio.Event
@@ -152,7 +150,7 @@ class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
     def get(self, key: str | K) -> V | None: ...
 
     @overload
-    def get(self, key: str | K, default: V | T) -> V | T: ...
+    def get[T](self, key: str | K, default: V | T) -> V | T: ...
 
     def get(self, key: str | K, default: object = None) -> object:
         """The value of `key`, or `default` if it is absent."""
@@ -364,7 +362,7 @@ def _pause_after(error: NoAnswer | NotDone, earlier: ClientError | None) -> floa
     return RETRY_S
 
 
-class ThreadMirror(MirrorState[Watch, K, V]):
+class ThreadMirror[K, V](MirrorState[Watch, K, V]):
     """Updates a mirror of the blocking client in a thread."""
 
     def __init__(

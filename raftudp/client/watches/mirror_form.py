@@ -2,13 +2,10 @@
 
 from abc import ABC, abstractmethod
 from enum import Enum
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from raftudp.client.calls import in_bytes
 from raftudp.client.results import Change
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 
 class NoValue(Enum):
@@ -22,7 +19,7 @@ NO_VALUE: Final = NoValue.NO_VALUE
 """
 
 
-class MirrorForm(ABC, Generic[K, V]):
+class MirrorForm[K, V](ABC):
     @abstractmethod
     def key(self, given: str | K) -> K:
         """Convert a caller's key to the form in which the mirror stores keys. Raises InvalidRequest

@@ -27,7 +27,7 @@ class Ranges:
 
     def __iter__(self) -> Iterator[range]:
         """Iterate over the ranges in order. They don't touch each other."""
-        return map(range, self._bounds[::2], self._bounds[1::2])
+        return map(range, self._bounds[::2], self._bounds[1::2], strict=True)
 
     @property
     def first(self) -> range:
@@ -62,4 +62,4 @@ class Ranges:
         stop = [numbers.stop] if end % 2 != is_member else []
         changed = [*start, *bounds[begin:end], *stop]
         bounds[begin:end] = start + stop
-        return [one for one in map(range, changed[::2], changed[1::2]) if one]
+        return [one for one in map(range, changed[::2], changed[1::2], strict=True) if one]

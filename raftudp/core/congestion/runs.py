@@ -6,14 +6,12 @@ works once for each run.
 """
 
 from collections.abc import Iterable, Iterator
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from raftudp.limits import GSO_BYTES_MAXIMUM, GSO_DATAGRAMS_MAXIMUM
 
 RUN_BYTES_MAXIMUM: Final = 4 * GSO_BYTES_MAXIMUM
 RUN_PIECES_MAXIMUM: Final = 4 * GSO_DATAGRAMS_MAXIMUM
-
-EnvelopeT = TypeVar("EnvelopeT", bound=tuple[Any, ...])
 
 
 class Run(NamedTuple):
@@ -67,7 +65,9 @@ def cut(run: Run) -> Iterator[Any]:
         yield message._replace(number=number, data=message.data[at : at + piece_bytes])
 
 
-def cut_runs(envelopes: Iterable[EnvelopeT], at: int = -1) -> list[EnvelopeT]:
+def cut_runs[EnvelopeT: tuple[Any, ...]](
+    envelopes: Iterable[EnvelopeT], at: int = -1
+) -> list[EnvelopeT]:
     """Replace each run by its pieces. An envelope is a tuple with a message at the index `at`."""
     singles: list[EnvelopeT] = []
     for envelope in envelopes:
@@ -78,7 +78,9 @@ def cut_runs(envelopes: Iterable[EnvelopeT], at: int = -1) -> list[EnvelopeT]:
     return singles
 
 
-def with_message(envelope: EnvelopeT, at: int, message: object) -> EnvelopeT:
+def with_message[EnvelopeT: tuple[Any, ...]](
+    envelope: EnvelopeT, at: int, message: object
+) -> EnvelopeT:
     """A copy of the envelope with another message."""
     fields = list(envelope)
     fields[at] = message

@@ -286,7 +286,9 @@ class EntryTransfer:
         message = self._messages.get(report.previous_log_index)
         if message is not None and message.piece_bytes == report.piece_bytes:
             bounds = [key_of(message.previous, number) for number in report.runs]
-            message.missing -= self._arrived(list(map(range, bounds[::2], bounds[1::2])), now_us)
+            message.missing -= self._arrived(
+                list(map(range, bounds[::2], bounds[1::2], strict=False)), now_us
+            )
 
     def _arrived(self, keys: list[range], now_us: int) -> int:
         """Record that these datagrams arrived. Returns how many were in flight or seemed lost."""

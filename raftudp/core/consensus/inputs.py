@@ -5,7 +5,7 @@
 
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from raftudp.core.consensus.messages import AddressedMessage
 from raftudp.core.consensus.vocabulary import (
@@ -222,7 +222,7 @@ class PathMeasured(NamedTuple):
     """The largest encoded message that fits into one datagram."""
 
 
-AdministrativeRequest: TypeAlias = (
+type AdministrativeRequest = (
     OpenRequested
     | CreateRequested
     | TransferRequested
@@ -237,7 +237,7 @@ AdministrativeRequest: TypeAlias = (
 """The requests that `administration.handle_request` carries out. A recovery is not among them,
 because it also needs the server's outputs and timers.
 """
-RuntimeInput: TypeAlias = (
+type RuntimeInput = (
     CommandsProposed
     | ReadRequested
     | AdministrativeRequest
@@ -253,7 +253,7 @@ RuntimeInput: TypeAlias = (
     | PathMeasured
 )
 """Inputs that come from the server's own runtime."""
-Input: TypeAlias = AddressedMessage | RuntimeInput
+type Input = AddressedMessage | RuntimeInput
 """Any input of a server. A message is authenticated. It may be for another instance: the core
 checks that.
 """

@@ -25,7 +25,6 @@ AppendEntries again.
 """
 
 from collections.abc import Collection, Sequence
-from typing import TypeAlias
 
 from raftudp.common.tuples import make
 from raftudp.core.congestion.runs import datagram_count, run_of
@@ -53,9 +52,9 @@ from raftudp.limits import (
     ENTRY_RUNS_MAXIMUM,
 )
 
-ToFollower: TypeAlias = AppendEntries | EntryPiece | LeftBehind
+type ToFollower = AppendEntries | EntryPiece | LeftBehind
 """A message from `flush` to a follower. In place of an EntryPiece there may be a `Run` of them."""
-_Built: TypeAlias = dict[tuple[Index, Index, int, range], ToFollower]
+type _Built = dict[tuple[Index, Index, int, range], ToFollower]
 """A cache of the messages built in one step, which followers share. The key is the previous log
 index, the last index, the size of a piece, and the numbers of the pieces.
 """

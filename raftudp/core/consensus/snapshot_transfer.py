@@ -137,7 +137,7 @@ class SnapshotTransfer:
         known.sent_below = max(known.sent_below, message.received_below)
 
         reported = [range(self.received_below, message.received_below)]
-        reported += map(range, message.runs[::2], message.runs[1::2])
+        reported += map(range, message.runs[::2], message.runs[1::2], strict=True)
         arrived = [new for numbers in reported for new in known.acknowledge(numbers)]
 
         self.received_below = message.received_below

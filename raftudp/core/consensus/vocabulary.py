@@ -7,13 +7,13 @@ replica that lost its data is a new instance
 """
 
 from enum import IntEnum
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from raftudp.limits import IDENTIFIER_BYTES
 
-Term: TypeAlias = int
-Index: TypeAlias = int
-InstanceId: TypeAlias = bytes
+type Term = int
+type Index = int
+type InstanceId = bytes
 
 FIRST_TERM: Final[Term] = 1
 """The term of the first membership, which is entry 1 of every log."""

@@ -254,7 +254,7 @@ class Command(NamedTuple):
     operation: Operation
 
 
-CommandKey: TypeAlias = tuple[bytes, int, int]
+type CommandKey = tuple[bytes, int, int]
 """The client ID, `opened_at` and the sequence number identify a command."""
 
 

@@ -9,7 +9,7 @@ They differ from a `Txn` in three ways, which logs and clients depend on:
 """
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 
 from raftudp.core.store.commands import (
     CompareAndSet,
@@ -29,10 +29,10 @@ from raftudp.core.store.work import CHANGE_WORK, Stepwise
 if TYPE_CHECKING:
     from typing import TypeIs
 
-ShortCommand: TypeAlias = (
+type ShortCommand = (
     Put | PlainPut | Delete | CompareAndSet | Transaction | PutWithTtl | RenewTtl | ExpireKey
 )
-_Translation: TypeAlias = KeyWrites | Outcome
+type _Translation = KeyWrites | Outcome
 """What a command would change now, or why it would change nothing."""
 
 _DONE: Final = Outcome.DONE

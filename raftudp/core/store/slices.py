@@ -9,7 +9,7 @@ its blocks, the log's clock, revisions, then the parts of an incomplete large co
 """
 
 from collections.abc import Sequence
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from raftudp.core.store.keys.revisions import Revisions
 from raftudp.core.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
@@ -92,7 +92,7 @@ class PartsSlice(NamedTuple):
     joined: bytes
 
 
-Slice: TypeAlias = (
+type Slice = (
     SessionsSlice
     | MachineSlice
     | CallResultsSlice

@@ -5,11 +5,9 @@ with a clock, so the simulator runs the same steps as a real process.
 """
 
 from collections.abc import Generator
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
-T = TypeVar("T")
-
-Stepwise: TypeAlias = Generator[int, None, T]
+type Stepwise[T] = Generator[int, None, T]
 """A generator for work that can be interrupted. It yields the units of work of each step, and
 returns the result.
 
@@ -37,7 +35,7 @@ def work_of(keys: int, size_bytes: int = 0) -> int:
     return keys + size_bytes // BYTES_PER_KEY
 
 
-def finish(steps: Stepwise[T]) -> T:
+def finish[T](steps: Stepwise[T]) -> T:
     """Run all steps of a `Stepwise` task, and return its result. Don't call this in a replica's
     event loop, which it would block.
     """

@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from functools import reduce
 from operator import or_
 from types import GenericAlias
-from typing import Annotated, Any, Final, NamedTuple, TypeAlias, TypeVar
+from typing import Annotated, Any, Final, NamedTuple
 
 from msgspec import NODEFAULT, Meta, ValidationError, convert, defstruct
 from msgspec.structs import astuple
@@ -17,12 +17,9 @@ from raftudp.common.tuples import make
 from raftudp.errors import DecodeError
 from raftudp.limits import IDENTIFIER_BYTES, INTEGER_MAXIMUM, KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
 
-T = TypeVar("T")
-RecordT = TypeVar("RecordT", bound=tuple[Any, ...])
-
-Decode: TypeAlias = Callable[[Any], T]
+type Decode[T] = Callable[[Any], T]
 """A function that returns a decoded value if it is valid, and raises `DecodeError` if not."""
-DecoderRow: TypeAlias = tuple[type[T], Decode[T]]
+type DecoderRow[T] = tuple[type[T], Decode[T]]
 """A message class, and the function that decodes its fields."""
 _AS_THEY_ARE: Final = (bytes,)
 """Without this, msgspec would take a text for a byte string in base64."""
@@ -37,7 +34,7 @@ class Form(NamedTuple):
     """A function that then checks and converts it further."""
 
 
-Check: TypeAlias = Form | Decode[Any]
+type Check = Form | Decode[Any]
 
 
 def _form_of(check: Check) -> Form:
@@ -97,7 +94,7 @@ def or_empty(check: Decode[str]) -> Decode[str]:
     return lambda value: "" if value == "" else check(value)
 
 
-def record(kind: type[RecordT], /, **checks: Check) -> Form:
+def record[RecordT: tuple[Any, ...]](kind: type[RecordT], /, **checks: Check) -> Form:
     """An array that becomes the named tuple `kind`. A field without an entry in `checks` must be an
     integer.
 
@@ -107,7 +104,7 @@ def record(kind: type[RecordT], /, **checks: Check) -> Form:
     return _record(kind, checks, vars(kind)["_field_defaults"])
 
 
-def exact_record(
+def exact_record[RecordT: tuple[Any, ...]](
     kind: type[RecordT], *checks: Check, optional_count: int = 0, tag: int | None = None
 ) -> Form:
     """Like `record`, with one check for each field, in order. Extra fields are refused, and only
@@ -122,7 +119,7 @@ def exact_record(
     return _record(kind, by_name, defaults, forbid_unknown_fields=True, tag=tag)
 
 
-def _record(
+def _record[RecordT: tuple[Any, ...]](
     kind: type[RecordT], checks: dict[str, Check], defaults: Mapping[str, object], **options: Any
 ) -> Form:
     fields: list[Any] = []
@@ -147,7 +144,7 @@ def _record(
     return Form(defstruct(kind.__name__.lstrip("_"), fields, array_like=True, **options), named)
 
 
-def decoder(form: Form, rules: Decode[T] | None = None) -> Decode[Any]:
+def decoder[T](form: Form, rules: Decode[T] | None = None) -> Decode[Any]:
     """Build the function that decodes a `record`. `rules` gets the named tuple, and checks what
     involves several fields.
     """
@@ -164,14 +161,16 @@ def decoder(form: Form, rules: Decode[T] | None = None) -> Decode[Any]:
     return decode
 
 
-def row(
+def row[RecordT: tuple[Any, ...]](
     kind: type[RecordT], rules: Decode[RecordT] | None = None, /, **checks: Check
 ) -> DecoderRow[RecordT]:
     """Build the decoder table's row for the message class `kind`. See `record` and `decoder`."""
     return kind, decoder(record(kind, **checks), rules)
 
 
-def complete_row(kind: type[RecordT], /, **checks: Check) -> DecoderRow[RecordT]:
+def complete_row[RecordT: tuple[Any, ...]](
+    kind: type[RecordT], /, **checks: Check
+) -> DecoderRow[RecordT]:
     """Like `row`, but the fields that have a default are required too."""
     return kind, decoder(_record(kind, checks, {}))
 

@@ -6,7 +6,7 @@ match exactly (`type(value) is int`), so True is not accepted as a number, nor a
 
 import re
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from raftudp.core.consensus.vocabulary import ANY_INSTANCE
 from raftudp.errors import DecodeError
@@ -18,8 +18,6 @@ from raftudp.limits import (
     NAME_BYTES_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
 )
-
-T = TypeVar("T")
 
 _NAME = re.compile(rf"[A-Za-z0-9._-]{{1,{NAME_BYTES_MAXIMUM}}}")
 
@@ -46,7 +44,7 @@ def array_up_to(value: object, length_maximum: int) -> tuple[Any, ...]:
     return value
 
 
-def each(take: Callable[[object], T], value: object, length_maximum: int) -> tuple[T, ...]:
+def each[T](take: Callable[[object], T], value: object, length_maximum: int) -> tuple[T, ...]:
     """An array of at most `length_maximum` elements, each checked by `take`."""
     return tuple([take(element) for element in array_up_to(value, length_maximum)])
 

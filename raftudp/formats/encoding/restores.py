@@ -166,7 +166,7 @@ def _slice_from(value: object) -> DataSlice:
 def _check_keys(value: object, bytes_minimum: int, bytes_maximum: int) -> None:
     keys = array_up_to(value, RESTORE_BLOCK_RECORDS_MAXIMUM)
     _check_sizes(keys, bytes_minimum, bytes_maximum)
-    if not all(map(lt, keys, keys[1:])):
+    if not all(map(lt, keys, keys[1:], strict=False)):
         raise DecodeError("the keys of a block are out of order")
 
 

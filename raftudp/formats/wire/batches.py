@@ -12,7 +12,6 @@ from raftudp.common.tuples import make
 from raftudp.core.congestion.runs import (
     RUN_BYTES_MAXIMUM,
     RUN_PIECES_MAXIMUM,
-    EnvelopeT,
     Run,
     with_message,
 )
@@ -21,15 +20,13 @@ from raftudp.formats.encoding import cbor
 from raftudp.formats.wire.all_decoders import NUMBER_AT, TABLES
 from raftudp.formats.wire.codec import encode_message, encode_pieces, message_from
 from raftudp.formats.wire.envelope import (
-    AddressT,
     DatagramDecryptor,
     DatagramEncryptor,
     Header,
-    KeyT,
 )
 
 
-def encrypt_batch(
+def encrypt_batch[KeyT, AddressT](
     encryptor: DatagramEncryptor,
     prefixes: Mapping[KeyT, bytes],
     messages: Iterable[tuple[tuple[AddressT, KeyT], Any]],
@@ -51,7 +48,7 @@ def encrypt_batch(
     return encryptor.encrypt_all(bodies)
 
 
-def decrypt_batch(
+def decrypt_batch[AddressT](
     decryptor: DatagramDecryptor, datagrams: Iterable[tuple[bytes, AddressT]]
 ) -> tuple[list[tuple[Header, Any, AddressT]], list[str]]:
     """Decrypt and decode datagrams, and join pieces into runs.
@@ -155,7 +152,9 @@ def _run_of(first: Any, datas: list[bytes]) -> Any:
     return make(Run, (message, len(first.data)))
 
 
-def join_runs(envelopes: Sequence[EnvelopeT], at: int = -1) -> list[EnvelopeT]:
+def join_runs[EnvelopeT: tuple[Any, ...]](
+    envelopes: Sequence[EnvelopeT], at: int = -1
+) -> list[EnvelopeT]:
     """Join messages as `decrypt_batch` does, for a simulated network that does not encode them.
 
     An envelope is a tuple with a valid message at the index `at`. The other fields of a run's

@@ -10,7 +10,7 @@ client repeats requests that are not answered.
 """
 
 from enum import IntEnum
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, Union
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
 from raftudp.core.consensus.vocabulary import Cluster, Membership
 from raftudp.core.store.commands import CallStatus, Outcome
@@ -805,5 +805,5 @@ OrdinaryAnswer: TypeAlias = (
     | Part
     | PartsArrived
 )
-Request: TypeAlias = Union[OrdinaryRequest, "RequestOfAdmin"]
-Answer: TypeAlias = Union[OrdinaryAnswer, "AnswerToAdmin"]
+type Request = OrdinaryRequest | RequestOfAdmin
+type Answer = OrdinaryAnswer | AnswerToAdmin

@@ -5,7 +5,7 @@ ranges of the fields: any bytes give a valid message or a `DecodeError`.
 """
 
 from collections.abc import Mapping
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from raftudp.core.congestion.runs import Run
 from raftudp.core.consensus.messages import Message
@@ -28,8 +28,6 @@ from raftudp.formats.wire.client_messages import (
     UnknownRequest,
     WriteAnswer,
 )
-
-T = TypeVar("T")
 
 _END_WITH_RECORDS: Final = frozenset(
     {AppendEntries, Read, WriteAnswer, ReadAnswer, CalledBatch, EventsAnswer, PartsArrived}
@@ -86,7 +84,7 @@ def decode_answer(data: bytes) -> Answer:
     return message_from(cbor.decode(data), ANSWERS)
 
 
-def message_from(value: object, table: Mapping[int, DecoderRow[T]]) -> T:
+def message_from[T](value: object, table: Mapping[int, DecoderRow[T]]) -> T:
     """Check a decoded array as one of the messages in `table`, or raise `DecodeError`."""
     if type(value) is not tuple or not value or type(value[0]) is not int:
         raise DecodeError("not an array with a message type")

@@ -16,7 +16,7 @@ import struct
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Sequence
 from enum import IntEnum
-from typing import Final, NamedTuple, TypeAlias, TypeVar
+from typing import Final, NamedTuple
 
 from cryptography.exceptions import InvalidTag
 
@@ -65,8 +65,6 @@ assert _PREFIX_BYTES_MAXIMUM < 256, "the length of a prefix is one byte"
 assert _PREFIX_BYTES_MAXIMUM + _COUNTER_BYTES + _TAG_BYTES <= ENVELOPE_BYTES_MAXIMUM
 
 
-KeyT = TypeVar("KeyT")
-AddressT = TypeVar("AddressT")
 ANY_SERVER: Final = ServerId("", ANY_INSTANCE)
 """The wildcard that a client's request has as the receiver in its header. It matches every server.
 """
@@ -87,7 +85,7 @@ class Kind(IntEnum):
     """A replica's `client_messages.Answer`."""
 
 
-Route: TypeAlias = tuple[Kind, ServerId, ServerId, Cluster | None]
+type Route = tuple[Kind, ServerId, ServerId, Cluster | None]
 """The fields of a datagram's header that a sender chooses: kind, sender, receiver and cluster."""
 
 
@@ -131,7 +129,7 @@ class _Process:
         self.window = ReplayWindow()
 
 
-class PrefixCache(dict[KeyT, bytes]):
+class PrefixCache[KeyT](dict[KeyT, bytes]):
     """Caches the prefixes of datagram headers: everything before the counter. A missing prefix is
     built on first use from its key, which is for example a route or a client's process ID.
     """
@@ -189,7 +187,7 @@ class DatagramEncryptor:
         self._of_requests: tuple[ServerId, PrefixCache[Cluster | None]] | None = None
         self.replace_keys(keys)
 
-    def with_keys(self, keys: KeyRing) -> "DatagramEncryptor":
+    def with_keys(self, keys: KeyRing) -> DatagramEncryptor:
         """Return a further encryptor of this process, for other keys. Both use the same counter, so
         two threads must not use them at the same time.
         """
@@ -220,7 +218,7 @@ class DatagramEncryptor:
         ((datagram, _),) = self.encrypt_all([(prefix, body, None)])
         return datagram
 
-    def encrypt_all(
+    def encrypt_all[AddressT](
         self, bodies: Sequence[tuple[bytes, bytes, AddressT]]
     ) -> list[tuple[bytes, AddressT]]:
         """Return the datagram and the address for each `(prefix, body, address)`. The prefixes must
@@ -332,7 +330,7 @@ class DatagramDecryptor:
         counter = datagram[datagram[1] :][:_COUNTER_BYTES]
         return DecryptedDatagram(*header, int.from_bytes(counter), bodies[0])
 
-    def decrypt_all(
+    def decrypt_all[AddressT](
         self, datagrams: Iterable[tuple[bytes, AddressT]]
     ) -> tuple[list[tuple[Header, AddressT]], list[bytes], list[str]]:
         """Decrypt datagrams. Returns the header and address of each that is authentic and was not

@@ -10,7 +10,7 @@ passes the time.
 
 from collections import Counter, OrderedDict
 from collections.abc import Iterable, Iterator
-from typing import Final, Generic, TypeAlias, TypeVar
+from typing import Final
 
 from raftudp.core.congestion.path import NEVER
 from raftudp.core.congestion.pieces import Joiner
@@ -27,7 +27,7 @@ from raftudp.limits import (
     TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM,
 )
 
-TransferKey: TypeAlias = tuple[bytes, int]
+type TransferKey = tuple[bytes, int]
 """The identity of a message that arrives in parts: the sender's process ID and `Part.transfer`."""
 
 FIRST_TRANSFER: Final = 1 << 62
@@ -45,8 +45,6 @@ ACKNOWLEDGEMENT_BYTES: Final = 16 * KIB
 for `ACKNOWLEDGEMENT_DELAY_US`. Acknowledging every part would take a sixth of the link's bandwidth,
 and as much processor time as the parts themselves.
 """
-
-PeerT = TypeVar("PeerT")
 
 
 class IncomingParts:
@@ -208,7 +206,7 @@ class PartReceiver:
         return messages
 
 
-class Unacknowledged(Generic[PeerT]):
+class Unacknowledged[PeerT]:
     """Tracks, for each sender, the large messages whose latest parts are not acknowledged yet."""
 
     def __init__(self) -> None:

@@ -3,7 +3,7 @@
 """
 
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from raftudp.gateways.shared.settings import NO_LIMITS, TokenLimits, require_extra
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from raftudp.gateways.shared.gateway import Gateway
     from raftudp.gateways.shared.running import Api
 
-MoreRoutes: TypeAlias = "Callable[[HttpState], Iterable[Route]]"
+type MoreRoutes = Callable[[HttpState], Iterable[Route]]
 
 
 def gateway_api(

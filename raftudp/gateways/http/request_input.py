@@ -4,7 +4,7 @@ import asyncio
 import json
 import re
 from collections.abc import Coroutine, Iterable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from urllib.parse import parse_qsl, unquote_to_bytes
 
 from starlette.requests import ClientDisconnect, Request
@@ -25,7 +25,6 @@ from raftudp.limits import (
     TTL_MS_MINIMUM,
 )
 
-ResultT = TypeVar("ResultT")
 _INTEGER: Final = re.compile(rb"[0-9]{1,19}")
 
 
@@ -165,7 +164,7 @@ def _unique(pairs: Iterable[tuple[str, Any]]) -> dict[str, Any]:
     return fields
 
 
-async def while_connected(
+async def while_connected[ResultT](
     request: Request, work: Coroutine[Any, Any, ResultT], *ends: Coroutine[Any, Any, None]
 ) -> ResultT:
     """Run `work`. Cancel it if the caller disconnects, or if one of `ends` raises an error."""

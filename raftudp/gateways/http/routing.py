@@ -4,7 +4,6 @@ from base64 import b64decode
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import TypeAlias
 
 from starlette.convertors import PathConvertor, register_url_convertor
 from starlette.requests import Request
@@ -23,7 +22,7 @@ from raftudp.gateways.shared.requests import address_of, header
 from raftudp.gateways.shared.responses import HttpError
 from raftudp.gateways.shared.routes import OpenHandler, open_route
 
-RouteHandler: TypeAlias = Callable[[Request, Caller], Awaitable[Response]]
+type RouteHandler = Callable[[Request, Caller], Awaitable[Response]]
 
 
 @dataclass(frozen=True, slots=True)

@@ -66,8 +66,4 @@ def _connection(scheme: str, address: str) -> HTTPConnection:
         return HTTPConnection(address, timeout=HTTP_TRANSFER_TIMEOUT_S)
     if scheme != "https":
         raise ValueError(scheme)
-
-    # SSL_CERT_FILE may have only an intermediate authority. Python 3.13 accepts that by default.
-    context = ssl.create_default_context()
-    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-    return HTTPSConnection(address, timeout=HTTP_TRANSFER_TIMEOUT_S, context=context)
+    return HTTPSConnection(address, timeout=HTTP_TRANSFER_TIMEOUT_S)

@@ -11,7 +11,7 @@ from bisect import bisect_left
 from collections.abc import AsyncIterator, Awaitable, Iterable, Mapping, Sequence
 from functools import partial
 from itertools import accumulate
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from raftudp.client.async_client import AsyncClient
 from raftudp.client.calls import NO_CONDITION, Expected, NoCondition
@@ -27,11 +27,11 @@ from raftudp.gateways.shared.shared_reads import SharedReads
 from raftudp.limits import KEY_BYTES_MAXIMUM, LIST_BYTES_MAXIMUM, TTL_MS_MAXIMUM
 from raftudp.server.replica.expiry.ttl_expiry import MARGIN_DIVISOR
 
-Expectation: TypeAlias = bytes | int | Position | None
+type Expectation = bytes | int | Position | None
 """What a condition expects of a key: a value (`bytes`), a revision (`int`), the version from an
 ETag (`Position`), or that the key is absent (None).
 """
-_Read: TypeAlias = tuple[bytes, int | None, bool]
+type _Read = tuple[bytes, int | None, bool]
 """The arguments of a read: the key, the revision (None for the current one), and whether the value
 may be stale.
 """

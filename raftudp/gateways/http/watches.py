@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import takewhile
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 from weakref import WeakValueDictionary
 
 from raftudp.client.async_client import AsyncClient
@@ -64,8 +64,8 @@ LOST: Final = encode_event(
     INCOMPLETE,
 )
 
-Start: TypeAlias = Position | Literal["now", "incomplete"] | None
-SendEvents: TypeAlias = Callable[[bytes], Awaitable[None]]
+type Start = Position | Literal["now", "incomplete"] | None
+type SendEvents = Callable[[bytes], Awaitable[None]]
 
 
 class _Source:

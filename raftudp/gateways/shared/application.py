@@ -6,7 +6,7 @@ import json
 import time
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect, Request
@@ -29,7 +29,7 @@ DEFAULT_HEADERS: Final = {
 """Headers that every HTTP/1.1 answer of `Application` gets, unless the answer sets them itself."""
 _DEFAULT_PAIRS: Final = tuple(DEFAULT_HEADERS.items())
 _METHODS: Final = ("GET", "HEAD", "PUT", "POST", "DELETE")
-SendWhole: TypeAlias = Callable[[int, list[tuple[bytes, bytes]], bytes], None]
+type SendWhole = Callable[[int, list[tuple[bytes, bytes]], bytes], None]
 """A function that sends the status, headers and body of an answer in one call. The headers must
 state the length of the body.
 """

@@ -1,7 +1,6 @@
 """The files for TLS, which can be replaced while the gateway runs."""
 
 import ssl
-import sys
 import warnings
 from collections.abc import Iterable
 from contextlib import suppress
@@ -134,12 +133,12 @@ class Certificate:
             return None
 
         if not context.authorities <= authorities:
-            chain = _chain(connection, "get_verified_chain") or [certificate]
+            chain = connection.get_verified_chain() or [certificate]
             if not any(_is_signed_by(each, authorities) for each in chain):
                 return TlsRefusal(TlsReason.UNKNOWN_AUTHORITY, "its authority was removed")
 
         if any(self._revoked.values()):
-            chain = _chain(connection, "get_unverified_chain") or [certificate]
+            chain = connection.get_unverified_chain() or [certificate]
             if len(sent := _parsed(chain)) < len(chain):
                 text = "its certificate is malformed, so the revocation list can't be checked"
                 return TlsRefusal(TlsReason.INVALID_CERTIFICATE, text)
@@ -223,16 +222,6 @@ def _ask_for_certificates(context: _Context, authorities: list[pem.PemBlock]) ->
     # OpenSSL lists only those that are marked as authorities.
     listed = context.get_ca_certs(binary_form=True)
     context.authorities = frozenset((*listed, *(block.der for block in authorities)))
-
-
-def _chain(connection: ssl.SSLObject, method: str) -> list[bytes]:
-    """The caller's certificates, in DER. A resumed session has no verified chain."""
-    if sys.version_info >= (3, 13):
-        chain = getattr(connection, method)()
-    else:  # these versions have the same methods, but not in public
-        found = getattr(vars(connection)["_sslobj"], method)() or ()
-        chain = [ssl.PEM_cert_to_DER_cert(each.public_bytes()) for each in found]
-    return list(chain)
 
 
 def _parsed(certificates: Iterable[bytes]) -> list[x509.Certificate]:

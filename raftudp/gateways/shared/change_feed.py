@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Hashable
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Any, Final, Protocol, TypeAlias, TypeVar
+from typing import Any, Final, Protocol
 
 from raftudp.client.results import Changes
 from raftudp.core.store.keys.changes import KeyChange
@@ -35,9 +35,8 @@ prefix may jump by `STEP` or more.
 OVERHEAD_BYTES: Final = 128
 """The memory that is counted for a change or a message besides its key and values."""
 
-Encodings: TypeAlias = dict[Hashable, bytes]
+type Encodings = dict[Hashable, bytes]
 """The encoded bytes of one change, by the output format in which watches want it."""
-T = TypeVar("T")
 
 
 class FeedSource(Protocol):
@@ -103,7 +102,7 @@ class Batch:
     def _encoding(self) -> asyncio.Lock:
         return asyncio.Lock()
 
-    async def encoded(self, form: Hashable, encode: Callable[[], Awaitable[T]]) -> T:
+    async def encoded[T](self, form: Hashable, encode: Callable[[], Awaitable[T]]) -> T:
         """Return the batch's changes in the output format `form`. The result of `encode` is cached,
         so only the first reader that wants a format encodes the changes.
         """

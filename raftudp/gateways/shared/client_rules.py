@@ -9,14 +9,13 @@ from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from ipaddress import ip_address
 from pathlib import Path
-from typing import TypeAlias
 
 from cryptography import x509
 
 from raftudp.common import pem
 from raftudp.gateways.shared.tls_files import ALL_LABELS, read_file, refusal
 
-Revoked: TypeAlias = dict[x509.Name, set[int]]
+type Revoked = dict[x509.Name, set[int]]
 """The serial numbers of revoked certificates, by the issuer of the revocation list."""
 
 

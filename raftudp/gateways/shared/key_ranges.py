@@ -1,11 +1,10 @@
 """Finds the watched key ranges that contain a key. A range includes its start but not its end."""
 
 from collections import Counter
-from typing import TypeAlias
 
 from raftudp.core.store.keys.intervals import NO_END, common_prefix
 
-KeyRange: TypeAlias = tuple[bytes, bytes]
+type KeyRange = tuple[bytes, bytes]
 
 
 def in_range(key: bytes, start: bytes, end: bytes) -> bool:

@@ -10,14 +10,14 @@ from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from dataclasses import dataclass, field
 from math import inf
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from raftudp.client.async_client import AsyncClient
 from raftudp.core.store.login_record import LoginRecord, decode_logins, encode_logins
 from raftudp.errors import ClientError, StoreFull
 from raftudp.limits import LOGIN_RECORD_PREFIX
 
-StartTask: TypeAlias = Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]]
+type StartTask = Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]]
 PATIENCE_S: Final = 1.0
 """How long a request waits for a login record to be synchronised with the cluster."""
 OUTAGE_S: Final = 5.0

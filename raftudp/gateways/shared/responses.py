@@ -3,14 +3,14 @@
 import json
 from collections import Counter
 from collections.abc import Callable, Iterable
-from typing import Final, TypeAlias
+from typing import Final
 
 from starlette.responses import Response
 
 from raftudp.errors import RaftudpError
 
-Headers: TypeAlias = Iterable[tuple[bytes, bytes]]
-JsonEncoder: TypeAlias = Callable[[object], str]
+type Headers = Iterable[tuple[bytes, bytes]]
+type JsonEncoder = Callable[[object], str]
 JSON: Final = b"application/json"
 DONE: Final = "done"
 NOT_DONE: Final = "not done"

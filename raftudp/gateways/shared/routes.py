@@ -2,7 +2,6 @@
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
@@ -10,7 +9,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 from starlette.types import ASGIApp, Scope
 
-OpenHandler: TypeAlias = Callable[[Request], Awaitable[Response]]
+type OpenHandler = Callable[[Request], Awaitable[Response]]
 
 
 def open_route(path: str, **handlers: OpenHandler) -> Route:

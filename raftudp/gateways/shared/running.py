@@ -6,7 +6,7 @@ import resource
 import socket
 from collections.abc import Callable, Coroutine
 from functools import partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import uvloop
 
@@ -23,7 +23,7 @@ from raftudp.limits import HTTP_CONNECTIONS_MAXIMUM
 from raftudp.system.network.addresses import HostPort
 from raftudp.version import __version__
 
-Api: TypeAlias = Callable[[Gateway], Connections]
+type Api = Callable[[Gateway], Connections]
 """A function that creates a gateway's connection handler, and so decides whether it serves the HTTP
 API or etcd's API.
 """

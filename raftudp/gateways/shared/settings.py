@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from importlib.util import find_spec
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from pathlib import Path
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from raftudp.client import calls
 from raftudp.client.connection.key_file import key_ring
@@ -20,7 +20,7 @@ from raftudp.system.network.addresses import HostPort
 from raftudp.system.network.binding import bind
 
 TIMEOUT_S: Final = calls.TIMEOUT_S
-IpNetwork: TypeAlias = IPv4Network | IPv6Network
+type IpNetwork = IPv4Network | IPv6Network
 _PACKAGES: Final = ("httptools", "starlette", "uvloop")
 
 

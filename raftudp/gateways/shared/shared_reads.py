@@ -1,16 +1,13 @@
 """Lets equal reads that arrive together share one request to the cluster."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Hashable
-from typing import Generic, TypeAlias, TypeVar
+from collections.abc import Awaitable, Callable
 
-RequestT = TypeVar("RequestT", bound=Hashable)
-ResultT = TypeVar("ResultT")
-_Callers: TypeAlias = dict[asyncio.Future[ResultT], None]
+type _Callers[ResultT] = dict[asyncio.Future[ResultT], None]
 """The futures of the callers that still wait for a read, in the order of their arrival."""
 
 
-class SharedReads(Generic[RequestT, ResultT]):
+class SharedReads[RequestT, ResultT]:
     """Lets identical reads share one request to the cluster. Many clients often read the same keys,
     such as the name of a leader.
 

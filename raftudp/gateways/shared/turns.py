@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Callable, Iterable, Iterator
 from heapq import heappop, heappush
 from itertools import count
-from typing import Final, TypeVar
+from typing import Final
 
 from raftudp.limits import KIB
 
@@ -39,8 +39,6 @@ MESSAGE_WORK: Final = 8
 BYTES_PER_WORK: Final = KIB
 JSON_BYTES_PER_WORK: Final = 16
 """Bytes of an unparsed JSON request that count as one unit of work."""
-
-T = TypeVar("T")
 
 
 class Turns:
@@ -131,7 +129,9 @@ def work_of(size_bytes: int, keys: int = 1) -> int:
     return keys + size_bytes // BYTES_PER_WORK
 
 
-def pieces(items: Iterable[T], work_of_item: Callable[[T], int]) -> Iterator[tuple[list[T], int]]:
+def pieces[T](
+    items: Iterable[T], work_of_item: Callable[[T], int]
+) -> Iterator[tuple[list[T], int]]:
     """Divide items into groups that are small enough to handle without yielding to other callers.
     Each group comes with its units of work.
     """

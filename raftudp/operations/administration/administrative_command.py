@@ -6,7 +6,7 @@ import os
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import Any, Final, NamedTuple, Protocol, TypeAlias
+from typing import Any, Final, NamedTuple, Protocol
 
 from raftudp.client.calls import status_answers, status_outcomes
 from raftudp.client.coroutines import run_blocking
@@ -37,7 +37,7 @@ ASK_TIMEOUT_S: Final = 1.5
 """The timeout of one request to a server. It allows a round trip of one second."""
 PAUSE_S: Final = 0.1
 
-Confirm: TypeAlias = Callable[[bytes, Sequence[str]], None]
+type Confirm = Callable[[bytes, Sequence[str]], None]
 """A function that asks the administrator for confirmation.
 
 It gets the cluster's ID and the lines that describe the planned action. It shows the lines, and

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, NoReturn, TypeAlias
+from typing import Any, NoReturn
 
 from raftudp.client.results import Reported
 from raftudp.diagnosis.commands import NamedAddresses
@@ -14,7 +14,7 @@ from raftudp.operations.administration.replacement import PresentData
 from raftudp.operations.administration.restore_steps import AskToReplace, FetchPresent, RestoreSteps
 from raftudp.system.marker.content import Marker, MarkerContent, MarkerState
 
-Create: TypeAlias = Callable[[NamedAddresses, Marker, Replicas, CommandSettings], CreatedCluster]
+type Create = Callable[[NamedAddresses, Marker, Replicas, CommandSettings], CreatedCluster]
 
 
 def find_cluster(

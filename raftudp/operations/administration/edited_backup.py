@@ -3,7 +3,7 @@
 from bisect import bisect_right
 from collections.abc import Iterator, Mapping
 from functools import cached_property
-from typing import Final, TypeAlias
+from typing import Final
 
 from raftudp.core.store.keys.records import page_bytes
 from raftudp.core.store.keys.slices import RecordsSlice
@@ -11,7 +11,7 @@ from raftudp.core.store.slices import LeasesSlice, Slice
 from raftudp.limits import KEY_MEMORY_BYTES
 from raftudp.operations.administration.backup_file import BackupFacts, CheckedBackup
 
-Edits: TypeAlias = Mapping[bytes, bytes | None]
+type Edits = Mapping[bytes, bytes | None]
 """Changes to a backup: a mapping from each edited key to its new encoded record, or to None if the
 key is left out.
 """

@@ -5,7 +5,7 @@ leaves these keys unchanged.
 import re
 from bisect import bisect_left
 from collections.abc import Mapping, Sequence
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from raftudp.core.store.keys.intervals import prefix_end
 
@@ -141,7 +141,7 @@ _ANY_SIGN: Final = re.compile(
 It has no capturing groups, which would make it three times slower.
 """
 
-Folders: TypeAlias = Mapping[bytes, KnownProgram]
+type Folders = Mapping[bytes, KnownProgram]
 
 
 def possible_signs(keys: Sequence[bytes]) -> list[int]:

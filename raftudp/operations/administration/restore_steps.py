@@ -5,7 +5,7 @@ See raftudp/operations/administration/README.md#restore.
 
 from collections.abc import Generator, Iterator, Sequence
 from enum import Enum, auto
-from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
+from typing import Any, Final, NamedTuple
 
 from raftudp.core.store.commands import Outcome
 from raftudp.core.store.restores.commands import (
@@ -69,13 +69,12 @@ class SendBlocks(NamedTuple):
     blocks: Iterator[RestoreBlock]
 
 
-StepCommand: TypeAlias = BeginRestore | SwitchRestore | CancelRestore
+type StepCommand = BeginRestore | SwitchRestore | CancelRestore
 """A step that is a command for the cluster to execute. The result is the command's `Outcome`."""
-RestoreStep: TypeAlias = (
+type RestoreStep = (
     StepCommand | FetchPresent | FetchTokens | AskToReplace | ShowPreview | SavePresent | SendBlocks
 )
-T = TypeVar("T")
-Procedure: TypeAlias = Generator[RestoreStep, Any, T]
+type Procedure[T] = Generator[RestoreStep, Any, T]
 """A generator of the steps of a restore. The caller sends the result of each step, or throws its
 `ClientError`.
 """
@@ -322,7 +321,7 @@ class RestoreSteps:
             self._blocks_count += 1
             yield block
 
-    def _cancel_if_failed(self, steps: Procedure[T]) -> Procedure[T]:
+    def _cancel_if_failed[T](self, steps: Procedure[T]) -> Procedure[T]:
         """Run `steps`. If they raise an error that a retry would repeat, try to cancel the restore
         before raising that error.
         """

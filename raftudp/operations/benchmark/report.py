@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Iterator, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from rich.console import Console
 from rich.table import Table
@@ -14,7 +14,7 @@ PERCENTILES: Final = (("p50", 0.5), ("p99", 0.99), ("p999", 0.999))
 BAR_COLUMNS: Final = 40
 EIGHTHS: Final = " ▏▎▍▌▋▊▉"
 
-ReportRow: TypeAlias = tuple[Level, str, Tally]
+type ReportRow = tuple[Level, str, Tally]
 
 
 def rows(levels: Sequence[Level]) -> Iterator[ReportRow]:

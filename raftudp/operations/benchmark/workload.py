@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from itertools import cycle, islice
 from random import Random
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from raftudp.client.requests import Get
 from raftudp.core.store.commands import Put
@@ -19,7 +19,7 @@ CHOICES: Final = 8_192
 and then repeats.
 """
 
-LoadOperation: TypeAlias = Put | Get
+type LoadOperation = Put | Get
 
 
 class Workload(NamedTuple):

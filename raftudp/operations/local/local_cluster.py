@@ -5,7 +5,7 @@ import time
 import weakref
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
-from typing import Final, Self, TypeVar
+from typing import Final, Self
 
 from raftudp.client.blocking_client import Client
 from raftudp.client.calls import TIMEOUT_S as CALL_TIMEOUT_S
@@ -31,7 +31,6 @@ replicas are ready.
 """
 _QUESTION_TIMEOUT_S: Final = 0.5
 _POLL_INTERVAL_S: Final = 0.02
-ResultT = TypeVar("ResultT")
 
 
 class LocalCluster:
@@ -214,7 +213,7 @@ class LocalCluster:
 
         self._wait(f"{', '.join(sorted(expected))} to be ready", find, timeout)
 
-    def _wait(
+    def _wait[ResultT](
         self, what: str, find: Callable[[dict[str, StatusAnswer]], ResultT | None], timeout_s: float
     ) -> ResultT:
         """Ask all running replicas until `find` returns a result."""

@@ -2,7 +2,7 @@
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from raftudp.common.tuples import make
 from raftudp.core.consensus.state import NEVER
@@ -51,8 +51,6 @@ GET_RESULT_OVERHEAD_BYTES: Final = 1 + NUMBER_BYTES + 5 + NUMBER_BYTES
 LONG_GET_RESULT_OVERHEAD_BYTES: Final = GET_RESULT_OVERHEAD_BYTES + 2 + NUMBERS.size
 """The most bytes of an encoded `LongGetResult` besides its value."""
 _SURELY_SMALL_BYTES: Final = BODY_BYTES_MINIMUM // 2
-
-T = TypeVar("T")
 
 
 class ResponseBatcher:
@@ -278,7 +276,7 @@ def _group_values(
         yield from _cut(large, large_sizes, SHORT_BYTES - ANSWER_OVERHEAD_BYTES)
 
 
-def _cut(items: Sequence[T], sizes: Sequence[int], room: int) -> Iterator[tuple[T, ...]]:
+def _cut[T](items: Sequence[T], sizes: Sequence[int], room: int) -> Iterator[tuple[T, ...]]:
     """Splits items into groups whose sizes add up to `room` at most. Each group has at least one
     item, and at most `COMMANDS_PER_REQUEST_MAXIMUM`.
     """

@@ -6,7 +6,7 @@ import os
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from raftudp.common.durations import parse_duration
 from raftudp.common.machine_memory import default_data_bytes_maximum, memory_maximum
@@ -48,8 +48,6 @@ from raftudp.system.network.addresses import (
     parse_named_servers,
 )
 from raftudp.system.network.binding import WILDCARDS, bound_host
-
-T = TypeVar("T")
 
 DEFAULTS: Final[Mapping[str, str]] = {
     "heartbeat_ms": str(HEARTBEAT_MS),
@@ -334,7 +332,7 @@ class _Checker:
     def _text(self, option: str) -> str | None:
         return self._options.get(option, DEFAULTS.get(option))
 
-    def _parsed(self, option: str, parse: Callable[[str], T], if_missing: str = "") -> T | None:
+    def _parsed[T](self, option: str, parse: Callable[[str], T], if_missing: str = "") -> T | None:
         """Return the parsed value of an option, or None if it is absent or invalid. An invalid
         value is recorded as a problem. So is an absent one if `if_missing`, the advice for the
         user, is given."""

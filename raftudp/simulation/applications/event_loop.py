@@ -2,12 +2,12 @@
 
 import asyncio
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from contextlib import AbstractContextManager
 from contextvars import Context
 from heapq import heappop, heappush
 from math import ceil
-from typing import Any, Final, TypeVarTuple
+from typing import Any, Final
 
 from raftudp.simulation.checks.violations import Stuck
 from raftudp.simulation.environment.event_queue import EventQueue
@@ -18,8 +18,6 @@ ITERATION_US: Final = 10
 stopping the simulated time.
 """
 LAST_ITERATIONS_MAXIMUM: Final = 10_000
-
-Ts = TypeVarTuple("Ts")
 
 
 class SimulatedLoop(asyncio.AbstractEventLoop):
@@ -105,7 +103,7 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
     def time(self) -> float:
         return self.now_us / MILLION
 
-    def call_soon(
+    def call_soon[*Ts](
         self, callback: Callable[[*Ts], object], *arguments: *Ts, context: Context | None = None
     ) -> asyncio.Handle:
         self._ready.append(asyncio.Handle(callback, arguments, self, context))
@@ -114,7 +112,7 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
 
     call_soon_threadsafe = call_soon
 
-    def call_later(
+    def call_later[*Ts](
         self,
         delay: float,
         callback: Callable[[*Ts], object],
@@ -123,7 +121,7 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
     ) -> asyncio.TimerHandle:
         return self.call_at(self.time() + delay, callback, *arguments, context=context)
 
-    def call_at(
+    def call_at[*Ts](
         self,
         when: float,
         callback: Callable[[*Ts], object],
@@ -143,10 +141,8 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
     def create_future(self) -> asyncio.Future[Any]:
         return asyncio.Future(loop=self)
 
-    def create_task(self, coro: Any, **options: Any) -> asyncio.Task[Any]:
-        """Create a task, and remember it for `close`. No narrower type of `coro` fits all Pythons:
-        3.11 also takes generators, and later ones don't.
-        """
+    def create_task[T](self, coro: Coroutine[Any, Any, T], **options: Any) -> asyncio.Task[T]:
+        """Create a task, and remember it for `close`."""
         task = asyncio.Task(coro, loop=self, **options)
         self._tasks[task] = None
         task.add_done_callback(self._tasks.pop)

@@ -8,7 +8,7 @@ from contextlib import suppress
 from enum import Enum, auto
 from functools import partial
 from random import Random
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from raftudp.client.queues.async_queue import AsyncJob, AsyncJobQueue
 from raftudp.client.queues.queue_keys import QueueKeys
@@ -49,7 +49,7 @@ FAULT_INTERVAL_US_MAXIMUM: Final = 4_000_000
 FAULTY_ANSWERS_SHARE: Final = 0.2
 _KINDS: Final = (*JobKind, *2 * (JobKind.FINISHES, JobKind.RETURNS))
 
-_Program: TypeAlias = Callable[[ClientProcess], Coroutine[Any, Any, None]]
+type _Program = Callable[[ClientProcess], Coroutine[Any, Any, None]]
 
 
 class Ending(Enum):

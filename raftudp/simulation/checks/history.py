@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 from enum import Enum, StrEnum
-from typing import Final, Literal, NamedTuple, TypeAlias, assert_never
+from typing import Final, Literal, NamedTuple, assert_never
 
 _VALUE_CHARACTERS_SHOWN: Final = 40
 
@@ -36,8 +36,8 @@ class CompareArgument(NamedTuple):
     new: bytes | None
 
 
-CallArgument: TypeAlias = bytes | CompareArgument | None
-CallResult: TypeAlias = bytes | bool | None
+type CallArgument = bytes | CompareArgument | None
+type CallResult = bytes | bool | None
 
 
 class Recorded(NamedTuple):
@@ -135,7 +135,7 @@ NOTHING: Final = _Nothing.NOTHING
 """A marker in the fields of `Effect`, which means no requirement or no change. It differs from
 None, which means that the key is absent.
 """
-Content: TypeAlias = bytes | Literal[_Nothing.NOTHING] | None
+type Content = bytes | Literal[_Nothing.NOTHING] | None
 """The value of a key, None if the key is absent, or `NOTHING` if no value is specified."""
 
 

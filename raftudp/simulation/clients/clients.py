@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from hashlib import shake_128
 from random import Random
-from typing import Any, Final, NamedTuple, TypeAlias, cast
+from typing import Any, Final, NamedTuple, cast
 
 from raftudp.client.requests import AskMachine, Get, WriteOperation
 from raftudp.client.results import (
@@ -89,7 +89,7 @@ request need not be encoded to find out its size.
 """
 DONE: Final = (Written, Deleted, Swapped, Transacted, Renewed, Found, Replied)
 
-SimulatedOperation: TypeAlias = WriteOperation | Get | AskMachine
+type SimulatedOperation = WriteOperation | Get | AskMachine
 
 
 class Invocation(NamedTuple):

@@ -3,14 +3,14 @@
 import operator
 from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from raftudp.core.store.keys import commands
 from raftudp.core.store.keys.records import KeyValue
 from raftudp.simulation.models.restore_model import Switched
 
-ModelKeys: TypeAlias = dict[bytes, KeyValue]
-ModelItems: TypeAlias = tuple[KeyValue, ...]
+type ModelKeys = dict[bytes, KeyValue]
+type ModelItems = tuple[KeyValue, ...]
 
 _FIELDS: Final = ("key", "version", "create_revision", "mod_revision", "value", "lease")
 _RELATIONS: Final[tuple[Any, ...]] = (operator.eq, operator.gt, operator.lt, operator.ne)

@@ -10,7 +10,7 @@ A bug is a function with the decorators `bug` and `replaces`. Its docstring desc
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from raftudp.core.consensus import invariants
 from raftudp.simulation.checks.violations import Stuck, Violation
@@ -44,7 +44,7 @@ class Patch(NamedTuple):
     replacement: object
 
 
-Patches: TypeAlias = tuple[Patch, ...]
+type Patches = tuple[Patch, ...]
 
 
 class PlantedBug(NamedTuple):

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from functools import partial
 from random import Random
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.commands import Outcome
@@ -46,9 +46,6 @@ _COUNTED_AS: Final = {
     Source.OTHER_CLUSTER: "restores_of_other_cluster",
     Source.ETCD: "restores_of_etcd",
 }
-
-_CommandT = TypeVar("_CommandT", bound=SimulatedCommand)
-_UserT = TypeVar("_UserT", bound=RestoreUser)
 
 
 class Restores:
@@ -90,14 +87,16 @@ class Restores:
 
     # ---- processes
 
-    def start_user(self, kind: type[_UserT]) -> _UserT:
+    def start_user[UserT: RestoreUser](self, kind: type[UserT]) -> UserT:
         """Start a client that runs until `stop`."""
         user = kind(f"user-{len(self._users)}", self._new_environment(), self._checks)
         self._callers[user.name] = user
         self._users.append(user)
         return user
 
-    def run(self, kind: Callable[[str, CallerEnvironment, Checks], _CommandT]) -> _CommandT:
+    def run[CommandT: SimulatedCommand](
+        self, kind: Callable[[str, CallerEnvironment, Checks], CommandT]
+    ) -> CommandT:
         """Start an administrator's command of the class `kind`."""
         environment = self._new_environment()
         command = kind(f"command-{len(self.commands)}", environment, self._checks)

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 from random import Random
-from typing import Final, Protocol, TypeVar, cast
+from typing import Final, Protocol, cast
 
 from raftudp.core.consensus.outputs import Outputs
 from raftudp.core.consensus.vocabulary import Index, ServerId
@@ -42,8 +42,6 @@ power failure or error.
 
 Writing a log segment takes about this number of operations.
 """
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -246,7 +244,7 @@ class SimulatedWriter:
             first()
 
 
-def _guarded(job: Callable[[], T]) -> T:
+def _guarded[T](job: Callable[[], T]) -> T:
     """Run a job on the disk. The process ends if the job fails."""
     try:
         return job()

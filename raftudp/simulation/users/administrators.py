@@ -6,7 +6,7 @@ state of the simulated processes.
 
 from collections.abc import Callable
 from random import Random
-from typing import Final, TypeAlias
+from typing import Final
 
 from raftudp.core.consensus.vocabulary import Cluster, ServerId
 from raftudp.errors import ConfigurationError
@@ -32,7 +32,7 @@ from raftudp.system.marker.content import MarkerContent, MarkerState
 
 PATROL_US_MAXIMUM: Final = 4_000_000
 OPERATORS_MAXIMUM: Final = 2
-StartOperator: TypeAlias = Callable[[OperatorWork, SimulatedMarker, Interruptions], Operator]
+type StartOperator = Callable[[OperatorWork, SimulatedMarker, Interruptions], Operator]
 
 
 class Administrators:

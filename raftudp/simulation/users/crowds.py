@@ -246,7 +246,7 @@ def _check_long_read(answer: Executed, model: Model) -> None:
     receipt = answer.receipt
     pages = answer.pages
     for page in filter(None, pages):
-        read = list(map(key_value_of, page.keys, page.records))
+        read = list(map(key_value_of, page.keys, page.records, strict=True))
         _check_range(FIRST_KEYS, receipt.before, page.total, read, model)
 
 

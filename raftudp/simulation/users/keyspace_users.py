@@ -7,7 +7,7 @@ They write only keys that begin with `e` or `g`, and read those of all other cli
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
 from raftudp.client import keys as api
 from raftudp.client.keys.keyspace import renewed_in_log
@@ -46,8 +46,7 @@ SECOND_US_MINIMUM: Final = 1_000_000 * 10 // 11
 tenth too fast.
 """
 
-T = TypeVar("T")
-_Check: TypeAlias = Callable[[KeyspaceModel], None]
+type _Check = Callable[[KeyspaceModel], None]
 
 
 @dataclass
@@ -159,7 +158,7 @@ class KeyspaceUser(CoroutineCaller):
         }
         await self._random.choices(list(weights), list(weights.values()))[0]()
 
-    async def _observe(
+    async def _observe[T](
         self, call: Awaitable[T], check: Callable[[KeyspaceModel, T, int, int], None]
     ) -> T:
         """Make a linearizable call, and return its result. `check` is called later with the model,

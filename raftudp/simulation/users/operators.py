@@ -9,7 +9,7 @@ one seed gives one run.
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from random import Random
 from threading import Semaphore, Thread
-from typing import Final, TypeAlias
+from typing import Final
 
 from raftudp.client import admin_calls, calls
 from raftudp.client.requests import Administer, Question
@@ -36,7 +36,7 @@ from raftudp.system.marker.content import MarkerContent, MarkerState
 
 STALL_US_MAXIMUM: Final = 8_000_000
 TIMEOUT_S: Final = 30.0
-OperatorWork: TypeAlias = Callable[["Operator"], object]
+type OperatorWork = Callable[["Operator"], object]
 """A function that runs an administrator's command, such as `init`, through the given `Operator`."""
 
 

@@ -12,7 +12,7 @@ import shutil
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from raftudp.common.system import IS_LINUX
 from raftudp.system.disk.durability import sync, sync_descriptor
@@ -21,8 +21,6 @@ ASIDE_PREFIX: Final = "aside-"
 """The prefix of unfinished files. Such files are deleted at the next start."""
 _WRITE_ATTEMPTS: Final = 3
 """`rm -r` can disturb two attempts: it deletes the files, and then the directory."""
-
-T = TypeVar("T")
 
 
 class File(Protocol):
@@ -204,7 +202,7 @@ class ReadOnlyFiles(RealFiles):
         return RealFile(self.path / name, os.O_RDONLY)
 
 
-def despite_deletion(write: Callable[[], T]) -> T:
+def despite_deletion[T](write: Callable[[], T]) -> T:
     """Call `write`, and repeat it if somebody deletes its file or the directory meanwhile."""
     for _ in range(_WRITE_ATTEMPTS - 1):
         with suppress(FileNotFoundError):

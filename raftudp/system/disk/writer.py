@@ -18,7 +18,7 @@ import errno
 import threading
 from collections.abc import Callable, Sequence
 from queue import Empty, SimpleQueue
-from typing import Final, TypeAlias
+from typing import Final
 
 from raftudp.common.clock import monotonic_us
 from raftudp.common.histogram import Durations, Histogram
@@ -38,7 +38,7 @@ from raftudp.system.disk.log_records import Writing
 from raftudp.system.disk.process_pauses import ProcessPauses
 from raftudp.system.disk.snapshot_file import SnapshotWriter
 
-DiskJob: TypeAlias = Callable[[], None]
+type DiskJob = Callable[[], None]
 RECENT_WRITE_US: Final = 30_000_000
 """How long a write counts as recent. An older write says nothing about the present speed of the
 disk.

@@ -13,7 +13,7 @@ import ssl
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 from urllib.parse import quote, urlencode
 
 from raftudp.common import pem
@@ -43,7 +43,7 @@ _KEEPALIVE_OPTIONS: Final = (
 API server is gone.
 """
 
-Object: TypeAlias = dict[str, Any]
+type Object = dict[str, Any]
 """A Kubernetes object, decoded from JSON."""
 
 
@@ -203,7 +203,7 @@ class KubernetesApi:
         """Build a TLS context that trusts only the cluster's certificate authority. It checks the
         chain, host name and dates. The authority may be an intermediate one.
 
-        The strict X.509 checks of Python 3.13 are turned off. They require extensions, such as the
+        Python's strict X.509 checks are turned off. They require extensions, such as the
         Authority Key Identifier, that the certificates of many running clusters lack and that prove
         nothing more about the server.
         """
@@ -213,7 +213,6 @@ class KubernetesApi:
             raise KubernetesError(f"the service account's ca.crt can't be used ({error})") from None
         context = ssl.create_default_context(cadata="".join(block.text() for block in blocks))
         context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # the default from Python 3.13 on
         return context
 
     def _mounted(self, name: str) -> str:

@@ -3,14 +3,13 @@ that have no pods.
 """
 
 from collections.abc import Callable, Collection, Sequence
-from typing import TypeAlias
 
 from raftudp.errors import KubernetesError
 from raftudp.system.kubernetes.api import KubernetesApi
 from raftudp.system.kubernetes.config_map_names import namespace_of
 from raftudp.system.kubernetes.replica_pods import remove_stuck, without_pods
 
-OnPods: TypeAlias = Callable[[Collection[str]], Sequence[str]]
+type OnPods = Callable[[Collection[str]], Sequence[str]]
 """A function that gets names of pods, and returns some of them."""
 
 

@@ -7,7 +7,7 @@ import socket
 import threading
 from collections import OrderedDict, deque
 from collections.abc import Callable, Iterable
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from raftudp.common.server_lists import split_servers
 from raftudp.common.user_text import unusual_characters
@@ -173,11 +173,11 @@ def _is_ip(host: str, version: int) -> bool:
         return False
 
 
-LookUp: TypeAlias = Callable[[str, int], list[SocketAddress]]
+type LookUp = Callable[[str, int], list[SocketAddress]]
 """A function that resolves a host and port to socket addresses, best first. It may block or raise
 OSError.
 """
-Starter: TypeAlias = Callable[[Callable[[], None]], None]
+type Starter = Callable[[Callable[[], None]], None]
 """A function that starts its argument in the background, normally on a new thread, and returns at
 once.
 """

@@ -13,13 +13,13 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from raftudp.common.system import IS_LINUX
 
-PlainAddress: TypeAlias = tuple[str, int] | tuple[str, int, int, int]
+type PlainAddress = tuple[str, int] | tuple[str, int, int, int]
 """An address in the form that sockets use: host and port, and for IPv6 also flow and scope."""
-BindAddress: TypeAlias = tuple[socket.AddressFamily, PlainAddress]
+type BindAddress = tuple[socket.AddressFamily, PlainAddress]
 
 ALL_IPV4: Final = "0.0.0.0"  # noqa: S104  # compared, and bound only where the user asked for it
 ALL_IPV6: Final = "::"

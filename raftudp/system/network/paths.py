@@ -9,7 +9,7 @@ import heapq
 from collections import OrderedDict
 from collections.abc import Callable, Hashable
 from itertools import count
-from typing import Final, Generic, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from raftudp.core.congestion.path import NEVER
 from raftudp.formats.wire.client_messages import PROBE, Part, PartsArrived
@@ -54,8 +54,6 @@ _LENGTH_BYTES: Final = 2
 """The extra bytes in the CBOR header of a byte string of 256 to 65,535 bytes, compared with the
 header of an empty one.
 """
-
-ReceiverT = TypeVar("ReceiverT", bound=Hashable)
 
 
 class SizeSearch:
@@ -211,7 +209,7 @@ class PathSize(NamedTuple):
     """Whether the search has found the path's size. Until then, the size is provisional."""
 
 
-class Paths(Generic[ReceiverT]):
+class Paths[ReceiverT: Hashable]:
     """Path MTU discovery for all receivers of one socket. A path that carries no large datagrams is
     not probed. Not thread-safe.
     """

@@ -11,7 +11,7 @@ from contextlib import suppress
 from ipaddress import IPv6Address, ip_address
 from itertools import groupby
 from operator import itemgetter
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from raftudp.common.system import IS_LINUX
 from raftudp.limits import (
@@ -46,9 +46,9 @@ class AddressPair(NamedTuple):
     """This machine's address in the form of IP_PKTINFO or IPV6_PKTINFO."""
 
 
-SocketAddress: TypeAlias = PlainAddress | AddressPair
+type SocketAddress = PlainAddress | AddressPair
 """The source or destination of a datagram. Host and port come first."""
-Datagram: TypeAlias = tuple[bytes, SocketAddress]
+type Datagram = tuple[bytes, SocketAddress]
 
 BUFFER_BYTES_WANTED: Final = 8 * MIB
 """The size of the socket's send and receive buffers that is requested from the kernel. It has room

@@ -550,7 +550,7 @@ def _with_escapes_read(call: CommandCall) -> CommandCall:
     kinds = [argument.kind for argument in call.command.arguments]
     kinds += kinds[-1:] * (len(call.values) - len(kinds))
     try:
-        values = tuple(map(replaced, call.values, kinds))
+        values = tuple(map(replaced, call.values, kinds, strict=False))
     except ValueError as error:
         raise WrongUsage(str(error), call.command.full_words, call.values) from None
     return call._replace(values=values)

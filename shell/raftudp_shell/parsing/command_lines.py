@@ -1,7 +1,7 @@
 """Assembles commands from input lines. A quoted value can span several lines."""
 
 from collections.abc import Iterable, Iterator
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from raftudp.common.user_text import Undecodable
 from raftudp.limits import MIB
@@ -39,7 +39,7 @@ class CutLine(NamedTuple):
         return text
 
 
-ScriptLine: TypeAlias = str | Words | Undecodable | CutLine
+type ScriptLine = str | Words | Undecodable | CutLine
 """A command that does not come from the line editor."""
 
 

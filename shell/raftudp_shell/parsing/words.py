@@ -13,9 +13,7 @@ from typing import Final, NamedTuple
 QUOTES: Final = ("'", '"')
 _SPACE = r"[ \t\r\n]*"
 _IN_QUOTES = r"""[^"\\]*(?:\\.[^"\\]*)*"""
-"""Matches the text between double quotes. It avoids possessive quantifiers, which match wrongly
-before Python 3.11.5.
-"""
+"""Matches the text between double quotes."""
 _PLAIN_WORD = r"(?:[^ \t\r\n\\]+|\\[ \t]?)*"
 _QUOTED_WORD = rf"""(?s)(?:[^ \t\r\n'"\\]+|\\[^\r\n]?|'[^']*'|"{_IN_QUOTES}")*"""
 _QUOTED = rf"""(?s)'([^']*)'|"({_IN_QUOTES})"|\\([ \t'"])|\\[^\r\n]?"""

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable, Sequence
 from enum import IntEnum
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, NamedTuple
 
 from raftudp.client.inspection.json_fields import JsonObject, text_or_base64
 from raftudp.client.results import ServerReport
@@ -35,7 +35,7 @@ class Unwrapped(str):
     __slots__ = ()
 
 
-TextPart: TypeAlias = "str | Unwrapped | bytes | RenderableType"
+type TextPart = str | Unwrapped | bytes | RenderableType
 """One piece of a command's text output: sentences that may be wrapped (`str`), a line that is not
 (`Unwrapped`), a raw value (`bytes`), or a table. Control characters in the first two are printed as
 escape sequences.

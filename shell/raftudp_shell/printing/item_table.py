@@ -6,14 +6,14 @@ because it measures and formats each cell several times.
 
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain, islice, zip_longest
-from typing import Final, TypeAlias
+from typing import Final
 
 from raftudp_shell.printing.command_results import TableLayout
 
 ROWS_PER_PAGE: Final = 10_000
 _GAP: Final = "  "
 
-ItemRow: TypeAlias = tuple[str, str, str]
+type ItemRow = tuple[str, str, str]
 """The three cells of a table row, such as key, value and revision. The last is right-aligned."""
 
 
@@ -67,7 +67,7 @@ def _folded_lines(row: ItemRow, widths: tuple[int, int, int]) -> Iterator[str]:
     """The lines of a row whose cells may be wrapped."""
     columns = _folded(row[0], widths[0]), _folded(row[1], widths[1]), [row[2].rjust(widths[2])]
     for cells in zip_longest(*columns, fillvalue=""):
-        yield _GAP.join(map(_padded, cells, widths)).rstrip()
+        yield _GAP.join(map(_padded, cells, widths, strict=True)).rstrip()
 
 
 def _width(text: str) -> int:

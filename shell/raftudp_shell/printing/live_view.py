@@ -226,7 +226,7 @@ class LiveView:
         widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
         sides = "<<" + ">" * (len(widths) - 3) + "<"  # numbers are on the right of their column
         return [
-            Line("  ".join(map(_cell, row, sides, widths)).rstrip(), style)
+            Line("  ".join(map(_cell, row, sides, widths, strict=True)).rstrip(), style)
             for row, style in zip(rows, styles, strict=True)
         ]
 

@@ -11,7 +11,6 @@ from raftudp_shell.program.program_arguments import (
     call_in,
     separate,
 )
-from raftudp_shell.program.shell_program import main
 
 _SHELL: Final = "raftudp-shell"
 
@@ -28,8 +27,30 @@ def program() -> NoReturn:
 
 def launch(given: ProgramArguments, name: str) -> NoReturn:
     """Run the shell as the program `name`."""
+    if _is_short(given):
+        _import_lazily()
+    from raftudp_shell.program.shell_program import main
+
     options = dict(given.options)
     cluster = [f"{option}={options[option]}" for option in options if option in CONNECTION_OPTIONS]
     typed = () if name == _SHELL else (*name.split(), *cluster)
 
     run_guarded(lambda: main.main(given.in_order(), prog_name=name, obj=typed), name)
+
+
+def _is_short(given: ProgramArguments) -> bool:
+    """Whether the program runs a single command that ends by itself."""
+    call = call_in(given.words)
+    if call is None or "-c" in dict(given.options):
+        return False
+    return not call.command.is_endless and "live" not in call.options
+
+
+def _import_lazily() -> None:
+    """Load each further module only when it is used, which makes a command start sooner."""
+    if sys.version_info >= (3, 15):
+        # The client's thread must import nothing: see "Start-up time" in raftudp/client/README.md.
+        import raftudp.client.connection.link
+        import raftudp.client.connection.session_thread  # noqa: F401
+
+        sys.set_lazy_imports("all")

@@ -8,7 +8,7 @@ a running job is never overwritten.
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from raftudp.client import many_keys
 from raftudp.core.store.keys.items import Item
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from raftudp_shell.running.staged_keys import StagedKeys
 
 _BATCH_BYTES: Final = 512 * KIB
-_Batch: TypeAlias = list[tuple[bytes, bytes, int, Item | None]]
+type _Batch = list[tuple[bytes, bytes, int, Item | None]]
 """A batch of keys to import. Each tuple has the key, its value in the file, its row number in
 `StagedKeys`, and its current item in the cluster or None.
 """

@@ -5,7 +5,6 @@ A command that fails has a result too, and no traceback.
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from typing import TypeAlias
 
 from raftudp.client.blocking_client import Client
 from raftudp.client.inspection.json_fields import JsonObject
@@ -32,7 +31,7 @@ from raftudp_shell.running.replaced_cluster import places_after_restart, replace
 from raftudp_shell.running.signals import Ended
 from raftudp_shell.running.value_files import STANDARD_INPUT, InputInterrupted
 
-Implementation: TypeAlias = CommandCode | Mapping[str, CommandCode]
+type Implementation = CommandCode | Mapping[str, CommandCode]
 """The code of a command, or that of each of its subcommands by name. The key "" stands for the
 command without a subcommand.
 """

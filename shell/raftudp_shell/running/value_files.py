@@ -4,7 +4,7 @@ import os
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, nullcontext
-from typing import BinaryIO, TypeAlias
+from typing import BinaryIO
 
 from raftudp.common.user_files import chunks_of, read_at_most
 from raftudp.common.user_text import decode
@@ -21,13 +21,13 @@ _READ_BYTES = 2 * VALUE_BYTES_MAXIMUM + 4
 because UTF-16 text may shrink by half when converted to UTF-8.
 """
 
-ReadInput: TypeAlias = Callable[[], BinaryIO]
+type ReadInput = Callable[[], BinaryIO]
 """A function that returns standard input as a binary stream."""
-ReleaseTerminal: TypeAlias = Callable[[], AbstractContextManager[None]]
+type ReleaseTerminal = Callable[[], AbstractContextManager[None]]
 """A function that returns a context manager, in which the terminal has the settings that it had
 before the line editor changed them.
 """
-AwaitingInput: TypeAlias = Callable[[str | os.PathLike[str]], AbstractContextManager[object]]
+type AwaitingInput = Callable[[str | os.PathLike[str]], AbstractContextManager[object]]
 """A function that returns the context manager in which the file with the given name is opened and
 read: see `Output.awaiting_input`.
 """

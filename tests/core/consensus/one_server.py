@@ -2,7 +2,6 @@
 
 from collections.abc import Iterable, Sequence
 from random import Random
-from typing import TypeVar
 
 from raftudp.core.consensus.inputs import (
     CommandsProposed,
@@ -38,8 +37,6 @@ from raftudp.core.consensus.vocabulary import (
     SnapshotHead,
 )
 from raftudp.simulation.schedules.scripted_cluster import BODY_BYTES, CLUSTER
-
-M = TypeVar("M")
 
 
 def identity(name: str, life: int = 1) -> ServerId:
@@ -267,7 +264,7 @@ class OneServer:
         """Linearizable reads."""
         return self.give(*(ReadRequested(token) for token in tokens))
 
-    def sent(self, kind: type[M], to: str = "") -> list[M]:
+    def sent[M](self, kind: type[M], to: str = "") -> list[M]:
         """The messages of this kind in the latest step, for all receivers or for one name."""
         return [
             addressed.message

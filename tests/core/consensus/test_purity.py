@@ -25,7 +25,6 @@ assert CORE and STORE and CONGESTION and REPLICA, "a folder was moved, and would
 PURE = [*OLD_DATA, *CORE, *CONGESTION, *STORE, *MACHINES, *REPLICA, *HELPERS]
 
 ALLOWED_MODULES = {
-    "__future__",
     "array",
     "bisect",
     "collections",
@@ -136,7 +135,7 @@ def test_nothing_impure_is_imported(path: Path) -> None:
             is_pure = place.with_suffix(".py") in PURE or place / f"{name}.py" in PURE
             assert is_pure or f"{module}.{name}.".startswith(ALLOWED_PARTS), module
         elif name_of(path) == "store/untracked.py":  # it changes no result, only the collector
-            assert module in {"__future__", "ctypes", "sys"}
+            assert module == "ctypes"
         else:
             assert module.split(".")[0] in ALLOWED_MODULES, module
 

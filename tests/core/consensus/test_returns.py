@@ -6,7 +6,6 @@ promised, and that a recovery helps.
 
 from collections import Counter
 from random import Random
-from typing import TypeVar
 
 import pytest
 
@@ -192,10 +191,7 @@ class WildLife(Instance):
         self.network.call_at(self.cluster.now_us + 2 * SECOND_US, self.look)
 
 
-L = TypeVar("L", bound=Instance)
-
-
-def live(
+def live[L: Instance](
     kind: type[L], names: str, seed: int, loss: float, seconds: int = 20
 ) -> tuple[L, Counter[Action]]:
     """A time with faults, then a time without, in which all servers must return."""

@@ -1,7 +1,7 @@
 """Random logs, which are applied to the state machine and to its model."""
 
 from itertools import pairwise
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from hypothesis import strategies as st
 
@@ -55,7 +55,7 @@ class OtherStep(NamedTuple):
     new_term: bool
 
 
-Step: TypeAlias = CommandStep | LevelStep | OtherStep
+type Step = CommandStep | LevelStep | OtherStep
 keys = st.sampled_from([b"", b"a", b"ab", b"b"])
 values = st.sampled_from([b"", b"1", b"2" * 30])
 indexes = st.sampled_from([0, 1, 2, 3, 4, 5, 6, 8, 12])

@@ -7,7 +7,6 @@ from contextlib import contextmanager
 from functools import partial
 from itertools import groupby
 from random import Random
-from typing import TypeVar
 from unittest import mock
 
 import pytest
@@ -37,7 +36,6 @@ from tests.core.store.applying import (
 )
 from tests.marks import thorough
 
-T = TypeVar("T")
 KEYS = [bytes([letter]) for letter in b"abcdefghijklmnop"]
 LONG = HistoryLimits(block_changes=7, single_deletions=2)
 SHORT = LONG._replace(size_bytes=12_000)
@@ -101,7 +99,7 @@ class ChangingStore:
         first, last = sorted(self.random.choices(KEYS, k=2))
         return first, self.random.choice([first, last]) + b"\0"
 
-    def interrupted(self, steps: Stepwise[T]) -> T:
+    def interrupted[T](self, steps: Stepwise[T]) -> T:
         """The result of steps between which the store changes."""
         rate = self.random.choice([0, 0.2, 0.5])
         try:
@@ -151,7 +149,7 @@ def test_a_read_shows_one_revision(limits: HistoryLimits, may_miss: float, seeds
         page = changing.interrupted(steps)
         expected = sorted(one for one in changing.states[revision].items() if start <= one[0] < end)
         assert page.total == len(expected)
-        assert [item[:2] for item in map(key_value_of, *page[1:])] == expected[:limit]
+        assert [item[:2] for item in map(key_value_of, *page[1:], strict=True)] == expected[:limit]
 
     assert for_seeds(check, limits, seeds) <= may_miss
 

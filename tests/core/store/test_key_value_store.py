@@ -52,7 +52,9 @@ def page_of(
     place = Place(store.changed_at)
     with patch.object(range_reads, "LIST_BYTES_MAXIMUM", limit_bytes):
         total, keys, records = finish(range_reads.read_page(store, fetch, place, counts=False))
-    return list(map(item_of, keys, records, map(revision_of, records))), total > len(keys)
+    return list(map(item_of, keys, records, map(revision_of, records), strict=True)), total > len(
+        keys
+    )
 
 
 @given(changes, keys)

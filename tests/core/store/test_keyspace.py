@@ -103,7 +103,7 @@ def test_the_history_has_earlier_states_and_all_changes(
     for since, _, held in model.moments:
         page = page_of(machine.store, k.GetRange(key, end, 3, False), Place(since), 1_000)
         expected = select(held, key, end)
-        assert (page.total, *map(key_value_of, page.keys, page.records)) == (
+        assert (page.total, *map(key_value_of, page.keys, page.records, strict=True)) == (
             len(expected),
             *expected[:3],
         )

@@ -3,7 +3,7 @@
 import functools
 from collections.abc import Callable
 from types import NoneType, UnionType
-from typing import Literal, Union, get_args, get_origin, get_type_hints
+from typing import Literal, TypeAliasType, get_args, get_origin, get_type_hints
 
 from raftudp.core.consensus.vocabulary import EntryKind
 from raftudp.core.store.commands import Outcome
@@ -16,7 +16,9 @@ hints_of = functools.cache(get_type_hints)
 
 def is_exactly(value: object, hint: object) -> bool:
     """Whether a value has exactly the annotated type. True does not count as int."""
-    if isinstance(hint, UnionType) or get_origin(hint) is Union:
+    if isinstance(hint, TypeAliasType):
+        return is_exactly(value, hint.__value__)
+    if isinstance(hint, UnionType):
         return any(is_exactly(value, each) for each in get_args(hint))
     if get_origin(hint) is Literal:  # a newer replica may send another word
         return type(value) is str

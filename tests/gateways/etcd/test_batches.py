@@ -9,6 +9,7 @@ from unittest import mock
 import pytest
 
 from raftudp.client.async_client import AsyncClient
+from raftudp.client.client_base import keyspace_of
 from raftudp.client.requests import Get
 from raftudp.core.store.commands import Delete, Put
 from raftudp.core.store.keys.commands import PlainPut
@@ -36,7 +37,7 @@ GET: Call = raw.grpc_fields(), raw.READ
 def served(world: GatewayWorld) -> Iterator[Served]:
     """Afterwards, no call counts for any limit."""
     served = raw.serve(world)
-    world.run(served.client.keys.enable())
+    world.run(keyspace_of(served.client).enable())
     assert RawClient(world, served).works()
     yield served
     limits = served.connections.api.limits
@@ -295,7 +296,7 @@ def test_the_calls_of_a_crowd_wait_in_their_sockets(
 
     with mock.patch.object(batches, "add", wraps=batches.add) as add:
         counts = world.run(parsed_in_each_iteration())
-    assert list(map(statuses, crowd, streams)) == [[0] * 100] * 12
+    assert list(map(statuses, crowd, streams, strict=True)) == [[0] * 100] * 12
     assert len(counts) >= 10, "the calls of one connection are more than a budget"
 
 

@@ -3,6 +3,7 @@
 import asyncio
 from typing import Any
 
+from raftudp.client.client_base import keyspace_of
 from raftudp.core.store.commands import Put
 from raftudp.core.store.keys.commands import Page
 from raftudp.gateways.etcd.context import key_hashes
@@ -36,7 +37,7 @@ def test_callers_share_a_hash(world: GatewayWorld, served: Served) -> None:
         return {one.value for one, _ in await asyncio.gather(*(hashes.at(0) for _ in range(20)))}
 
     served.client.before = lambda one: record(one) if hasattr(one, "fetch") else asyncio.sleep(0)
-    world.run(served.client.keys.enable())
+    world.run(keyspace_of(served.client).enable())
     (before,) = world.run(many())
     world.store.write(Put(b"a", b"1"))
     (after,) = world.run(many())

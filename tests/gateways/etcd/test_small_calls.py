@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 from google.protobuf.json_format import MessageToDict, Parse
 
+from raftudp.client.client_base import keyspace_of
 from raftudp.core.store.keys.commands import PlainPut, Txn
 from raftudp.gateways.etcd.etcd_settings import EtcdSettings
 from raftudp.gateways.etcd.loading import etcd_api
@@ -21,7 +22,7 @@ PUT = {"request_put": {"key": b"app/a", "value": b"1"}}
 @pytest.fixture
 def served(world: GatewayWorld) -> Served:
     served = world.gateway(api=etcd_api(EtcdSettings()))
-    world.run(served.client.keys.enable())
+    world.run(keyspace_of(served.client).enable())
     return served
 
 

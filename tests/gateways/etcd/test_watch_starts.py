@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 from jh2.errors import ErrorCodes
 
+from raftudp.client.client_base import keyspace_of
 from raftudp.client.requests import ReadRange
 from raftudp.core.store.commands import Put
 from raftudp.core.store.keys.commands import PlainPut, PutKey, RevokeLease, Txn
@@ -33,7 +34,7 @@ BY_NAME = {method.name: method for method in METHODS}
 @pytest.fixture
 def served(world: GatewayWorld) -> Served:
     served = world.gateway(api=etcd_api(EtcdSettings()))
-    keys = served.client.keys
+    keys = keyspace_of(served.client)
     world.run(keys.enable())
     world.run(keys.grant(600, LEASE))
     world.run(keys.put(PutKey(KEY, b"old", LEASE)))
@@ -201,7 +202,7 @@ def test_each_watch_of_a_stream_starts_at_its_own_request(
 def test_a_write_that_changes_nothing_does_not_move_the_start(
     world: GatewayWorld, served: Served, stream: Watches, name: str, fields: dict[str, Any]
 ) -> None:
-    world.run(served.client.keys.grant(600, 8))
+    world.run(keyspace_of(served.client).grant(600, 8))
     write(stream, "KV/Put", key=KEY, value=b"before")
 
     slow_read = request_slow_watch(world, served, stream)
@@ -241,7 +242,7 @@ def test_a_watch_is_created_when_a_write_ends_without_a_result(
 def test_a_waiting_lock_neither_delays_a_watch_nor_moves_its_start(
     world: GatewayWorld, served: Served, stream: Watches
 ) -> None:
-    world.run(served.client.keys.grant(600, 8))
+    world.run(keyspace_of(served.client).grant(600, 8))
     call = begin(stream, "Lock/Lock", name=b"a", lease=8)
     world.until(lambda: served.connections.api.shared.lock_queues.waiting_count)
     world.store.write(Put(b"other", b""))

@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from raftudp.client.client_base import keyspace_of
 from raftudp.client.requests import Question
 from raftudp.core.store.keys.commands import RevokeLease, Txn
 from raftudp.errors import OutcomeUnknown
@@ -209,7 +210,7 @@ def test_a_write_that_found_no_lease_does_not_succeed_later(
 ) -> None:
     """Clients of etcd can choose the ID of a new lease."""
     assert http("PUT /v1/keys/a?lease=7", headers=ONCE).status == 404
-    world.run(http.client.keys.grant(10, 7))
+    world.run(keyspace_of(http.client).grant(10, 7))
     assert http("PUT /v1/keys/a?lease=7", headers=ONCE).status == 404
 
 

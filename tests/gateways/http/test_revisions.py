@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from raftudp.client.client_base import keyspace_of
 from raftudp.client.requests import ListKeys
 from raftudp.client.session.range_reads import STARTS_MAXIMUM
 from raftudp.core.store.commands import Put
@@ -70,7 +71,7 @@ def test_the_pages_of_a_list_show_one_moment(http: Served, world: GatewayWorld) 
     revision = http("POST /v1/transaction", {"put": dict.fromkeys([*keys, "b"], "old")})["revision"]
     first = http("GET /v1/keys?limit=1", token=token)
     changes = {"put": dict.fromkeys(["a/2", "a/4", "c/1"], "new"), "delete": ["c/2"]}
-    world.run(http.client.keys.compact(http("POST /v1/transaction", changes)["revision"]))
+    world.run(keyspace_of(http.client).compact(http("POST /v1/transaction", changes)["revision"]))
     pages = [first, *pages_of(http, "/v1/keys", first["next"], token)]
     assert contents_of(*pages) == dict.fromkeys(keys, "old")
     assert [page["revision"] for page in pages] == [revision] * len(keys)

@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+from raftudp.client.client_base import keyspace_of
 from raftudp.client.requests import Get
 from raftudp.core.store.commands import Delete, Put
 from raftudp.errors import ConfigurationError
@@ -129,7 +130,7 @@ def test_a_token_that_is_removed_before_the_body_arrives(
     http: Served, world: GatewayWorld, request_line: str
 ) -> None:
     """The request is refused, although the token was valid when the headers arrived."""
-    world.run(http.client.keys.grant(600, 7))
+    world.run(keyspace_of(http.client).grant(600, 7))
     token = world.add_token("app", write=["a"], others=[Right.CALL, Right.ASK])
     call = http.begin(request_line, b"", {"Expect": "100-continue", "Content-Length": "2"}, token)
     assert call.answer().status == 100

@@ -13,7 +13,6 @@ from tests.system.kubernetes.api_server import ADDRESS, running_api_server, writ
 def test_an_intermediate_authority_is_enough(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Before 3.13, Python requires the root by default."""
     authority, certificate, key = write_intermediate_chain(tmp_path)
     with running_api_server(tmp_path) as server:
         server.use_certificate(authority, certificate, key)

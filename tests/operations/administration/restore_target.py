@@ -80,7 +80,7 @@ class Target:
     @property
     def held(self) -> dict[bytes, KeyValue]:
         keys, records, _ = self.state.store.records.page(None)
-        return dict(zip(keys, map(key_value_of, keys, records), strict=True))
+        return dict(zip(keys, map(key_value_of, keys, records, strict=True), strict=True))
 
     def apply(self, operation: Operation) -> Outcome:
         index = self.state.last_applied + 1

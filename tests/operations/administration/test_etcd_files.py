@@ -83,7 +83,7 @@ def read(source: bytes | BackupSource) -> tuple[BackupFacts, list[KeyValue]]:
         leases = {}
         for one in backup.slices():
             if isinstance(one, RecordsSlice):
-                keys += map(key_value_of, *one)
+                keys += map(key_value_of, *one, strict=True)
             else:
                 leases |= {
                     lease_id(name): ttl_from(it).ttl_ms for name, it in zip(*one, strict=True)

@@ -48,7 +48,9 @@ def test_a_long_history_gives_the_latest_state(
             expected[key] = KeyValue(key, value, 2, revision, 3, lease)
     leases = [lease_record(-1, 5), lease_record(1, 5)]
     *slices, _, _ = slices_of(member_file(changes, {b"lease": leases}))
-    assert [key for one in slices for key in map(key_value_of, *one)] == sorted(expected.values())
+    assert [key for one in slices for key in map(key_value_of, *one, strict=True)] == sorted(
+        expected.values()
+    )
     assert all(len(b"".join([*keys, *stored])) <= SNAPSHOT_SLICE_BYTES for keys, stored in slices)
 
 

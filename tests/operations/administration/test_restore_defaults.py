@@ -135,7 +135,7 @@ def test_patroni_keeps_its_keys_in_any_namespace(place: Path, folder: bytes) -> 
     command = "failover citus --group 0" if b"citus" in folder else "failover db"
     assert after == guard(folder) and f"{command} --candidate" in shown
     assert "leave out 1 key of Patroni" in shown
-    assert command in restored(place, list(map(Put, after, after.values())))[1]
+    assert command in restored(place, list(map(Put, after, after.values(), strict=True)))[1]
     assert restored(place, new, include=("patroni",))[0] == dict(old)
     save(place, [])
     assert restored(place, new + IN_USE)[0] == dict(new)
@@ -152,7 +152,7 @@ def test_patroni_keeps_its_keys_in_any_namespace(place: Path, folder: bytes) -> 
     ],
 )
 def test_no_key_of_another_program_is_left_out(place: Path, others: dict[bytes, bytes]) -> None:
-    save(place, [*patroni(b"old"), *map(Put, others, others.values())])
+    save(place, [*patroni(b"old"), *map(Put, others, others.values(), strict=True)])
     assert restored(place, [])[0] == others | guard()
     assert restored(place, patroni(b"new"))[0] == others | dict(patroni(b"new"))
 
@@ -161,7 +161,7 @@ def test_no_key_of_another_program_is_left_out(place: Path, others: dict[bytes, 
 def test_a_key_that_no_prefix_separates_is_restored(place: Path, is_own: bool) -> None:
     """Patroni's key keeps the value that it gets during the question."""
     others = dict.fromkeys([b"/service/db/sync.bak", b"/service/db/status2"], b"saved")
-    save(place, [*patroni(b"old"), *map(Put, others, others.values())], is_own=is_own)
+    save(place, [*patroni(b"old"), *map(Put, others, others.values(), strict=True)], is_own=is_own)
     assert restored(place, [])[0] == others | guard()
     (place / "saved").unlink(missing_ok=True)
     target = cluster_with(patroni(b"new") + IN_USE)
@@ -213,7 +213,7 @@ def test_more_clusters_of_patroni_than_prefixes(place: Path) -> None:
     folders = [b"/service/db%d/" % number for number in range(300)]
     old, new = ([put for one in folders for put in patroni(name, one)] for name in (b"a", b"b"))
     others = dict.fromkeys([b"/service/db1", b"/service/db27/notes", b"/service/web"], b"")
-    save(place, [*old, *map(Put, others, others.values())])
+    save(place, [*old, *map(Put, others, others.values(), strict=True)])
     assert len(restored(place, [])[0]) == len(others) + 2 * len(folders)
     assert restored(place, new)[0] == others | dict(new)
     save(place, [*old, *(Put(b"/service/db%dx" % number, b"") for number in range(300))])
@@ -237,7 +237,10 @@ def test_keep_has_priority_over_include(place: Path) -> None:
     save(place, patroni(b"old"))
     after, shown = restored(place, [], keep=(b"/service/",), include=("patroni",))
     assert after == guard() and "--include restores" not in shown
-    for present in ([], list(map(Put, after, after.values()))):  # a second restore keeps the guard
+    for present in (
+        [],
+        list(map(Put, after, after.values(), strict=True)),
+    ):  # a second restore keeps the guard
         assert restored(place, present, include=("patroni",))[0] == dict(patroni(b"old")) | guard()
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from click.testing import Result
+from click.testing import CliRunner, Result
 
 from raftudp.cli import setup as command
 from raftudp.client.results import Reported
@@ -19,7 +19,6 @@ from raftudp.errors import ConfigurationError
 from raftudp.operations.systemd import installation
 from raftudp.operations.systemd.installation import require_suitable_machine, write_files
 from raftudp.operations.systemd.machine_files import KEY, machine_files
-from tests.command_runner import CommandRunner
 from tests.operations.administration.fake_servers import Server
 from tests.system.disk.written_instance import CLUSTER
 
@@ -62,7 +61,7 @@ class Machine:
     def set_up(self, *options: str, address: str = "127.0.0.1:6001") -> Result:
         (self.directory / "calls").write_text("")
         words = ["--name", "ss-0", "--servers", f"ss-0={address}", "--new-key", *options]
-        return CommandRunner().invoke(command.setup, words, catch_exceptions=False)
+        return CliRunner().invoke(command.setup, words, catch_exceptions=False)
 
     @property
     def calls(self) -> list[str]:

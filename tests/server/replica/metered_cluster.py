@@ -70,14 +70,11 @@ def million_keys() -> OrderedRecords:
 
 
 class Events:
-    """Counts calls and rounds of loops. Python 3.11 can't, so the count stays 0 there."""
+    """Counts calls and rounds of loops."""
 
     @classmethod
     @contextmanager
     def counting(cls) -> Iterator[None]:
-        if sys.version_info < (3, 12):
-            yield
-            return
         monitoring = sys.monitoring
         events = sys.monitoring.events
         numbers = itertools.count()

@@ -7,7 +7,7 @@ an iteration takes in, a few callers stand for the crowd: more would only make t
 
 import hashlib
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, TypeVar, get_args
+from typing import Any, get_args
 
 import pytest
 
@@ -68,11 +68,10 @@ SECOND = 1_000_000
 HOUR_MS = 3_600_000
 TOKEN = b"a backup's token"
 ROWS: dict[str, tuple[type, ...]] = {}
-F = TypeVar("F", bound=Callable[..., None])
 Start = Callable[..., MeteredCluster]
 
 
-def row(*types: type) -> Callable[[F], F]:
+def row[F: Callable[..., None]](*types: type) -> Callable[[F], F]:
     """The test covers these types. It fails if no replica gets one of them."""
 
     def register(test: F) -> F:

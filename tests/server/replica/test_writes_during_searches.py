@@ -225,7 +225,9 @@ def keyspace_read(request: KeyspaceRead) -> Callable[[ReplicatedState], Stepwise
 
 def items_in(page: Page | None) -> list[tuple[bytes, bytes]]:
     assert page is not None
-    return [(item.key, item.value) for item in map(key_value_of, page.keys, page.records)]
+    return [
+        (item.key, item.value) for item in map(key_value_of, page.keys, page.records, strict=True)
+    ]
 
 
 @pytest.mark.parametrize("limit", [None, 3, 0], ids=["all keys", "some keys", "only the count"])

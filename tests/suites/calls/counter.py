@@ -6,9 +6,6 @@ from types import FrameType
 
 from tests.suites.calls.scheduler import scheduler
 
-COMPREHENSIONS = frozenset({"<listcomp>", "<setcomp>", "<dictcomp>"})
-"""Only Python 3.11 runs them as functions."""
-
 
 def count_calls(work: Callable[[], object], *, libraries: bool) -> dict[str, Counter[str]]:
     """The calls of all threads during `work`, by program and function."""
@@ -19,7 +16,7 @@ def count_calls(work: Callable[[], object], *, libraries: bool) -> dict[str, Cou
         if frame.f_trace_lines:
             frame.f_trace_lines = False
             name = _function_name(frame)
-            if name.startswith("raftudp") or (libraries and name and not name.startswith("tests")):
+            if name.startswith("raftudp") or (libraries and not name.startswith("tests")):
                 calls[scheduler.threads[0].program][name] += 1
 
     scheduler.trace(on_call)
@@ -32,8 +29,6 @@ def _function_name(frame: FrameType) -> str:
     """Generated methods of named tuples and dataclasses are named after their class."""
     code = frame.f_code
     module = frame.f_globals.get("__name__")
-    if code.co_name in COMPREHENSIONS:
-        return ""
     if code.co_argcount and (
         code.co_filename == "<string>" or code.co_name in ("_make", "_replace")
     ):

@@ -8,6 +8,7 @@ import pytest
 import raftudp
 from raftudp import Client, LocalCluster
 from raftudp.client import many_keys
+from raftudp.client.client_base import keyspace_of
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.restore_requests import RestoreRequests
 from raftudp.client.steps import AdminSteps
@@ -144,7 +145,7 @@ def test_a_disk_keeps_the_data_until_it_is_lost(tmp_path: Path) -> None:
             assert client.increment("a") == 2
             assert client.advance_revision(5_000, timeout=TIMEOUT_S) >= 5_000
             client.put("a", "3")
-            run_blocking(client.keys.compact, client.put("a", "4").revision)
+            run_blocking(keyspace_of(client).compact, client.put("a", "4").revision)
             with pytest.raises(raftudp.Compacted):
                 client.get("a", revision=first)
             with pytest.raises(raftudp.ChangesLost), client.watch("a", after=first) as watch:

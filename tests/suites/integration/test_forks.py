@@ -14,11 +14,11 @@ HEAD = """
 import asyncio, ctypes, os, signal, sys, threading, time, traceback
 from raftudp import *
 
-# From 3.13 on, Python's table of waiting threads points into their stacks, and a fork in C does not
+# Python's table of waiting threads points into their stacks, and a fork in C does not
 # clear it. Python can crash if the child reuses those stacks, so each process asks for larger ones.
 # They stay small, because glibc unmaps unused stacks beyond 40 MiB.
 def use_new_stacks():
-    if FORK is not os.fork and sys.version_info >= (3, 13):
+    if FORK is not os.fork:
         threading.stack_size(threading.stack_size() + 2**20)
 
 use_new_stacks()
@@ -224,14 +224,7 @@ with Client(servers, key_file=os.environ["RAFTUDP_KEY_FILE"], timeout=30) as cli
 """
 
 
-@pytest.mark.parametrize(
-    "fork",
-    [
-        "os.fork",
-        # Only before 3.13 do the child's threads get the stacks, and so the IDs, of the parent's.
-        pytest.param("in C", marks=pytest.mark.every_python),
-    ],
-)
+@pytest.mark.parametrize("fork", ["os.fork", pytest.param("in C", marks=pytest.mark.every_python)])
 @pytest.mark.parametrize("name", PROGRAMS)
 def test_a_program_that_forks(cluster: RealCluster, name: str, fork: str, tmp_path: Path) -> None:
     with cluster.client() as client:

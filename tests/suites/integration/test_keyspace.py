@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from raftudp import AsyncClient, LocalCluster, NoAnswer, OutcomeUnknown
+from raftudp.client.client_base import keyspace_of
 from raftudp.client.keys import (
     Compacted,
     Compare,
@@ -47,7 +48,7 @@ def run(cluster: LocalCluster, check: Check) -> None:
 
     async def main() -> None:
         async with AsyncClient(cluster.addresses, key_file=cluster.key_file, timeout=30) as client:
-            space = client.keys
+            space = keyspace_of(client)
             if (await space.range(Range(*ALL, count_only=True))).total:
                 await space.delete(DeleteRange(*ALL))
             await check(space, client)
@@ -276,8 +277,8 @@ def test_a_write_whose_result_is_lost_is_not_repeated(cluster: LocalCluster) -> 
 def test_the_blocking_client_makes_the_same_calls(cluster: LocalCluster) -> None:
     """It needs no event loop."""
     with cluster.client() as client:
-        written = blocking(client.keys.put(PutKey(b"blocking", b"v")))
-        (item,) = blocking(client.keys.range(Range(b"bl", b"bm"))).items
+        written = blocking(keyspace_of(client).put(PutKey(b"blocking", b"v")))
+        (item,) = blocking(keyspace_of(client).range(Range(b"bl", b"bm"))).items
         assert (item.value, item.mod_revision) == (b"v", written.revision)
         with pytest.raises(FutureRevision):
-            blocking(client.keys.range(Range(b"k", revision=written.revision + 1)))
+            blocking(keyspace_of(client).range(Range(b"k", revision=written.revision + 1)))

@@ -4,24 +4,23 @@ import asyncio
 import json
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 
 from raftudp import AsyncClient
+from raftudp.client.client_base import keyspace_of
 from raftudp.client.keys import Compacted, Keyspace, KeyValue, PutKey, Range
 from tests.suites.integration.backup_commands import answer, on
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster
 
 pytestmark = pytest.mark.timeout(300)
-T = TypeVar("T")
 
 
-def call(cluster: RealCluster, function: Callable[[Keyspace], Awaitable[T]]) -> T:
+def call[T](cluster: RealCluster, function: Callable[[Keyspace], Awaitable[T]]) -> T:
     async def main() -> T:
         servers = cluster.servers.split(",")
         async with AsyncClient(servers, key_file=cluster.key_file, timeout=TIMEOUT_S) as client:
-            return await function(client.keys)
+            return await function(keyspace_of(client))
 
     return asyncio.run(main())
 

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from raftudp import AsyncClient, Client, InvalidRequest, Lease, LeaseExists, LeaseNotFound
+from raftudp.client.client_base import keyspace_of
 from raftudp.client.keys import PutKey, ReservedKey, blocking
 from raftudp.formats.wire.keys import application_key_text
 from raftudp.limits import KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
@@ -156,7 +157,7 @@ def test_the_application_key_reaches_no_key_of_raftudp_by_a_lease(
                 with pytest.raises(InvalidRequest, match="belong to raftudp"):
                     each.put(name, "1", lease=lease)
                 with pytest.raises(ReservedKey):  # the replicas refuse it too
-                    blocking(each.keys.put(PutKey(name, b"1", lease.id)))
+                    blocking(keyspace_of(each).put(PutKey(name, b"1", lease.id)))
         assert application.lease_info(lease, keys=True).keys == (b"k",)
         assert application.leases() == [application.renew_lease(lease).id]
 

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from raftudp import AsyncClient, Client, LeaseNotFound, LocalCluster
+from raftudp.client.client_base import keyspace_of
 from raftudp.client.keys import Keyspace, LeaseForbidden, PutKey, Range, Txn, blocking
 from raftudp.client.requests import ClientOperation, Question
 from raftudp.core.store.keys.commands import RevokeLease
@@ -73,7 +74,7 @@ def test_a_key_that_joins_a_lease_at_the_last_moment_is_protected(cluster: Local
 
     async def main() -> None:
         async with connect(cluster) as client, connect(cluster) as new:
-            await client.keys.grant(600, 1)
+            await keyspace_of(client).grant(600, 1)
             await lose_the_race(client, Observed(new), 1)
 
     asyncio.run(main())
@@ -85,24 +86,24 @@ def test_a_put_with_a_lease_is_one_request(cluster: LocalCluster) -> None:
     async def main() -> None:
         async with connect(cluster) as client:
             observed = Observed(client)
-            await client.keys.grant(600, 2)
+            await keyspace_of(client).grant(600, 2)
             await observed.put_many(2, PUTS)
             assert observed.sent == {"commands": PUTS}
             await observed.keys.check_lease(2, OWN)
             assert (observed.sent["questions"], observed.keys_read) == (2, SHORT_LEASE_PAGE_KEYS)
-            assert len((await client.keys.time_to_live(2, with_keys=True)).keys) == PUTS
+            assert len((await keyspace_of(client).time_to_live(2, with_keys=True)).keys) == PUTS
 
     asyncio.run(main())
 
 
 def lease_of(client: Client, key: str) -> int:
-    return blocking(client.keys.range(Range(key.encode()))).items[0].lease
+    return blocking(keyspace_of(client).range(Range(key.encode()))).items[0].lease
 
 
 def test_a_put_sets_keeps_or_drops_a_lease(cluster: LocalCluster) -> None:
     """`keep_lease` also keeps a time to live."""
     client = cluster.client(timeout=TIMEOUT_S)
-    blocking(client.keys.grant(600, 3))
+    blocking(keyspace_of(client).grant(600, 3))
     written = client.put("a", "1", lease=3)
     assert client.get("a") == (b"a", b"1", written.revision) and lease_of(client, "a") == 3
     written = client.put("a", "2", keep_lease=True)
@@ -121,7 +122,7 @@ def test_a_compare_and_set_with_a_lease_has_all_conditions(cluster: LocalCluster
 
     async def main() -> None:
         async with connect(cluster) as client:
-            await client.keys.grant(600, 5)
+            await keyspace_of(client).grant(600, 5)
             assert not await client.compare_and_set("c", "", "1", lease=5)
             first = await client.compare_and_set("c", None, "1", lease=5)
             assert first and not await client.compare_and_set("c", None, "2", keep_lease=True)
@@ -129,7 +130,7 @@ def test_a_compare_and_set_with_a_lease_has_all_conditions(cluster: LocalCluster
             assert await client.compare_and_set("c", first.revision, "2", keep_lease=True)
             assert not await client.compare_and_set("c", first.revision, "3", lease=5)
             last = await client.compare_and_set("c", "2", "3", keep_lease=True)
-            (item,) = (await client.keys.range(Range(b"c"))).items
+            (item,) = (await keyspace_of(client).range(Range(b"c"))).items
             assert (item.value, item.mod_revision, item.lease) == (b"3", last.revision, 5)
 
     asyncio.run(main())

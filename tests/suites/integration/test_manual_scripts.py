@@ -77,7 +77,7 @@ def up(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Up]:
     directory = tmp_path_factory.mktemp("up")
     up = Up(directory / "data", free_base_port(), *free_ports(2, SOCK_STREAM))
     names = ("--data-directory", "--base-port", "--gateway-port", "--etcd-port")
-    with started_up(directory, *map("{}={}".format, names, up)) as process:
+    with started_up(directory, *map("{}={}".format, names, up, strict=True)) as process:
         print("get started", file=process.stdin, flush=True)
         assert any("started is absent" in line for line in process.stdout)
         yield up

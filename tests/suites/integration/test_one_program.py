@@ -2,6 +2,7 @@
 
 import json
 import os
+import shlex
 import shutil
 import subprocess
 import sys
@@ -122,6 +123,42 @@ def test_a_read_loads_only_what_it_needs(up: None, program: str) -> None:
     assert not loaded & {"raftudp.operations.administration", "raftudp.core.store.keys.history"}
     assert not loaded & {"asyncio", "raftudp.core.consensus.server"}
     assert not loaded & {"importlib.metadata", "structlog"}
+
+
+WATCHED_IMPORTS = """
+import atexit, sys, threading
+from raftudp.__main__ import program
+
+class Watcher:
+    def find_spec(self, name, *_):
+        if threading.current_thread() is not threading.main_thread():
+            print("a thread imports", name, file=sys.stderr)
+
+sys.meta_path.insert(0, Watcher())
+atexit.register(lambda: print(sys.get_lazy_imports(), file=sys.stderr))
+program()
+"""
+
+
+@pytest.mark.skipif(sys.version_info < (3, 15), reason="Python 3.14 has no lazy imports")
+@pytest.mark.parametrize(
+    ("arguments", "mode"),
+    [
+        ("get a", "all"),
+        ("put lazy 1 --ttl 600", "all"),
+        ("status", "all"),
+        ("export", "all"),
+        ("watch --count 1", "normal"),
+        ("shell -c 'get a'", "normal"),
+    ],
+)
+def test_only_short_commands_import_lazily(up: None, arguments: str, mode: str) -> None:
+    """The client's thread never imports, because a fork would leave the module locked."""
+    done = run(f"python -c {shlex.quote(WATCHED_IMPORTS)} {arguments}")
+
+    assert done.returncode == 0, done.stderr
+    assert "a thread imports" not in done.stderr
+    assert done.stderr.splitlines()[-1] == mode
 
 
 @pytest.mark.parametrize(

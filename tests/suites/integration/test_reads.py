@@ -18,6 +18,7 @@ from raftudp import (
     Item,
     LocalCluster,
 )
+from raftudp.client.client_base import keyspace_of
 from raftudp.client.keys import blocking
 from raftudp.client.session import range_reads
 from raftudp.limits import LIST_ITEMS_MAXIMUM
@@ -72,7 +73,7 @@ def test_reads_at_an_earlier_revision(cluster: LocalCluster) -> None:
     assert (items, items.revision) == ([Item(b"past/ab", b"1", first)], first)
     with pytest.raises(FutureRevision):
         client.get("past/a", revision=second + 1_000)
-    blocking(client.keys.compact(second))
+    blocking(keyspace_of(client).compact(second))
     with pytest.raises(Compacted):
         client.get("past/ab", revision=first)
     for wrong in (0, -1, True, "5", 2**63):

@@ -20,7 +20,7 @@ from dataclasses import dataclass, field
 from functools import cache, cached_property
 from pathlib import Path
 from tempfile import mkdtemp
-from typing import Any, TypeVar
+from typing import Any
 
 from raftudp import __version__
 from tests.suites.kubernetes.observers import Observers
@@ -41,9 +41,6 @@ SILENCE = re.compile(r"(?i)(not|no|no\s+server)\s+answer|can't\s+(be\s+)?resolve
 """In the error of a command that refuses to act while a server is silent."""
 observers_of = cache(Observers)
 """By namespace. The fixture that removes a namespace closes them."""
-
-
-Seen = TypeVar("Seen")
 
 
 @dataclass(frozen=True)
@@ -342,7 +339,9 @@ class Cluster:
 
         return self.wait_for(f"{names} replaced and Ready", self.pods, are_replaced)
 
-    def wait_for(self, what: str, look: Callable[[], Seen], holds: Callable[[Seen], bool]) -> Seen:
+    def wait_for[Seen](
+        self, what: str, look: Callable[[], Seen], holds: Callable[[Seen], bool]
+    ) -> Seen:
         """Repeat until the result is true, and return it."""
         seen = None
         for _ in until_timeout():

@@ -8,7 +8,7 @@ import shutil
 import socket
 import subprocess
 from collections.abc import Callable, Iterator
-from typing import Any, TypeAlias
+from typing import Any
 
 import pytest
 
@@ -20,7 +20,7 @@ from tests.suites.manual import block
 
 pytestmark = [pytest.mark.release, pytest.mark.timeout(1200)]
 SHELL = ("raftudp-shell", "--timeout", "120")
-Compose: TypeAlias = Callable[..., str]
+type Compose = Callable[..., str]
 
 
 @pytest.fixture(scope="module")

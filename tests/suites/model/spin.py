@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 FOLDER = Path(__file__).parent
 MODEL = "raft.pml"
@@ -52,7 +52,7 @@ class Bounds(NamedTuple):
         return [*self.names, *spares]
 
 
-Edits: TypeAlias = Sequence[tuple[str, str]]
+type Edits = Sequence[tuple[str, str]]
 """Changes of the model: each text is replaced by another one. It must occur exactly once."""
 
 

@@ -8,11 +8,11 @@ from copy import deepcopy
 from functools import cache, lru_cache
 from pathlib import Path
 from types import CodeType, FunctionType
-from typing import Any, TypeAlias
+from typing import Any
 
 from tests.suites.mutation.mutants import OPERATORS, Mutant
 
-CodeName: TypeAlias = tuple[str, int, int]
+type CodeName = tuple[str, int, int]
 """The qualified name and first line of a code object, and its place among those that share both."""
 
 

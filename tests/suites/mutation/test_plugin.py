@@ -79,7 +79,6 @@ def test_survivors():
 
 
 @pytest.mark.release
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="the tool needs `sys.monitoring`")
 def test_each_mutant_gets_its_result(tmp_path: Path) -> None:
     pytest.importorskip("cosmic_ray")
     expected = set()

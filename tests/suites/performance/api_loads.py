@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Seque
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from itertools import cycle
-from typing import Any, TypeVar
+from typing import Any
 
 import uvloop
 
@@ -22,8 +22,6 @@ from tests.suites.performance.grpc_client import (
 )
 from tests.suites.performance.measuring import AbsentError, children_s, processor_s
 from tests.suites.performance.sides import TIMEOUT_S, Etcd, output_of
-
-T = TypeVar("T")
 
 VALUE = b"v" * 64
 KEYS = 10_000
@@ -127,7 +125,7 @@ def key(number: int) -> bytes:
     return b"filled/%09d" % number
 
 
-def run(load: Coroutine[Any, Any, T]) -> T:
+def run[T](load: Coroutine[Any, Any, T]) -> T:
     """Run a load to its end. Raises AbsentError."""
     try:
         return uvloop.run(asyncio.wait_for(load, TIMEOUT_S))

@@ -111,8 +111,6 @@ def test_marker_and_backup() -> None:
 
 def extract(file: Path, directory: Path) -> None:
     with tarfile.open(file) as archive:
-        # Python has filters only from 3.11.4 on, and some later versions warn without one.
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)
         archive.extractall(directory)
 
 

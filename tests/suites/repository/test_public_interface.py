@@ -8,6 +8,7 @@ import re
 
 import raftudp
 from raftudp import AsyncClient, Client
+from raftudp_shell.shell import Shell
 from tests.suites.repository.generated import api_reference
 
 
@@ -31,6 +32,22 @@ def test_both_clients_have_the_same_methods() -> None:
     assert only_blocking == {*api_reference.ONLY_BLOCKING, "advance_revision"}
     for name in public(AsyncClient):
         assert parameters(getattr(Client, name)) == parameters(getattr(AsyncClient, name)), name
+
+
+def test_each_public_signature_can_be_inspected() -> None:
+    """An annotation that is imported only under `TYPE_CHECKING` would raise NameError."""
+    exported = [getattr(raftudp, name) for name in raftudp.__all__]
+    classes = [kind for kind in (*exported, Shell) if isinstance(kind, type)]
+    members = [
+        inspect.getattr_static(kind, name)
+        for kind in classes
+        for name in (*public(kind), "__init__")
+    ]
+    functions = [member.fget if isinstance(member, property) else member for member in members]
+
+    signatures = [inspect.signature(one) for one in functions if inspect.isfunction(one)]
+
+    assert inspect.signature(Client.put) in signatures
 
 
 def test_the_clients_return_only_exported_types() -> None:

@@ -121,16 +121,6 @@ def test_an_assignment_has_one_value() -> None:
     ], "write one assignment on each line, or begin a comment with `# One statement, because`"
 
 
-def test_patterns_have_no_possessive_quantifiers() -> None:
-    """Python before 3.11.5, as in Debian 12, handles `*+`, `++` and `?+` incorrectly."""
-    assert not [
-        place
-        for place, node in nodes(path for path in SOURCES if "import re\n" in path.read_text())
-        if isinstance(node, ast.Constant) and isinstance(node.value, str | bytes)
-        if re.search(r"[*+?}][+]", re.sub(r"\[[^]]+]", "x", str(node.value)))
-    ]
-
-
 def test_feature_levels_have_names() -> None:
     """A plain number would get past the contract on the imports of old levels."""
     assert not [path for path in SOURCES if re.search(r"level [<>=!]=? [1-9]\b", path.read_text())]

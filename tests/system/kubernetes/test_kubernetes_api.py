@@ -81,13 +81,12 @@ def test_a_server_with_another_certificate_is_not_told_the_token(
 
 
 def test_certificates_of_older_clusters_are_accepted(server: ApiServer, tmp_path: Path) -> None:
-    """The certificates have no key identifiers, which Python 3.13 requires by default."""
+    """The certificates have no key identifiers, which Python requires by default."""
     server.use_certificate(*write_plain_chain(tmp_path))
     assert server.api().read(PATH) is None
 
 
 def test_an_intermediate_authority_is_enough(server: ApiServer, tmp_path: Path) -> None:
-    """Before 3.13, Python requires the root by default."""
     server.use_certificate(*write_intermediate_chain(tmp_path))
     server.put(PATH, OBJECT)
 

@@ -123,8 +123,8 @@ class Refuse(NamedTuple):
     failure: Failure
 
 
-Step: TypeAlias = GetRange | PutKey | DeleteRange | Refuse
-Prefixes: TypeAlias = tuple[bytes, ...]
+type Step = GetRange | PutKey | DeleteRange | Refuse
+type Prefixes = tuple[bytes, ...]
 ANY_KEY: Final[Prefixes] = (b"",)
 
 
@@ -132,8 +132,8 @@ class Txn(NamedTuple):
     """etcd's transaction. All comparisons, also nested ones, see the state before it."""
 
     compares: tuple[Compare, ...] = ()
-    success: "tuple[Step | Txn, ...]" = ()
-    failure: "tuple[Step | Txn, ...]" = ()
+    success: tuple[Step | Txn, ...] = ()
+    failure: tuple[Step | Txn, ...] = ()
     within: Prefixes | None = None
     """The key prefixes that the sender may write; None for no check. The transaction fails if a
     lease named by one of its puts has a key outside them. Only the outermost transaction can have
@@ -173,7 +173,7 @@ class Txn(NamedTuple):
             else:
                 yield step
 
-    def steps(self, succeeds: Callable[["Txn"], bool]) -> Iterator[Step]:
+    def steps(self, succeeds: Callable[[Txn], bool]) -> Iterator[Step]:
         """Yield the steps that are executed. `succeeds` chooses the branch of this transaction, and
         of each nested transaction that is reached.
         """
@@ -343,14 +343,14 @@ _OfClients: TypeAlias = (
     | RestoreKey
     | FinishRestore
 )
-KeyspaceWrite: TypeAlias = _OfClients | PlainPut
+type KeyspaceWrite = _OfClients | PlainPut
 """The commands of this module that clients can send."""
 WithReceipt: TypeAlias = _OfClients | ExpireLease | AdvanceEpoch | LogRenewal | Tick
 KeyspaceOperation: TypeAlias = WithReceipt | PlainPut
 KEYSPACE_OPERATIONS: Final = frozenset(get_args(KeyspaceOperation))
 
 
-def is_keyspace_operation(operation: object) -> "TypeIs[KeyspaceOperation]":
+def is_keyspace_operation(operation: object) -> TypeIs[KeyspaceOperation]:
     """Whether this is one of the commands of this module."""
     # `isinstance` would try each type of the union, which takes ten times as long.
     return type(operation) in KEYSPACE_OPERATIONS

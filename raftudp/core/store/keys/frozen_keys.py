@@ -157,7 +157,7 @@ def _slices_of(
     """
     if sum(map(len, keys)) + sum(map(len, records)) <= bytes_maximum:
         return [RecordsSlice(keys, records)]
-    ends = [0, *accumulate(map(add, map(len, keys), map(len, records)))]
+    ends = [0, *accumulate(map(add, map(len, keys), map(len, records), strict=True))]
     slices = []
     begin = 0
     while begin < len(keys):

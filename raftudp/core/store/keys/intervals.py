@@ -1,10 +1,10 @@
 """Ranges of keys as intervals: from a first key up to an end that is not included."""
 
-from typing import Final, TypeAlias
+from typing import Final
 
 from raftudp.limits import KEY_BYTES_MAXIMUM
 
-Interval: TypeAlias = tuple[bytes, bytes]
+type Interval = tuple[bytes, bytes]
 
 ABOVE_ALL_KEYS: Final = b"\xff" * (KEY_BYTES_MAXIMUM + 1)
 ALL: Final[Interval] = (b"", ABOVE_ALL_KEYS)

@@ -10,7 +10,7 @@ import struct
 import zlib
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import repeat
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from raftudp.common.tuples import make
 from raftudp.limits import REVISION_BYTES, VALUE_BYTES_MAXIMUM
@@ -53,7 +53,7 @@ class KeyValue(NamedTuple):
     """The ID of the key's lease; 0 if it has none."""
 
 
-KeyValueFields: TypeAlias = tuple[bytes, bytes, int, int, int, int]
+type KeyValueFields = tuple[bytes, bytes, int, int, int, int]
 """The fields of a `KeyValue`. A plain tuple takes much less time to create and to unpack."""
 
 

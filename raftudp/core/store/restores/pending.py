@@ -3,7 +3,7 @@ received so far.
 """
 
 from collections.abc import Iterable, Iterator
-from typing import Final, TypeVar
+from typing import Final
 
 from raftudp.core.store.keys.key_value_store import KeyValueStore
 from raftudp.core.store.keys.records import highest_revision, leased_keys, page_bytes
@@ -12,8 +12,6 @@ from raftudp.core.store.machine_slice import MachineSlice
 from raftudp.core.store.restores.commands import BeginRestore, DataSlice, RestoreBlock
 from raftudp.core.store.work import PASSED_PER_KEY, Stepwise
 from raftudp.limits import KEY_MEMORY_BYTES, RESTORE_REVOKED_BYTES_MAXIMUM
-
-_SliceT = TypeVar("_SliceT", bound=DataSlice)
 
 
 def memory_of(block: RestoreBlock) -> int:
@@ -113,9 +111,9 @@ class PendingRestore:
             yield 1 + len(self.blocks[number].slices)
         return True
 
-    def slices_of(self, kind: type[_SliceT]) -> Stepwise[list[_SliceT]]:
+    def slices_of[SliceT: DataSlice](self, kind: type[SliceT]) -> Stepwise[list[SliceT]]:
         """The slices of one kind, in order. The restore must be complete."""
-        found: list[_SliceT] = []
+        found: list[SliceT] = []
         for number in range(len(self.blocks)):
             slices = self.blocks[number].slices
             found += [one for one in slices if isinstance(one, kind)]

@@ -1,13 +1,12 @@
 """Groups calls that arrive together with the same credentials, to authenticate each group once."""
 
 import asyncio
-from typing import TypeAlias
 
 from raftudp.gateways.etcd.calls.submissions import Submissions
 from raftudp.gateways.etcd.calls.unary_call import UnaryCall
 from raftudp.gateways.shared.authentication import ValidToken
 
-_Key: TypeAlias = tuple[str, str | None, str | None]
+type _Key = tuple[str, str | None, str | None]
 """What the calls of a batch have in common: method, token and certificate name."""
 
 

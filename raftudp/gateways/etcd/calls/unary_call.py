@@ -6,7 +6,6 @@ See raftudp/gateways/etcd/README.md#batches.
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TypeAlias
 
 from starlette.requests import ClientDisconnect
 
@@ -22,7 +21,7 @@ from raftudp.gateways.etcd.protocol.streams import UnaryStream
 from raftudp.gateways.etcd.services.plans import AuditedChange, Later, Plan
 from raftudp.gateways.shared.turns import CALL_WORK, SMALL_CALL_WORK
 
-_Wait: TypeAlias = Callable[[], Awaitable[None]]
+type _Wait = Callable[[], Awaitable[None]]
 
 
 class UnaryCall:

@@ -60,7 +60,7 @@ class QueuePlaces:
         self._heap.clear()
 
     def add(self, page: Page) -> bool:
-        for item in map(key_value_of, page.keys, page.records):
+        for item in map(key_value_of, page.keys, page.records, strict=True):
             self.put(QueuePlace(item.create_revision, item.key))
         return True
 

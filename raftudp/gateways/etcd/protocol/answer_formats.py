@@ -5,7 +5,7 @@ The *elements* of a field, such as its keys, are encoded one after the other and
 one buffer.
 """
 
-from typing import Final, NamedTuple, Protocol, TypeAlias
+from typing import Final, NamedTuple, Protocol
 
 import msgspec
 
@@ -14,7 +14,7 @@ from raftudp.gateways.etcd.protocol.json_messages import compact_json, fields_of
 from raftudp.gateways.etcd.protocol.messages import Proto
 from raftudp.gateways.etcd.protocol.streams import Encoded, JsonParts, Response
 
-Parts: TypeAlias = list[bytes]
+type Parts = list[bytes]
 _LENGTH_DELIMITED: Final = 2
 _SEPARATOR: Final = b","
 
@@ -111,7 +111,7 @@ class _Protobuf(Format):
         message = field.kind()
         target = getattr(message, field.name)
         add = target.add if field.is_repeated else lambda: target
-        for item in map(fields_in, keys, records):
+        for item in map(fields_in, keys, records, strict=True):
             fill_item(add(), item)
         return self.elements(field, message)
 
@@ -135,7 +135,7 @@ class _Json(Format):
     """
 
     def items(self, _field: Field, keys: tuple[bytes, ...], records: tuple[bytes, ...], /) -> bytes:
-        items = list(map(json_item, map(fields_in, keys, records)))
+        items = list(map(json_item, map(fields_in, keys, records, strict=True)))
         return _SEPARATOR + memoryview(msgspec.json.encode(items))[1:-1] if items else b""
 
     def elements(self, field: Field, message: Proto) -> bytes:

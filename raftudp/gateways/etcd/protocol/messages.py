@@ -5,11 +5,11 @@ so the repository has no generated code, and a build needs no compiler for proto
 """
 
 from types import SimpleNamespace
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 
-Proto: TypeAlias = Any
+type Proto = Any
 """The type of a protobuf message or of its class. It is `Any`, because type checkers can't know the
 fields of classes that are made at run time.
 """

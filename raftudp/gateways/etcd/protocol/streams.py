@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass
-from typing import Any, Final, NamedTuple, Protocol, TypeAlias
+from typing import Any, Final, NamedTuple, Protocol
 
 from raftudp.gateways.etcd.protocol.messages import Proto
 
@@ -28,7 +28,7 @@ class JsonParts(NamedTuple):
     parts: list[bytes]
 
 
-Response: TypeAlias = Encoded | JsonParts
+type Response = Encoded | JsonParts
 
 
 @dataclass(slots=True, eq=False)

@@ -3,7 +3,7 @@
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from raftudp.client.keys import (
     Compacted,
@@ -56,7 +56,7 @@ from raftudp.limits import (
     TRANSACTION_KEYS_MAXIMUM,
 )
 
-_Earlier: TypeAlias = dict[Range, Failure | None]
+type _Earlier = dict[Range, Failure | None]
 """The result of a trial read of each range that a transaction reads at an earlier revision. The
 value is None before the trial, and `Failure.NONE` if the revision can be read.
 """

@@ -182,7 +182,7 @@ class SortedKeys(AnswerKeys):
         """Filter and keep a page of keys. Returns False to stop the read for lack of memory."""
         wanted = self._wanted
         total, keys, records = page
-        items = ranges.filtered(wanted, map(key_value_of, keys, records))
+        items = ranges.filtered(wanted, map(key_value_of, keys, records, strict=True))
         self._count += len(items)
         self._items += items
         more_bytes = _memory_of(items)

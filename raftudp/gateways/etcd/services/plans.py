@@ -5,13 +5,12 @@ raftudp/gateways/etcd/README.md#batches.
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import TypeAlias
 
 from raftudp.client.requests import ClientOperation
 from raftudp.client.results import Value
 from raftudp.gateways.etcd.protocol.messages import Proto
 
-AuditedChange: TypeAlias = tuple[str, tuple[bytes, ...], int]
+type AuditedChange = tuple[str, tuple[bytes, ...], int]
 """A write as the audit log records it: the operation's name, its keys, and the size in bytes of the
 keys and values that it puts.
 """

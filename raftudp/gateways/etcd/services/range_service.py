@@ -145,7 +145,7 @@ async def execute(
     """
     kind, parts_of = _RESPONSES[type(request)]
 
-    async def respond(result: TxnResult, reads: RangeReads, pages: list[Page | None]) -> Proto:
+    async def respond(result: TxnResult, reads: RangeReads, pages: list[Page | None]) -> Response:
         note_outcomes(caller, txn, result.outcomes)
         answer = LargeAnswer(caller)
 

@@ -26,7 +26,7 @@ def small_response(
         size_bytes += sum(map(len, page.keys)) + sum(map(len, page.records))
         if size_bytes > ETCD_UNCOUNTED_BYTES:
             return None
-        found.append(list(map(key_value_of, page.keys, page.records)))
+        found.append(list(map(key_value_of, page.keys, page.records, strict=True)))
 
     steps = _ResponseBuilder(receipt, iter(found))
     if type(request) is pb.TxnRequest:

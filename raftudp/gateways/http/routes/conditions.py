@@ -4,7 +4,7 @@ import re
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import lru_cache
-from typing import Final, TypeVar
+from typing import Final
 
 from starlette.requests import Request
 
@@ -17,7 +17,6 @@ from raftudp.gateways.shared.responses import HttpError
 ATTEMPTS_MAXIMUM: Final = 16
 ANY: Final = "*"
 _COMPRESSION: Final = re.compile(r"[-;+]{1,2}(gzip|br|deflate|zstd)\Z")
-ResultT = TypeVar("ResultT")
 
 
 def etag_of(version: Position) -> str:
@@ -61,7 +60,7 @@ class Conditions:
         """Whether `If-None-Match` names this version."""
         return _includes(self._none_match, version)
 
-    async def change(
+    async def change[ResultT](
         self, caller: Caller, key: bytes, change_if: Callable[[Position | None], Awaitable[ResultT]]
     ) -> ResultT:
         """Change `key` if the request's preconditions are met, or raise ConditionFailed.

@@ -1,7 +1,7 @@
 """The header `Idempotency-Key` of requests that change something."""
 
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeAlias
+from typing import Final
 
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
@@ -14,7 +14,7 @@ from raftudp.gateways.shared.requests import read_body
 from raftudp.gateways.shared.responses import MAY_STILL_CHANGE, UNKNOWN, HttpError
 from raftudp.limits import HTTP_IDEMPOTENCY_KEY_BYTES_MAXIMUM
 
-Refresh: TypeAlias = Callable[[Request, Caller, Response], Awaitable[Response]]
+type Refresh = Callable[[Request, Caller, Response], Awaitable[Response]]
 _DECIDED: Final = (404, 409, 412, 422)
 """The HTTP statuses of refusals that depend on the stored data. Such a refusal is saved as the
 final answer for its `Idempotency-Key`, so that a delayed repetition can't succeed after it.

@@ -15,7 +15,7 @@ memory, because that would count for a container's limit.
 import os
 import struct
 from collections.abc import Iterator
-from typing import IO, Final, NamedTuple, TypeAlias
+from typing import IO, Final, NamedTuple
 
 from raftudp.errors import DecodeError
 from raftudp.limits import ETCD_RECORD_BYTES_MAXIMUM, KIB
@@ -47,7 +47,7 @@ def is_bolt(first_bytes: bytes) -> bool:
     return any(first_bytes.startswith(_MAGIC, at + _PAGE.size) for at in (0, _USUAL_PAGE_BYTES))
 
 
-Element: TypeAlias = tuple[bytes, bytes, int]
+type Element = tuple[bytes, bytes, int]
 """An entry of a bbolt bucket: its key, its value, and the byte offset of that value in the file."""
 
 

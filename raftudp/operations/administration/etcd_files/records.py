@@ -7,12 +7,12 @@ must work without it.
 import re
 import struct
 from functools import lru_cache
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from raftudp.errors import DecodeError
 from raftudp.limits import LEASE_TTL_MS_MAXIMUM
 
-Fields: TypeAlias = list[Any]
+type Fields = list[Any]
 _NUMBER = 0
 """Protobuf's wire type for the numbers in etcd's records."""
 _BYTES = 2

@@ -10,9 +10,9 @@ import zlib
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from hashlib import sha256
-from itertools import islice
+from itertools import batched, islice
 from operator import add, itemgetter
-from typing import IO, Final, TypeAlias
+from typing import IO, Final
 
 from raftudp.common.sizes import size_text
 from raftudp.common.sqlite import replace_rows
@@ -68,7 +68,7 @@ _SCHEMA: Final = f"""
     CREATE TABLE leases (id INTEGER PRIMARY KEY, ttl_ms);
     CREATE TABLE possible_signs (key BLOB PRIMARY KEY) WITHOUT ROWID;
 """
-_Row: TypeAlias = tuple[bytes, int, int, int, int, int, int, int]
+type _Row = tuple[bytes, int, int, int, int, int, int, int]
 """A row of the SQLite table `keys`: key, create revision, modification revision, version, lease ID,
 and the value's offset in the snapshot file, size and CRC-32.
 """
@@ -194,11 +194,11 @@ class EtcdSnapshot:
 
     def _slice_of(self, rows: list[_Row]) -> RecordsSlice:
         keys, created, modified, versions, leases, offsets, sizes, crcs = zip(*rows, strict=True)
-        values = list(map(self._bolt.read, offsets, sizes))
+        values = list(map(self._bolt.read, offsets, sizes, strict=True))
         if tuple(map(zlib.crc32, values)) != crcs:
             raise DecodeError("it has changed while it was read")
         heads = long_heads(_LOG_INDEX, created, modified, versions, leases)
-        return RecordsSlice(list(keys), list(map(add, heads, values)))
+        return RecordsSlice(list(keys), list(map(add, heads, values, strict=True)))
 
     def _lease_slices(self) -> Iterator[LeasesSlice]:
         granted_at = _LOG_INDEX.to_bytes(REVISION_BYTES)
@@ -267,8 +267,8 @@ class EtcdSnapshot:
         self._index.executemany("DELETE FROM keys WHERE key = ?", zip(deleted))
         rows = sorted(filter(None, latest.values()), key=itemgetter(0))
         replace_rows(self._index, "keys", rows)
-        for start in range(0, len(rows), _KEYS_AT_A_TIME):
-            keys = [row[0] for row in rows[start : start + _KEYS_AT_A_TIME]]
+        for some in batched(rows, _KEYS_AT_A_TIME, strict=False):
+            keys = [row[0] for row in some]
             signs = [(keys[at],) for at in possible_signs(keys)]
             replace_rows(self._index, "possible_signs", signs)
 

@@ -13,7 +13,7 @@ commands after it. The kept leases can then be renewed before the switch ends.
 from collections import OrderedDict
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Final, TypeAlias
+from typing import Final
 
 from raftudp.core.consensus.vocabulary import Entry, EntryKind, Index
 from raftudp.core.store.commands import CommandKey, Operation, RenewTtl, changed_keys, decoding_work
@@ -35,9 +35,9 @@ from raftudp.formats.encoding.records import decode_command, operation_type
 from raftudp.limits import RIGHTS_PREFIXES, SYSTEM_PREFIX
 from raftudp.server.replica.expiry.switch_lookahead import EarlyResult, SwitchLookahead
 
-LatestEntries: TypeAlias = Callable[[Index, int], tuple[Index, list[Entry]]]
+type LatestEntries = Callable[[Index, int], tuple[Index, list[Entry]]]
 """The type of `Server.latest_entries`, which reads entries from the log."""
-_Change: TypeAlias = tuple[int, bytes]
+type _Change = tuple[int, bytes]
 """Something that a command may do. (`_GRANT`, name) creates the lease with this `lease_name`,
 (`_END`, name) ends it, and (`_TOKEN`, key) changes the token or the rights under this key.
 """

@@ -10,7 +10,7 @@ from collections import OrderedDict
 from dataclasses import dataclass
 from heapq import heappop, heappush
 from itertools import count
-from typing import Final, TypeAlias
+from typing import Final
 
 from raftudp.core.congestion.path import NEVER
 from raftudp.core.congestion.repetitions import RepetitionBudget
@@ -42,7 +42,7 @@ CLIENTS_MAXIMUM: Final = 1_024
 answers. A client that has been quiet for `KEPT_US` makes room for a new one.
 """
 
-_Name: TypeAlias = tuple[bytes, bytes]
+type _Name = tuple[bytes, bytes]
 """The identifier of a waiting request: the client's process ID, and the lock's key or the first
 key of the watched range."""
 

@@ -8,7 +8,7 @@ from bisect import bisect_right
 from collections.abc import Callable
 from contextlib import suppress
 from itertools import accumulate
-from typing import Final, TypeAlias, assert_never
+from typing import Final, assert_never
 
 from raftudp.core.consensus.inputs import CommandsProposed
 from raftudp.core.consensus.outputs import ServerStatus
@@ -60,7 +60,7 @@ RETRY_US: Final = 100_000
 SHORT_LEASE_PAGE_KEYS: Final = 16
 CHECK_WORK: Final = 2 * (SEEK_WORK + 2 * SHORT_LEASE_PAGE_KEYS)
 _PAGE_OVERHEAD_BYTES: Final = 16
-_Fetches: TypeAlias = list[tuple[GetRange, int]]
+type _Fetches = list[tuple[GetRange, int]]
 """The range reads that a transaction executed, each with the number of changes that the
 transaction made before that read."""
 

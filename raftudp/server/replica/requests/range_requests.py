@@ -1,7 +1,7 @@
 """Answers all reads of ranges."""
 
 from collections.abc import Iterator
-from typing import Final, TypeAlias
+from typing import Final
 
 from raftudp.core.store.keys.change_log import ChangesMissing
 from raftudp.core.store.keys.changes import Place
@@ -16,7 +16,7 @@ from raftudp.server.replica.received import Origin
 from raftudp.server.replica.requests.history_release import HistoryRelease
 
 _NO_PAGE: Final = Page(0, (), ())
-Series: TypeAlias = Iterator[int | RangePage]
+type Series = Iterator[int | RangePage]
 """An iterator over the pages of a range read. Before each page, it yields the units of work used to
 read that page, as integers.
 """

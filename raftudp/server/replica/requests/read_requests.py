@@ -15,7 +15,7 @@ their round, but not until unrelated commands are applied.
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias, assert_never
+from typing import Final, assert_never
 
 from raftudp.common.histogram import Durations
 from raftudp.common.tuples import make
@@ -89,9 +89,7 @@ from raftudp.server.replica.scheduling.budget import WorkBudget
 from raftudp.server.replica.scheduling.turns import WorkQueues
 from raftudp.server.replica.snapshots.backup_requests import Backups
 
-ReadItem: TypeAlias = (
-    GetRequest | RangePages | Ask | LifetimeRequest | Backup | KeyspaceRead | Renewal
-)
+type ReadItem = GetRequest | RangePages | Ask | LifetimeRequest | Backup | KeyspaceRead | Renewal
 """The request types that are answered from the store at a read index. A backup needs a read index
 only for its start.
 """

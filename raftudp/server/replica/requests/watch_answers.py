@@ -1,7 +1,7 @@
 """Makes the answer to a watch from the history."""
 
 from collections.abc import Callable
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from raftudp.core.store.keys.change_log import ChangesMissing
 from raftudp.core.store.keys.changes import Loss, Place, change_of
@@ -22,7 +22,7 @@ from raftudp.formats.wire.client_messages import (
 from raftudp.limits import WATCH_ANSWER_BYTES
 from raftudp.server.replica.received import Origin
 
-ChangesAnswer: TypeAlias = WatchPage | EventsAnswer
+type ChangesAnswer = WatchPage | EventsAnswer
 
 
 class Search(NamedTuple):

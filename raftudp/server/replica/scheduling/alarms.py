@@ -4,13 +4,13 @@ An iteration calls only the components that are due. See raftudp/server/replica/
 """
 
 from collections.abc import Callable
-from typing import Final, TypeAlias
+from typing import Final
 
 from raftudp.core.consensus.state import NEVER
 
 NOW: Final = 0
 """The deadline that means "due at once", because it is never later than the current time."""
-Work: TypeAlias = Callable[[int, int], int]
+type Work = Callable[[int, int], int]
 """A function that runs a component. Its arguments are the units of work that it may use and the
 current time. It returns the units of work used.
 """

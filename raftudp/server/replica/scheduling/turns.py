@@ -10,7 +10,7 @@ dropped, because its caller has gone.
 """
 
 from collections import deque
-from collections.abc import Callable, Hashable
+from collections.abc import Callable
 from heapq import heappop, heappush
 from itertools import count
 from typing import Final
@@ -30,7 +30,7 @@ class _Job:
 
     def __init__(
         self,
-        name: Hashable,
+        name: object,
         steps: Stepwise[int],
         size: int,
         on_drop: Callable[[], None] | None,
@@ -66,12 +66,12 @@ class WorkQueues:
         self._size_maximum = size_maximum
         self._size = 0
 
-        self.jobs: dict[Hashable, _Job] = {}
+        self.jobs: dict[object, _Job] = {}
         """All unfinished jobs, by the `name` given to `add`, which identifies the request."""
-        self._queues: dict[tuple[Hashable, bool], _Queue] = {}
+        self._queues: dict[tuple[object, bool], _Queue] = {}
         """The job queues, by (caller, whether the queue is for jobs estimated above `SMALL_WORK`).
         """
-        self._order: list[tuple[int, int, tuple[Hashable, bool]]] = []
+        self._order: list[tuple[int, int, tuple[object, bool]]] = []
         """A heap of (work count, tie-breaker, key in `_queues`). A queue's count grows with the
         work done for it, and the queue with the lowest count runs next.
         """
@@ -90,7 +90,7 @@ class WorkQueues:
     def __len__(self) -> int:
         return len(self.jobs)
 
-    def repeat(self, name: Hashable, now_us: int) -> bool:
+    def repeat(self, name: object, now_us: int) -> bool:
         """Record that the request for the job `name` was repeated, so that the job is not dropped
         as abandoned. Returns False if there is no such job.
         """
@@ -101,8 +101,8 @@ class WorkQueues:
 
     def add(
         self,
-        caller: Hashable,
-        name: Hashable,
+        caller: object,
+        name: object,
         steps: Stepwise[int],
         now_us: int,
         *,
@@ -170,7 +170,7 @@ class WorkQueues:
                 job.on_drop()
 
     def _take_turn(
-        self, key: tuple[Hashable, bool], queue: _Queue, allowance: int, now_us: int
+        self, key: tuple[object, bool], queue: _Queue, allowance: int, now_us: int
     ) -> int:
         """Continue the first job of a queue. Returns the units of work used."""
         job = queue.jobs[0]
@@ -198,7 +198,7 @@ class WorkQueues:
             self._end(queue, now_us)
         return max(work, 1)
 
-    def _enqueue(self, key: tuple[Hashable, bool], job: _Job, work: int) -> None:
+    def _enqueue(self, key: tuple[object, bool], job: _Job, work: int) -> None:
         """Add a job to its queue, and create the queue if necessary.
 
         A new queue starts as if it had already received `work` units of work, at most

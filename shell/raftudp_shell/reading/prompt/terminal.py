@@ -13,6 +13,7 @@ import termios
 import tty
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from copy import deepcopy
 from types import FrameType
 from typing import Final
 
@@ -91,7 +92,7 @@ class PromptTerminal:
         """Turn off the terminal's echo and line buffering. With `has_signals`, the kernel handles
         Ctrl-C, Ctrl-Z and Ctrl-S; otherwise they arrive as keystrokes.
         """
-        settings = [*self._original[: tty.CC], list(self._original[tty.CC])]
+        settings = deepcopy(self._original)
         settings[tty.LFLAG] &= ~(termios.ECHO | termios.ICANON | termios.IEXTEN)
         settings[tty.IFLAG] &= ~(termios.ICRNL | termios.INLCR | termios.IGNCR)
         settings[tty.CC][termios.VMIN] = 1

@@ -1,7 +1,7 @@
 """`locks` and `unlock`: who holds which lock, and how to free one."""
 
 from collections.abc import Iterable, Iterator
-from itertools import chain, islice
+from itertools import batched, chain
 from typing import Final, NamedTuple
 
 from raftudp.client.inspection.json_fields import JsonObject, lock_fields, text_or_base64
@@ -72,7 +72,7 @@ def run(context: CommandContext) -> CommandResult:
 def _with_times(
     context: CommandContext, holders: Iterator[tuple[bytes, Holder]]
 ) -> Iterator[_HeldLock]:
-    while some := dict(islice(holders, LOCKS_AT_A_TIME)):
+    for some in map(dict, batched(holders, LOCKS_AT_A_TIME, strict=False)):
         times = dict(context.client.lifetimes(some))
         for key, holder in some.items():
             yield _HeldLock(key.removeprefix(LOCK_PREFIX), holder, times.get(key))

@@ -1,7 +1,5 @@
 """The command `status`."""
 
-from typing import TypeAlias
-
 from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
@@ -48,7 +46,7 @@ _ROLE_STYLES: dict[ReplicaRole, str] = {
     "blank": "yellow",
 }
 
-_Diagnoses: TypeAlias = dict[str, DiagnosisAnswer | None]
+type _Diagnoses = dict[str, DiagnosisAnswer | None]
 """Maps a server's address to its diagnosis, or to None if it sent none."""
 
 

@@ -128,16 +128,9 @@ def _skip_comma(window: TextWindow, closing: str) -> None:
 
 def _decoding_error(window: TextWindow, error: json.JSONDecodeError) -> ValueError:
     """The error for invalid JSON."""
-    # Only Python 3.13 and later name a last comma. Earlier ones report the bracket after it.
-    start = window.position
     window.position = error.pos
     if "trailing comma" in error.msg:
         return _last_comma(window, "}" if "object" in error.msg else "]")
-    closing = "]" if error.msg == "Expecting value" else "}"
-    before = window.text[start : error.pos].rstrip()
-    if before.endswith(",") and window.text.startswith(closing, error.pos):
-        window.position = start + len(before) - 1
-        return _last_comma(window, closing)
     return _not_json(window, error.msg)
 
 

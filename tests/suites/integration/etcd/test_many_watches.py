@@ -46,7 +46,7 @@ def test_a_watch_takes_less_than_2_kb(cluster: LocalCluster) -> None:
             before = resident_bytes(process_id)
             for first in range(0, STREAMS, CONNECTIONS):
                 shares = (range(first + n, WATCHES, STREAMS) for n in range(CONNECTIONS))
-                await asyncio.gather(*map(create, connections, shares))
+                await asyncio.gather(*map(create, connections, shares, strict=True))
             assert resident_bytes(process_id) - before < 2_000 * WATCHES
             key = b"many/%09d/a" % (WATCHES - 1)
             await connections[0].ask("KV/Put", pb.PutRequest(key=key))

@@ -9,6 +9,7 @@ from typing import NamedTuple
 import pytest
 
 from raftudp import ChangesLost, Client, LocalCluster, RestoreInProgress
+from raftudp.client.client_base import keyspace_of
 from raftudp.client.keys import blocking
 from raftudp.client.restore_requests import RestoreRequests
 from raftudp.core.store.commands import Outcome
@@ -101,7 +102,7 @@ def test_a_restore_of_a_cluster_in_use(interfaces: Interfaces) -> None:
         assert next(events).name == "lost" and next(events).data["value"] == "saved"
         assert int(next(responses)["compact_revision"]) > revision
         with pytest.raises(RestoreInProgress):
-            blocking(client.keys.leases_page(1, since=revision))
+            blocking(keyspace_of(client).leases_page(1, since=revision))
         until(lambda: mirror.copy() == {b"a": b"saved"} and client.get("here"))
         assert client.get("raftudp/lock/mine") and not lock.lost.is_set()
 

@@ -7,6 +7,7 @@ from itertools import islice
 import pytest
 
 from raftudp import Client
+from raftudp.client.client_base import keyspace_of
 from raftudp.client.keys import DeleteRange, PutKey, Txn, blocking
 from raftudp.gateways.http import watches
 from tests.suites.integration.http_gateway.callers import Http, until
@@ -118,7 +119,7 @@ def test_a_deletion_of_many_keys_reaches_every_kind_of_watch(
     lease = client.grant_lease(600).id
     for first in range(0, len(keys), 2_000):
         puts = tuple(PutKey(key, b"", lease) for key in keys[first : first + 2_000])
-        before = blocking(client.keys.txn(Txn((), puts, ()))).revision
+        before = blocking(keyspace_of(client).txn(Txn((), puts, ()))).revision
     with (
         client.watch("many/", after=before) as watch,
         client.mirror("many/") as mirror,
@@ -128,7 +129,9 @@ def test_a_deletion_of_many_keys_reaches_every_kind_of_watch(
         if way == "prefix":
             revision = client.delete_prefix("many/").revision
         elif way == "range":
-            revision = blocking(client.keys.delete(DeleteRange(b"many/", b"many0"))).revision
+            revision = blocking(
+                keyspace_of(client).delete(DeleteRange(b"many/", b"many0"))
+            ).revision
         else:
             revision = client.revoke_lease(lease)
         expected = [((key, None, revision, True), before) for key in keys[:-1]]

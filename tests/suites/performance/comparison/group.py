@@ -4,7 +4,7 @@ import signal
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 from tests.suites.performance.measuring import AbsentError, processor_s
 from tests.suites.performance.report.data import Rounds, key_of
@@ -15,11 +15,11 @@ PAUSES_MAXIMUM = 10
 IDLE_SHARE = 0.35
 """Both sides count as idle if they use less of a processor during a pause."""
 
-Values: TypeAlias = dict[str, float]
+type Values = dict[str, float]
 """The figures of one side in one round, by name."""
-Round: TypeAlias = Callable[[float], Values]
+type Round = Callable[[float], Values]
 """Measures for about so many seconds."""
-Measure: TypeAlias = Callable[[Any, float], Values]
+type Measure = Callable[[Any, float], Values]
 """The same for a given side of a `Pair`."""
 
 

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import AsyncExitStack, contextmanager, suppress
 from itertools import pairwise
 from subprocess import Popen
-from typing import Any, TypeAlias
+from typing import Any
 
 from raftudp import AsyncClient
 from raftudp.gateways.etcd.protocol.messages import pb
@@ -88,7 +88,7 @@ class EtcdCaller:
                         yield event.kv.mod_revision
 
 
-Caller: TypeAlias = RaftudpCaller | EtcdCaller
+type Caller = RaftudpCaller | EtcdCaller
 
 
 class Arrivals:

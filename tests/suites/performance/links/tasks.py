@@ -15,7 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from itertools import count, islice
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 from raftudp import AsyncClient, Client
 from raftudp.client.steps import AdminSteps
@@ -27,8 +27,8 @@ FILL_VALUE_BYTES = 10_000
 SMALL_VALUE = "v" * 64
 WARM_UP = 10
 
-Task: TypeAlias = Iterator[object]
-Place: TypeAlias = dict[str, Any]
+type Task = Iterator[object]
+type Place = dict[str, Any]
 """The arguments of a client: `servers` and `key_file`."""
 
 

@@ -13,11 +13,11 @@ from functools import lru_cache
 from http import HTTPStatus
 from http.client import HTTPConnection
 from threading import Event
-from typing import Any, TypeAlias
+from typing import Any
 
 from tests.suites.performance.job_queue.clients import TIMEOUT_S, TTL_S
 
-OnValue: TypeAlias = Callable[[bytes], bool]
+type OnValue = Callable[[bytes], bool]
 """Returns whether the watch continues."""
 
 

@@ -4,13 +4,13 @@ import json
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from statistics import geometric_mean
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from raftudp.version import __version__
 
 FILE = Path(__file__).resolve().parents[1] / "results.json"
 
-Rounds: TypeAlias = dict[str, list[float]]
+type Rounds = dict[str, list[float]]
 """For each figure of one side, its value in each round."""
 
 
@@ -39,7 +39,7 @@ class Measured(NamedTuple):
         return self._replace(ours=ours, theirs=theirs)
 
 
-Results: TypeAlias = Mapping[str, Measured]
+type Results = Mapping[str, Measured]
 
 
 def read(file: Path = FILE) -> Results:

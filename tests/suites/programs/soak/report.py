@@ -5,11 +5,9 @@ from collections import Counter, deque
 from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TypeVar
 
 from tests.suites.integration.replicas import until_timeout
 
-T = TypeVar("T")
 PROGRESS_S = 180
 """The time limit for anything that must happen. It is three times the longest lease."""
 LOG_LINES = 150
@@ -17,7 +15,7 @@ SAVED_MAXIMUM = 30
 """Logs are saved for so many violations. One fault can cause thousands."""
 
 
-def eventually(what: str, result: Callable[[], T | None]) -> T:
+def eventually[T](what: str, result: Callable[[], T | None]) -> T:
     """Wait for a result that is true, and return it."""
     for _ in until_timeout(0.25, PROGRESS_S):
         if found := result():

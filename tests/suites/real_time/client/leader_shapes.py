@@ -146,7 +146,6 @@ async def wait_except(held: AsyncHeld, service: Service) -> None:
 
 
 async def wait_for_loop(held: AsyncHeld, service: Service) -> None:
-    """On Python 3.11, `wait_for` waits in another task, so this function is cancelled."""
     try:
         while not held.lost.is_set():
             service.work()

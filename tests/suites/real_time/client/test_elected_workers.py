@@ -61,7 +61,7 @@ async def wait_for_handler_async(held):
     print("stopped", flush=True)
 
 async def main():
-    # Before Python 3.13, a failed TaskGroup leaves the count of `cancelling()` at 1 too.
+    # This leaves the count of `cancelling()` at 1.
     asyncio.current_task().cancel()
     with contextlib.suppress(asyncio.CancelledError):
         await asyncio.sleep(0)

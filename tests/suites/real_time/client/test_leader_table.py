@@ -24,7 +24,6 @@ wake. So a wait in another task can come first, and the cancellation then cuts t
 """
 
 import asyncio
-import sys
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import ExitStack
 
@@ -187,10 +186,8 @@ def test_a_cell_of_the_table_of_old_leaders(shape: str, event: str, expected: st
     assert cell_of_old_leaders(shape, event) == expected
 
 
-def test_wait_for_races_with_the_cancellation_only_where_it_waits_in_another_task() -> None:
-    expected = "cut - 0s or done - 2s" if sys.version_info < (3, 12) else "done - 2s"
-
-    assert cell_of_old_leaders("wait_for_loop", "deleted_key") == expected
+def test_wait_for_does_not_race_with_the_cancellation() -> None:
+    assert cell_of_old_leaders("wait_for_loop", "deleted_key") == "done - 2s"
 
 
 def test_a_cancelled_caller_cancels_although_the_client_is_closed_next() -> None:

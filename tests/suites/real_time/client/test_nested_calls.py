@@ -3,7 +3,6 @@
 import asyncio
 import gc
 import signal
-import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from itertools import pairwise
@@ -293,22 +292,20 @@ def test_a_closed_client_lets_other_tasks_run_between_two_elections(loop, client
     loop.run(run())
 
 
-if sys.version_info >= (3, 12):
+def test_an_eager_callback_can_run_a_shutdown(loop, client) -> None:
+    ended = []
 
-    def test_an_eager_callback_can_run_a_shutdown(loop, client) -> None:
-        ended = []
+    async def on_change(_contents: object) -> None:
+        others = asyncio.all_tasks() - {asyncio.current_task()}
+        for task in others:
+            task.cancel()
+        await asyncio.gather(*others, return_exceptions=True)
+        ended.append(True)
 
-        async def on_change(_contents: object) -> None:
-            others = asyncio.all_tasks() - {asyncio.current_task()}
-            for task in others:
-                task.cancel()
-            await asyncio.gather(*others, return_exceptions=True)
-            ended.append(True)
+    async def run() -> None:
+        asyncio.get_running_loop().set_task_factory(asyncio.eager_task_factory)
+        async with client.mirror(on_change=on_change):
+            await asyncio.sleep(600)
 
-        async def run() -> None:
-            asyncio.get_running_loop().set_task_factory(asyncio.eager_task_factory)
-            async with client.mirror(on_change=on_change):
-                await asyncio.sleep(600)
-
-        loop.start(run())
-        loop.until(lambda: ended, "the shutdown hangs")
+    loop.start(run())
+    loop.until(lambda: ended, "the shutdown hangs")

@@ -48,7 +48,7 @@ async def _fail() -> None:
 
 
 async def handles_failed_group(call: Call) -> None:
-    """Before Python 3.13, this function leaves `Task.cancelling()` at 1."""
+    """The failure of the group raises `Task.cancelling()` for a while."""
     try:
         async with asyncio.TaskGroup() as steps:
             steps.create_task(_fail())
@@ -93,7 +93,7 @@ async def works_in_rounds(call: Call) -> None:
 
 
 async def swallows_cancellation(call: Call) -> None:
-    """This function loses one cancellation, as `asyncio.wait_for` can on Python 3.11."""
+    """This function loses one cancellation."""
     try:
         await waits(call)
     except asyncio.CancelledError:

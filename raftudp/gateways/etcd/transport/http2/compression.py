@@ -1,7 +1,7 @@
 """The compression of headers (RFC 7541). The library `hpack` has its tables and Huffman's code."""
 
 from collections.abc import Iterable
-from typing import Final, TypeAlias
+from typing import Final
 
 from hpack.exceptions import HPACKDecodingError
 from hpack.huffman_table import decode_huffman
@@ -9,7 +9,7 @@ from hpack.table import HeaderTable
 
 from raftudp.gateways.etcd.transport.http2.frames import ProtocolViolation, Reason
 
-HeaderField: TypeAlias = tuple[bytes, bytes]
+type HeaderField = tuple[bytes, bytes]
 """The name and the value of a header."""
 
 TABLE_BYTES: Final = 4_096
