@@ -97,3 +97,11 @@ def test_a_quick_run_has_the_folders_of_direct_importers() -> None:
     folders = folders_for(["raftudp/client/inspection/status_fields.py"])
     assert "tests/shell" in folders and "tests/core/consensus" not in folders
     assert "tests/suites/repository/test_generated.py" in folders
+
+
+def test_the_build_hook_refuses_what_the_metadata_refuses() -> None:
+    hook = (ROOT / "raftudp/build_hook.py").read_text()
+    minimum = re.search(r"^PYTHON_MINIMUM = \((\d+), (\d+)\)$", hook, re.MULTILINE)
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+
+    assert minimum and project["requires-python"] == f">={minimum[1]}.{minimum[2]}"
