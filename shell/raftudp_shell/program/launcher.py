@@ -51,6 +51,6 @@ def _import_lazily() -> None:
     if sys.version_info >= (3, 15):
         # The client's thread must import nothing: see "Start-up time" in raftudp/client/README.md.
         import raftudp.client.connection.link
-        import raftudp.client.connection.session_thread  # noqa: F401
+        import raftudp.client.connection.session_thread  # noqa: F401  # it is only loaded
 
         sys.set_lazy_imports("all")

@@ -132,7 +132,7 @@ def test_three_replicas_tolerate_one_failure() -> None:
 
 @tries(
     *("FoundingError", "ChangesLost", "Compacted"),
-    Client="begin_anew keys advance_revision",
+    Client="begin_anew advance_revision",
     LocalCluster="create addresses directory key_file marker_file",
 )
 def test_a_disk_keeps_the_data_until_it_is_lost(tmp_path: Path) -> None:
