@@ -20,10 +20,12 @@ from raftudp.core.store.commands import Operation as LoggedOperation
 from raftudp.core.store.keys.commands import (
     DECLARATIONS,
     Compare,
+    FieldKind,
     GetRange,
     KeyspaceWrite,
     Page,
     PlainPut,
+    Prefixes,
     PutKey,
     Refuse,
     RevokeLease,
@@ -50,8 +52,13 @@ from raftudp.limits import (
     INTEGER_MAXIMUM,
     KEY_BYTES_MAXIMUM,
     KIB,
+    LEASE_TTL_MS_MAXIMUM,
     NAME_BYTES_MAXIMUM,
+    REVISION_MINIMUM_MAXIMUM,
     SMALL_WORK,
+    TOKEN_BYTES_MAXIMUM,
+    TOKEN_MINIMUM_MAXIMUM,
+    TOKEN_PREFIXES_MAXIMUM,
     TRANSACTION_DEPTH_MAXIMUM,
     TRANSACTION_KEYS_MAXIMUM,
     TTL_MS_MAXIMUM,
@@ -341,10 +348,21 @@ def command_bytes(operation: LoggedOperation) -> int:
 
 
 _PUTS: Final = (Put, PlainPut)
+_SIGNED: Final = range(-INTEGER_MAXIMUM - 1, INTEGER_MAXIMUM + 1)
+_TTLS_MS: Final = range(TTL_MS_MINIMUM, TTL_MS_MAXIMUM + 1)
+_RANGES: Final[dict[FieldKind, range]] = {
+    "unsigned": range(INTEGER_MAXIMUM + 1),
+    "signed": _SIGNED,
+    "positive": range(1, REVISION_MINIMUM_MAXIMUM + 1),
+    "revision": range(REVISION_MINIMUM_MAXIMUM + 1),
+    "lease": _SIGNED,
+    "ttl of lease": range(TTL_MS_MINIMUM, LEASE_TTL_MS_MAXIMUM + 1),
+}
+"""The numbers that a replica accepts in each kind of field."""
 
 
 def check_limits(operation: ClientOperation) -> None:
-    """Raise `InvalidRequest` for an invalid operation."""
+    """Raise `InvalidRequest` for an invalid operation, which a replica would not answer."""
     if isinstance(operation, _PUTS):  # the most frequent come first
         _check_key(operation.key)
         _check_value("value", operation.value)
@@ -401,8 +419,10 @@ def _check_other(operation: _Other) -> None:
 
 
 def _check_keyspace(operation: KeyspaceWrite) -> None:
-    """Check the keys and values of a command."""
-    # The methods that make a command check its numbers.
+    """Check the fields of a command."""
+    if isinstance(operation, Txn | RevokeLease) and operation.within is not None:
+        _check_prefixes(operation.within)
+
     if isinstance(operation, Txn):
         count, size_bytes = _measure_parts(operation, 1)
         if count > TRANSACTION_KEYS_MAXIMUM:
@@ -422,8 +442,27 @@ def _check_keyspace(operation: KeyspaceWrite) -> None:
                 _check_key_length("a prefix", prefix)
             case "value" | "value or None", bytes(value):
                 _check_value("value", value)
+            case ("lease", 0):
+                raise InvalidRequest("0 is not the ID of a lease")
+            case "ttl of key", int(ttl_ms) if ttl_ms and ttl_ms not in _TTLS_MS:
+                check_ttl(ttl_ms)
+            case kind, int(number) if kind in _RANGES and number not in _RANGES[kind]:
+                first = _RANGES[kind].start
+                last = _RANGES[kind].stop - 1
+                raise InvalidRequest(
+                    f"{type(operation).__name__} takes a number from {first} to {last},"
+                    f" not {number}"
+                )
             case _:
                 pass
+
+
+def _check_prefixes(prefixes: Prefixes) -> None:
+    if len(prefixes) > TOKEN_PREFIXES_MAXIMUM:
+        raise InvalidRequest(
+            f"a command names at most {TOKEN_PREFIXES_MAXIMUM} prefixes, not {len(prefixes)}"
+        )
+    _check_key_length("a prefix", max(prefixes, key=len, default=b""))
 
 
 def _measure_parts(branches: Txn, depth: int) -> tuple[int, int]:
@@ -447,6 +486,8 @@ def _measure_parts(branches: Txn, depth: int) -> tuple[int, int]:
             _check_number("the ID of a lease", part.lease)
             size_bytes += len(part.key) + len(part.value)
         elif not isinstance(part, Refuse):
+            if isinstance(part, GetRange) and not 0 <= (part.limit or 0) <= INTEGER_MAXIMUM:
+                raise InvalidRequest(f"a limit is an integer from 0 to 2^63 - 1, not {part.limit}")
             if isinstance(part, Compare):
                 _check_operand(part.target, part.operand)
                 size_bytes += len(part.operand) if isinstance(part.operand, bytes) else 0
@@ -465,7 +506,7 @@ def _check_operand(target: Target, operand: bytes | int) -> None:
 
 
 def _check_number(what: str, number: int) -> None:
-    if not -INTEGER_MAXIMUM - 1 <= number <= INTEGER_MAXIMUM:
+    if number not in _SIGNED:
         raise InvalidRequest(f"{what} has at most 64 bits with a sign, not {number}")
 
 
@@ -510,9 +551,23 @@ def _check_transaction_size(transaction: Transaction | Txn) -> None:
 def _check_with_ttl(operation: PutWithTtl | RenewTtl) -> None:
     _check_key(operation.key)
     check_ttl(operation.ttl_ms)
-    if isinstance(operation, PutWithTtl):
-        _check_value("value", operation.value)
     _check_expectation(operation.expected)
+    if isinstance(operation, RenewTtl):
+        if operation.expected == 0:
+            raise InvalidRequest(
+                "0 is not the revision of a key. Pass the revision of the write that you renew"
+            )
+        return
+
+    _check_value("value", operation.value)
+    if operation.token_minimum is None:
+        return
+    if not 0 <= operation.token_minimum <= TOKEN_MINIMUM_MAXIMUM:
+        raise InvalidRequest(f"{operation.token_minimum} is not a valid fencing token")
+    if len(operation.value) > (size_bytes := VALUE_BYTES_MAXIMUM - TOKEN_BYTES_MAXIMUM):
+        raise InvalidRequest(
+            f"the value of a lock has at most {size_bytes} bytes, not {len(operation.value)}"
+        )
 
 
 def _check_expectation(content: bytes | int | None) -> None:

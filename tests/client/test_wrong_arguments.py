@@ -28,6 +28,7 @@ def assert_refused(server: str, call: Call, text: str) -> None:
     ("call", "text"),
     [
         (lambda client: client.renew("k", "7", 5), "a revision is an integer, not '7'"),
+        (lambda client: client.renew("k", 0, 5), "0 is not the revision of a key"),
         (lambda client: client.renew("k", True, 5), "a revision is an integer, not True"),
         (lambda client: client.put("k", "", lease="7"), "a lease or its ID"),
         (lambda client: client.put("k", "", lease=True), "a lease or its ID"),
