@@ -41,5 +41,11 @@ FIXED_EXPIRY: Final = 11
 """The feature level from which an `Increment` never moves an expiry. No command needs this level,
 so an existing cluster gets it only through `raftudp level raise`.
 """
-LEVEL_SUPPORTED: Final = FIXED_EXPIRY
+EXPLICIT_TTL: Final = 12
+"""The feature level from which an `Increment` without a time fails for a key that has its own time
+to live. An existing cluster gets it only through `raftudp level raise`.
+"""
+SHORT_MARGIN: Final = EXPLICIT_TTL
+"""The feature level from which the margin of a long time to live is less than a fifth of it."""
+LEVEL_SUPPORTED: Final = EXPLICIT_TTL
 """The highest feature level that this version of raftudp can read."""

@@ -52,8 +52,7 @@ _LEASE_S_MAXIMUM: Final = TTL_MS_MAXIMUM / 1_000
     default=LOCK_TTL_S,
     type=Duration(TTL_MS_MINIMUM / 1_000, _LEASE_S_MAXIMUM),
     metavar="SECONDS",
-    help="If this machine fails, another one gets the lock within about this time plus 20%."
-    f" {UNITS}",
+    help=f"If this machine fails, another one gets the lock within about this time. {UNITS}",
 )
 @option(
     "--hold",

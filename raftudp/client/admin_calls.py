@@ -1,13 +1,11 @@
 """Builds the requests that change servers or the cluster."""
 
-from typing import Final
-
 from raftudp.client.requests import Administer
-from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED
 from raftudp.formats.wire.admin_messages import AddMember, RaiseLevel, RemoveMember, Stop, Transfer
 
-RAISE_LEVEL: Final = Administer(None, RaiseLevel(LEVEL_SUPPORTED))
-RAISE_TO_FLOOR: Final = Administer(None, RaiseLevel(FLOOR))
+
+def raise_level(level: int) -> Administer:
+    return Administer(None, RaiseLevel(level))
 
 
 def stop(address: str) -> Administer:

@@ -325,10 +325,10 @@ class Client(BlockingBase):
 
         With `ttl`, a key that has no expiry ends after that many seconds. An increment never moves
         an expiry, and `lifetime` tells what is left. Give `ttl` to each call for a counter that
-        must expire: without it, a call just after the expiry creates a permanent key.
+        must expire.
 
-        Raises InvalidValue if the value is not an integer. See
-        raftudp/docs/reference/keys.md#counters.
+        Raises InvalidValue if the value is not an integer, and InvalidRequest if the key has its
+        own time to live and `ttl` is missing. See raftudp/docs/reference/keys.md#counters.
         """
         return run_blocking(methods.increment, self, key, by, ttl=ttl, timeout=timeout)
 
@@ -527,8 +527,8 @@ class Client(BlockingBase):
 
         Waits up to `timeout` seconds until it is free (by default the client's timeout), and then
         raises `LockHeld`. With `timeout=0` or `wait=False` it does not wait. The lock is renewed in
-        the background. If this client fails, the lock ends `ttl` plus 20% after its last renewal.
-        `holder` shows `owner` to other clients.
+        the background. If this client fails, the lock ends `ttl` plus a margin after its last
+        renewal. `holder` shows `owner` to other clients.
 
         The lock stays taken for at least `hold` seconds from the start of the block, even if the
         block ends earlier or this client fails. So a client that starts late can't get it at once.

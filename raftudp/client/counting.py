@@ -22,17 +22,21 @@ from raftudp.client.overrides import overrides_any
 from raftudp.client.requests import ListKeys, ReadRange, check_limits, check_ttl
 from raftudp.client.results import Executed, Listing, RangeKeys
 from raftudp.core.store.keys.commands import Failure, GetRange, GrantLease, Increment, RevokeLease
-from raftudp.core.store.keys.counters import from_receipt
+from raftudp.core.store.keys.counters import NEEDS_TTL, from_receipt
 from raftudp.core.store.keys.intervals import range_after
 from raftudp.core.store.keys.items import Item
 from raftudp.errors import ClientError, InvalidRequest, InvalidValue, LeaseNotFound, NotDone
-from raftudp.feature_level import FIXED_EXPIRY
+from raftudp.feature_level import EXPLICIT_TTL, FIXED_EXPIRY
 from raftudp.formats.wire.client_messages import LifetimeAnswer
 from raftudp.limits import COUNTER_MAXIMUM, LEASE_MARGIN_US, RESERVED_PREFIX, TTL_MS_MINIMUM
 
 _WRITING_METHODS: Final = frozenset({"compare_and_set"})
 _USED_METHODS: Final = _WRITING_METHODS | {"get"}
 _INTEGER: Final = re.compile(rb"\s*-?\d{1,4000}\s*")
+
+
+class TtlNeeded(InvalidRequest):
+    """The refusal of an increment without `ttl`, for a key that has its own time to live."""
 
 
 async def count(client: ClientBase, prefix: bytes, timeout: float | None) -> int:
@@ -84,6 +88,8 @@ async def _by_command(client: ClientBase, command: Increment, timeout_s: float) 
     receipt = calls.value_or_raise(outcome, Executed).receipt
     if receipt.failure is Failure.FORGOTTEN:
         raise error_of(receipt.failure)
+    if receipt.failure is Failure.DIFFERENT and receipt.numbers == (NEEDS_TTL,):
+        raise _ttl_needed(command.key)
     return None if receipt.failure else from_receipt(receipt.numbers[0])
 
 
@@ -131,7 +137,7 @@ async def _new_lease_ms(
     would after the `Increment` command. Returns 0 if a write with `keep_lease` achieves that.
 
     Such a write restarts a time to live that `put` has set. So that key gets a lease for its
-    remaining time.
+    remaining time. Raises TtlNeeded where the command refuses the key.
     """
     if item is None:
         return ttl_ms
@@ -141,11 +147,21 @@ async def _new_lease_ms(
     found = await calls.run(client, calls.lifetime(item.key), LifetimeAnswer, left.seconds())
     if found.left_us is None:
         return ttl_ms
+    if not ttl_ms and found.level >= EXPLICIT_TTL:
+        raise _ttl_needed(item.key)
     if found.is_window:
         return 0
     if not ttl_ms and found.level < FIXED_EXPIRY:
         return 0  # the command restarts the time too
     return max((found.left_us - LEASE_MARGIN_US) // 1_000, TTL_MS_MINIMUM)
+
+
+def _ttl_needed(key: bytes) -> TtlNeeded:
+    name = key.decode(errors="backslashreplace")
+    return TtlNeeded(
+        f"not done: {name!r} has a time to live, and an increment without `ttl` would create a"
+        " permanent key after the expiry. Add `ttl=SECONDS`, which does not move the present expiry"
+    )
 
 
 async def _revoke(client: ClientBase, lease: int, left: ContendedCall) -> None:

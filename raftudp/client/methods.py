@@ -58,7 +58,6 @@ from raftudp.core.store.keys.items import Item
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.reports import Explanation, is_foreign_error
 from raftudp.errors import ClientError, InvalidRequest, InvalidValue, LeaseNotFound, NotDone
-from raftudp.feature_level import FLOOR
 from raftudp.formats.wire.admin_messages import (
     DiagnosisAnswer,
     DiagnosisRequest,
@@ -671,7 +670,7 @@ async def raise_feature_level(client: ClientBase, *, timeout: float | None) -> A
     timeout_s = calls.call_timeout(timeout, client._timeout_s)
     reports = await status(client, timeout=min(STATUS_TIMEOUT_S, timeout_s / 4))
     found = await _levels(client, reports)
-    request = admin_calls.RAISE_TO_FLOOR if found.newest == FLOOR else admin_calls.RAISE_LEVEL
+    request = admin_calls.raise_level(found.newest)
     return await run(client, request, Administered, timeout_s)
 
 

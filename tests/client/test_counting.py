@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from raftudp.core.store.commands import Put
+from raftudp.core.store.commands import Delete, Put
 from raftudp.core.store.keys.commands import Increment, PutKey, RevokeLease, Txn
-from raftudp.errors import NotDone, OutcomeUnknown, StoreFull
+from raftudp.errors import InvalidRequest, NotDone, OutcomeUnknown, StoreFull
 from raftudp.feature_level import FIXED_EXPIRY, LASTING_TIMES
 from tests.in_memory_async_client import InMemoryAsyncClient, failing, no_fault
 from tests.in_memory_cluster import InMemoryCluster, one_replica
@@ -136,21 +136,43 @@ def test_a_recovery_after_a_conflict_makes_any_result_unknown(
         run(client.increment("n"))
 
 
-def test_a_reset_to_the_same_value_keeps_its_own_expiry(client: Any, run: Any) -> None:
+def test_a_reset_to_the_same_value_keeps_its_own_expiry(run: Any) -> None:
+    """The retry does not inherit the expiry that the first attempt has seen."""
+
     async def reset(operation: object) -> None:
         if is_write(operation):
             client.before = no_fault
             client.replicas.write(Put(b"n", b"0"))
 
+    client = InMemoryAsyncClient(InMemoryCluster(1).run_version(FIXED_EXPIRY).create_cluster(), 60)
+    client.get = client.get
     run(client.put("n", "0", ttl=60))
     client.before = reset
 
     assert run(client.increment("n")) == 1
     assert run(client.lifetime("n")) is None
+    run(client.close())
 
 
 def test_a_window_gets_no_lease(client: Any, run: Any) -> None:
     client.replicas.write(Increment(b"n", 1, 7, 60_000))
 
-    assert run(client.increment("n")) == 2
-    assert run(client.get("n")).lease == 0 and run(client.lifetime("n"))
+    assert run(client.increment("n", ttl=600)) == 2
+    assert run(client.get("n")).lease == 0 and run(client.lifetime("n")) < 61
+
+
+def test_a_refusal_holds_if_the_key_ends_right_after_it(run: Any) -> None:
+    """The loop would find no key, and create a permanent one."""
+
+    async def expire(operation: object) -> None:
+        if isinstance(operation, Increment):
+            client.replicas.write(Delete(b"n"))
+
+    client = InMemoryAsyncClient(one_replica(), 60)
+    run(client.put("n", "0", ttl=60))
+    client.after = expire
+
+    with pytest.raises(InvalidRequest, match="Add `ttl="):
+        run(client.increment("n"))
+    assert run(client.get("n")) is None
+    run(client.close())

@@ -11,7 +11,7 @@ from raftudp.client.session.client_session import PROTOCOL_MINIMUM
 from raftudp.core.store.commands import Put
 from raftudp.core.store.keys.commands import Increment
 from raftudp.errors import ClientError, NoAnswer, NotDone
-from raftudp.feature_level import COUNTERS
+from raftudp.feature_level import COUNTERS, FLOOR
 from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as wire
 from tests.client.world import CLUSTER, SECOND, SessionWorld, expect
@@ -39,7 +39,7 @@ def test_reads_and_writes_raise_no_level() -> None:
         (PUT, NotDone),
         (Get(b"k"), NoAnswer),
         (ListKeys(), NoAnswer),
-        (admin_calls.RAISE_LEVEL, NotDone),
+        (admin_calls.raise_level(FLOOR), NotDone),
     ],
 )
 def test_replicas_that_are_too_old_are_named(operation: ClientOperation, kind: type) -> None:
@@ -82,3 +82,24 @@ def test_an_empty_replica_does_not_know_the_level() -> None:
     told = {"a:1": admin_wire.DiagnosisAnswer(0, (), "", (("level", 0),))}
     empty_replica = ServerReport("a:1", "a", status, None)
     assert feature_level_of([empty_replica], told).level is None
+
+
+@pytest.mark.parametrize(
+    ("supported", "newest", "outdated"),
+    [((10, 10), 10, ()), ((11, 11), 11, ()), ((10, 11), 11, ("a",)), ((11, 12), 12, ("a",))],
+)
+def test_the_newest_level_is_one_that_a_server_supports(
+    supported: tuple[int, int], newest: int, outdated: tuple[str, ...]
+) -> None:
+    """So a new client can raise a cluster of 0.12.0 from 10 to 11."""
+    status = next(iter(SessionWorld().replicas.values())).status(0)
+    reports = [ServerReport(f"{name}:1", name, status, None) for name in "ab"]
+    told = {
+        report.server: admin_wire.DiagnosisAnswer(
+            0, (), "", (("pause_us", 0), ("level", FLOOR), ("level_supported", level))
+        )
+        for report, level in zip(reports, supported, strict=True)
+    }
+
+    found = feature_level_of(reports, told)
+    assert (found.newest, found.outdated) == (newest, outdated)

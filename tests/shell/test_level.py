@@ -7,11 +7,18 @@ from tests.shell.fakes import Captured, FakeCluster, run
 
 LEASES = "lease=counter.lease"
 SLIDING = "keep_lease=True"
+GATEWAYS = "Upgrade all HTTP gateways first"
 
 
 @pytest.mark.parametrize(
     ("level", "newest", "named"),
-    [(9, 10, [LEASES]), (9, 11, [LEASES, SLIDING]), (10, 11, [SLIDING])],
+    [
+        (9, 10, [LEASES]),
+        (9, 11, [LEASES, SLIDING]),
+        (10, 11, [SLIDING]),
+        (10, 12, [SLIDING, GATEWAYS]),
+        (11, 12, [GATEWAYS]),
+    ],
 )
 def test_the_question_names_only_the_changes_that_are_ahead(
     capsys: Captured, level: int, newest: int, named: list[str]
@@ -23,4 +30,4 @@ def test_the_question_names_only_the_changes_that_are_ahead(
     run(cluster, "level raise", ask=lambda question: asked.append(question) or "no")
 
     text = "".join((*asked, *capsys.readouterr()))
-    assert asked and [change for change in (LEASES, SLIDING) if change in text] == named
+    assert asked and [change for change in (LEASES, SLIDING, GATEWAYS) if change in text] == named

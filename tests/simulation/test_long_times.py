@@ -17,6 +17,11 @@ def test_the_bounds_hold_under_all_conditions_at_once() -> None:
     assert counts.leaders >= 5 and counts.snapshots and counts.resumptions
 
 
+def test_the_bounds_hold_across_the_level_that_shortens_the_margin() -> None:
+    counts = long_run(("clocks", "updates"), ("upgrade", "raise", "transfer", "crash"), 1)
+    assert counts.leaders >= 3
+
+
 @pytest.mark.release
 @pytest.mark.parametrize("seed", range(24))
 def test_the_bounds_hold_under_random_faults(seed: int) -> None:

@@ -15,11 +15,20 @@ def feature_level_of(
     names = {report.server: report.name or report.server for report in reports}
     with_log = [one.server for one in reports if one.answer and one.answer.cluster]
     levels = [log_level(diagnoses[server]) for server in with_log if server in diagnoses]
-    # A program that is upgraded before all replicas gets the same results as before.
-    newest = FLOOR if 0 < len(diagnoses) == len(outdated(diagnoses)) else LEVEL_SUPPORTED
+    newest = _newest_level(diagnoses)
     return FeatureLevel(
         max((level for level in levels if level is not None), default=None),
         newest,
         tuple(sorted(names[server] for server in outdated(diagnoses, newest))),
         tuple(sorted(name for server, name in names.items() if server not in diagnoses)),
     )
+
+
+def _newest_level(diagnoses: Mapping[str, DiagnosisAnswer]) -> int:
+    """The highest level that this version and at least one server support. So a program that is
+    upgraded before the replicas gets the same results as before.
+    """
+    level = LEVEL_SUPPORTED
+    while level > FLOOR and 0 < len(diagnoses) == len(outdated(diagnoses, level)):
+        level -= 1
+    return level

@@ -70,7 +70,7 @@ from raftudp.core.store.user_machine.own_machine import OwnMachine
 from raftudp.core.store.user_machine.runner import MachineOutOfMemory, MachineRunner
 from raftudp.core.store.work import BYTES_PER_KEY, CHANGE_WORK, PUT_WORK, Stepwise, finish, work_of
 from raftudp.errors import DecodeError
-from raftudp.feature_level import FIXED_EXPIRY, LASTING_TIMES, SERVING_LEVEL
+from raftudp.feature_level import EXPLICIT_TTL, FIXED_EXPIRY, LASTING_TIMES, SERVING_LEVEL
 from raftudp.limits import (
     COMMAND_BYTES_MAXIMUM,
     KEY_MEMORY_BYTES,
@@ -311,6 +311,7 @@ class ReplicatedState:
         self.level = level
         self.store.has_windows = level >= LASTING_TIMES
         self.store.increments_keep_expiry = level >= FIXED_EXPIRY
+        self.store.increments_need_ttl = level >= EXPLICIT_TTL
 
     @property
     def revision(self) -> int:

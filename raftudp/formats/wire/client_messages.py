@@ -271,8 +271,8 @@ class LifetimeAnswer(NamedTuple):
     write with `keep_lease` does not restart such a time.
     """
     level: int = 0
-    """The feature level of the store, which says whether an increment restarts the key's own time
-    to live. 0 if the key has no such time, or if the replica is of release 0.11.
+    """The feature level of the store, which decides the margin of the key's own time to live, and
+    what an increment does with it. 0 if the key has no such time, or the replica is of 0.11.
     """
 
 

@@ -13,6 +13,7 @@ from functools import partial
 from itertools import accumulate
 from typing import Final, NamedTuple
 
+from raftudp.client import calls
 from raftudp.client.async_client import AsyncClient
 from raftudp.client.calls import NO_CONDITION, Expected, NoCondition
 from raftudp.client.client_base import keyspace_of
@@ -22,10 +23,11 @@ from raftudp.client.results import Swapped
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.keys.commands import Prefixes
 from raftudp.core.store.keys.items import Item
+from raftudp.core.store.keys.margin import without_margin_ms
+from raftudp.formats.wire.client_messages import LifetimeAnswer
 from raftudp.gateways.shared.access.rights import KeySet
 from raftudp.gateways.shared.shared_reads import SharedReads
-from raftudp.limits import KEY_BYTES_MAXIMUM, LIST_BYTES_MAXIMUM, TTL_MS_MAXIMUM
-from raftudp.server.replica.expiry.ttl_expiry import MARGIN_DIVISOR
+from raftudp.limits import KEY_BYTES_MAXIMUM, LIST_BYTES_MAXIMUM
 
 type Expectation = bytes | int | Position | None
 """What a condition expects of a key: a value (`bytes`), a revision (`int`), the version from an
@@ -209,13 +211,12 @@ class VersionedKeys:
         delayed renewal could then overwrite a newer, longer time to live.
         """
         key, value, _ = found.item
-        left_s = await self._client.lifetime(key)
-        if left_s is None:
+        remaining_s = await remaining_ttl_s(self._client, key)
+        if remaining_s is None:
             return False
-        # The leader adds a margin to each time to live. `left_s` has it already.
-        ttl_s = max(ttl_s, left_s / (1 + 1 / MARGIN_DIVISOR) + 0.001)
-        ttl_s = min(ttl_s, TTL_MS_MAXIMUM / 1_000)
-        return await self.put_if(key, found.version, value, Lifetime(ttl_s)) is not None
+
+        lifetime = Lifetime(max(ttl_s, remaining_s))
+        return await self.put_if(key, found.version, value, lifetime) is not None
 
     async def transact(
         self,
@@ -248,6 +249,18 @@ class VersionedKeys:
         if self._client.cluster is None or named - {self._client.cluster}:
             await self.now()  # another gateway may have learned of a recovery first
         return None if named - {self._client.cluster} else self._client.cluster
+
+
+async def remaining_ttl_s(client: AsyncClient, key: bytes) -> float | None:
+    """The time to live with which a new write of the key keeps its present end. None if the key is
+    absent or does not expire.
+    """
+    found = await calls.run(client, calls.lifetime(key), LifetimeAnswer, None)
+    if found.left_us is None:
+        return None
+
+    # The leader adds its margin to the new write too.
+    return without_margin_ms(found.left_us, found.level) / 1_000
 
 
 def _plain(expected: Expectation) -> bytes | int | None:

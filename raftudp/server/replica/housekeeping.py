@@ -10,6 +10,7 @@ from itertools import cycle
 from raftudp.core.consensus.inputs import Input
 from raftudp.core.consensus.state import NEVER
 from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.feature_level import SHORT_MARGIN
 from raftudp.server.replica.expiry.ticks import Ticks
 from raftudp.server.replica.expiry.ttl_expiry import TtlExpiry
 from raftudp.server.replica.scheduling.alarms import NOW, Alarm, Schedule, WorkStage
@@ -63,6 +64,8 @@ class Housekeeping:
             self._lease_expiry.note_renewals(now_us)
             self._ticks.alarm.reset()
         if self._state_machine.level != self._level:
+            if self._level < SHORT_MARGIN <= self._state_machine.level:
+                self._ttl_expiry.reload()  # or keys would keep their fifth until the next election
             self._level = self._state_machine.level
             self._ticks.alarm.reset()
 

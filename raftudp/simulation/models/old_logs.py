@@ -30,6 +30,10 @@ LEVEL_OF_FIXED_EXPIRY: Final = 11
 """The lowest feature level at which no increment restarts a time to live. Below it, an increment
 without a time of its own restarts the time that a put has set.
 """
+LEVEL_OF_EXPLICIT_TTL: Final = 12
+"""The lowest feature level at which an increment without a time of its own fails for a key that has
+a time to live.
+"""
 _LEVELS: Final[dict[type, int]] = {
     Transaction: 1,
     **dict.fromkeys((PutWithTtl, RenewTtl, ExpireKey), 2),

@@ -59,6 +59,7 @@ from raftudp.simulation.clients.clients import Done
 from raftudp.simulation.clients.watchers import Watched
 from raftudp.simulation.models.keyspace_model import KeyspaceModel
 from raftudp.simulation.models.old_logs import (
+    LEVEL_OF_EXPLICIT_TTL,
     LEVEL_OF_FIXED_EXPIRY,
     LEVEL_OF_REVISIONS,
     LEVEL_OF_VERSIONS,
@@ -249,6 +250,9 @@ class Model:
         if is_timed and self._level < LEVEL_OF_WINDOWS:
             if renewed_at is None:
                 self.keyspace.execute(index, operation)
+            return
+
+        if renewed_at is not None and not is_timed and self._level >= LEVEL_OF_EXPLICIT_TTL:
             return
 
         self.keyspace.execute(index, operation._replace(lease=0))

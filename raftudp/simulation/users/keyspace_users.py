@@ -218,7 +218,7 @@ class KeyspaceUser(CoroutineCaller):
         random = self._random
         key = random.choice((*KEYS[:2], *COUNTERS))
         if key in COUNTERS and random.random() < 0.5:
-            # The feature level decides whether an increment restarts this time.
+            # The feature level decides whether an increment restarts this time, or is refused.
             timed = PutWithTtl(key, b"0", TTL_MS_MINIMUM, 0, None)
             await self._result_of(timed, self._timeout_s)
 

@@ -155,7 +155,7 @@ _WRITE = ShellCommand(
         *_FOR_FILES,
         _detail("--new", "only if the key is absent"),
         _detail("--must-exist", "only if the key exists"),
-        _detail("--ttl", "delete it after TIME plus 20%: 30 (seconds), 10m, 2h", "TIME"),
+        _detail("--ttl", "delete it after TIME and a margin: 30 (seconds), 10m, 2h", "TIME"),
         *_FOR_LEASES,
     ),
     changes_state=True,

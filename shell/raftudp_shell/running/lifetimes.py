@@ -17,9 +17,9 @@ from raftudp_shell.parsing.texts import text_of, visible
 from raftudp_shell.running.context import CommandContext
 
 _UNITS_S: Final = (("d", 86_400), ("h", 3_600), ("m", 60), ("s", 1))
-MARGIN_NOTE: Final = "the cluster adds 20% to 'put --ttl', because clocks differ"
+MARGIN_NOTE: Final = "the cluster adds a margin to 'put --ttl', because clocks differ"
 """The note with which `get --ttl` explains why the time left can exceed the requested time to live,
-such as 1h12m after `--ttl 1h`. Leases and counters get no such extra time.
+such as 1h1m after `--ttl 1h`. Leases and counters get no such extra time.
 """
 _STAYS: Final = (
     "The key had a lease or a time to live, and now never expires. To prevent that, use"

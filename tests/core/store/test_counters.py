@@ -6,9 +6,9 @@ import pytest
 
 from raftudp.core.store.commands import Command, ExpireKey, Outcome, Put, PutWithTtl
 from raftudp.core.store.keys.commands import Failure, GrantLease, Increment, PutKey, Txn
-from raftudp.core.store.keys.counters import from_receipt
+from raftudp.core.store.keys.counters import NEEDS_TTL, from_receipt
 from raftudp.core.store.keys.times_to_live import TimeToLive
-from raftudp.feature_level import COUNTERS, FIXED_EXPIRY, LASTING_TIMES
+from raftudp.feature_level import COUNTERS, EXPLICIT_TTL, FIXED_EXPIRY, LASTING_TIMES
 from raftudp.limits import COUNTER_MAXIMUM, KEY_MEMORY_BYTES, LOCK_PREFIX, VALUE_BYTES_MAXIMUM
 from tests.core.store.applying import apply, read_all, write
 from tests.core.store.keyspace_programs import through_stream
@@ -108,6 +108,25 @@ def test_the_rule_of_a_level_outlasts_a_snapshot_and_a_restore(level: int) -> No
         run(state, ADD)
         assert state.get(b"n").value == b"2"
         assert (state.ttls.get(b"n") == before) == (level == FIXED_EXPIRY)
+
+
+@pytest.mark.parametrize("before", [EXPIRING, TIMED])
+@pytest.mark.parametrize("add", [ADD, TIMED._replace(lease=0), TIMED._replace(ttl_ms=0)])
+def test_a_key_with_its_own_time_needs_a_ttl(before: Increment, add: Increment) -> None:
+    """The rule begins with its level, and outlasts a snapshot and a restore."""
+    raised = state_with(before, add, level=FIXED_EXPIRY)
+    restored = state_with(BEGIN, backup_of(raised), SWITCH, level=EXPLICIT_TTL)
+    raised.apply_level(raised.last_applied + 1, EXPLICIT_TTL)
+    loaded = through_stream(read_all(raised.freeze()), raised.last_applied, EXPLICIT_TTL)
+
+    for state in (raised, loaded, restored):
+        ttl = state.ttls.get(b"n")
+        run(state, add)
+        receipt = state.keyspace.receipt_at(state.last_applied)
+        assert (receipt.failure, receipt.numbers) == (Failure.DIFFERENT, (NEEDS_TTL,))
+
+        run(state, TIMED)
+        assert state.get(b"n").value == b"3" and state.ttls.get(b"n") == ttl
 
 
 def test_a_write_that_keeps_the_time_of_a_counter_from_a_put_restarts_it() -> None:

@@ -8,10 +8,12 @@ import pytest
 from raftudp.client.requests import Get, Release
 from raftudp.core.store.commands import Put, PutWithTtl, RenewTtl, Transaction
 from raftudp.errors import NoAnswer, NotDone, OutcomeUnknown
+from raftudp.feature_level import FIXED_EXPIRY, SHORT_MARGIN
 from raftudp.gateways.shared.gateway_log import URGENT_BYTES_MAXIMUM
 from raftudp.server.replica.requests.write_requests import WriteRequests
 from tests.gateways.http.world import GatewayWorld, Served
 from tests.in_memory_async_client import Pause, failing
+from tests.in_memory_cluster import InMemoryCluster
 
 KEY = b"raftudp/lock/job"
 LOST = OutcomeUnknown("no answer", "request")
@@ -123,6 +125,19 @@ def test_a_lock_without_a_time_to_live_is_not_renewed(http: Served, world: Gatew
     world.store.write(Put(KEY, world.store.value(KEY)))
     (lock,) = http("GET /v1/locks")["locks"]
     assert http(f"PUT /v1/locks/job?token={lock['token']}&ttl=5").status == 409
+
+
+@pytest.mark.parametrize("level", [FIXED_EXPIRY, SHORT_MARGIN])
+@pytest.mark.parametrize("ttl_s", [100, 3_600, 86_400])
+def test_a_shorter_renewal_keeps_the_end_at_each_level(
+    world: GatewayWorld, level: int, ttl_s: int
+) -> None:
+    world.store = InMemoryCluster(1).run_version(level).create_cluster()
+    http = world.gateway()
+    token = http(f"POST /v1/locks/job?ttl={ttl_s}")["token"]
+
+    assert http(f"PUT /v1/locks/job?token={token}&ttl=2").status == 200
+    assert world.store.ttl_s(KEY) == pytest.approx(ttl_s, abs=0.1)
 
 
 def test_a_renewal_that_others_always_overtake(http: Served, world: GatewayWorld) -> None:

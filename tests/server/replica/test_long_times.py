@@ -9,7 +9,8 @@ from raftudp.core.store.keys.commands import AdvanceEpoch, ExpireLease, GrantLea
 from raftudp.core.store.keys.leases import lease_name
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.diagnosis.backup_reports import report_key
-from raftudp.feature_level import COUNTERS, LASTING_TIMES
+from raftudp.feature_level import COUNTERS, FIXED_EXPIRY, LASTING_TIMES, SHORT_MARGIN
+from raftudp.formats.wire.admin_messages import Transfer
 from raftudp.formats.wire.client_messages import (
     LifetimeAnswer,
     LifetimeRequest,
@@ -254,6 +255,24 @@ def test_only_a_counter_is_reported_as_a_window(write: Operation) -> None:
     cluster.write(write)
     answer = cluster.connect().ask(cluster.leader(), LifetimeRequest(1, b"k"), LifetimeAnswer)
     assert answer.is_window == (write is QUOTA)
+
+
+@pytest.mark.parametrize("changes_leader", [False, True])
+def test_a_lock_loses_its_fifth_at_the_raise_but_outlasts_its_ttl(changes_leader: bool) -> None:
+    cluster = InMemoryCluster(3).run_version(FIXED_EXPIRY).create_cluster()
+    lock = LOCK_PREFIX + b"a"
+    began_us = cluster.now_us
+    cluster.write(PutWithTtl(lock, b"held", 900_000, None, None))
+    cluster.run(100 * SECOND)
+
+    cluster.run_version(SHORT_MARGIN).run(ELECTION_US)
+    cluster.raise_level(SHORT_MARGIN)
+    if changes_leader:
+        cluster.connect().command(cluster.leader(), Transfer(""))
+        cluster.run(ELECTION_US)
+
+    answer = cluster.connect().ask(cluster.leader(), LifetimeRequest(1, lock), LifetimeAnswer)
+    assert 960 * SECOND <= cluster.now_us + answer.left_us - began_us <= 1_000 * SECOND
 
 
 def test_a_leader_that_is_elected_again_measures_from_its_election() -> None:

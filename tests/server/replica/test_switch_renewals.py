@@ -73,7 +73,8 @@ def test_the_gateway_can_renew_again_and_again() -> None:
     busy = SwitchingLeader()
     for ttl_ms in (5_000, 6_000):
         read = only(busy.ask(GET_LOCK), w.ReadAnswer).results[0]
-        assert only(busy.ask(w.LifetimeRequest(2, LOCK)), w.LifetimeAnswer)[1] == 1_200 * ttl_ms
+        lifetime = only(busy.ask(w.LifetimeRequest(2, LOCK)), w.LifetimeAnswer)
+        assert (lifetime.left_us, lifetime.level) == (1_200 * ttl_ms, busy.state.level)
         again = c.PutWithTtl(LOCK, read.value, 6_000, read.revision, None)
         written = only(busy.execute(again), w.WriteAnswer).results[0]
     assert not busy.execute(again)

@@ -16,6 +16,8 @@ from raftudp.simulation.environment.simulated_clock import MILLION
 EARLY: Final = "early end"
 LATE: Final = "late end"
 LIFETIME: Final = "lifetime"
+MARGIN_US: Final = 60 * MILLION
+"""The margin of a key from feature level 12 on, for the times to live of these runs."""
 FIRST_CHANGE_US: Final = 60 * MILLION
 FURTHER_CHANGE_US: Final = 15 * MILLION
 """The delay of an expiry that is allowed for each change of leader after the first. It is less than
@@ -78,6 +80,7 @@ class ExpiryBounds:
         self._schedule = schedule
         self._has_drift = has_drift
         self._is_replacing = False
+        self._has_short_margin = False
         self.timers: list[LongTimer] = []
         self.now = LedTime()
         self.wrong_answers: list[Violation] = []
@@ -102,12 +105,27 @@ class ExpiryBounds:
 
     def promise(self, timer: LongTimer, sent_us: int) -> None:
         """Require the timer to last for its whole time to live from `sent_us` on."""
+        timer.promised_us = max(timer.promised_us, sent_us + self._promised_us(timer))
+
+    def _promised_us(self, timer: LongTimer) -> int:
+        if not self._has_drift:
+            return timer.ttl_ms * 1_000
+        # A key's holder may have a slow clock, as long as the margin covers the difference.
+        return self._shortest_us(self._with_margin_us(timer))
+
+    def _with_margin_us(self, timer: LongTimer) -> int:
         ttl_us = timer.ttl_ms * 1_000
         if timer.kind != "key":
-            ttl_us = self._shortest_us(ttl_us)
-        elif self._has_drift:
-            ttl_us = ttl_us * 12 // 11  # its holder's clock may be slow by a twelfth
-        timer.promised_us = max(timer.promised_us, sent_us + ttl_us)
+            return ttl_us
+        return ttl_us + (MARGIN_US if self._has_short_margin else ttl_us // 5)
+
+    def shorten_margins(self) -> None:
+        """Use the margin of feature level 12 from now on, also for the timers that run."""
+        before_us = [self._promised_us(timer) for timer in self.timers]
+        self._has_short_margin = True
+
+        for timer, promised_us in zip(self.timers, before_us, strict=True):
+            timer.promised_us -= promised_us - self._promised_us(timer)
 
     def allow_restart(self, *timers: LongTimer) -> None:
         """Allow the times to live of these timers to begin again now."""
@@ -129,7 +147,7 @@ class ExpiryBounds:
             timer.exists = timer.has_ended = False
 
     def _left_us_maximum(self, timer: LongTimer) -> int:
-        allowed_us = self._longest_us(timer.ttl_ms * (1_200 if timer.kind == "key" else 1_000))
+        allowed_us = self._longest_us(self._with_margin_us(timer))
         if changes := self.now.changes - timer.began.changes:
             allowed_us += FIRST_CHANGE_US + (changes - 1) * FURTHER_CHANGE_US
         return timer.began.led_us + allowed_us + TOLERANCE_US - self.now.led_us

@@ -6,7 +6,7 @@ from typing import Final
 
 from raftudp.core.consensus.vocabulary import Cluster, EntryKind, Role
 from raftudp.core.store.restores.commands import LeaseRule, Source
-from raftudp.feature_level import LASTING_TIMES
+from raftudp.feature_level import LASTING_TIMES, SHORT_MARGIN
 from raftudp.formats.encoding.records import decode_command
 from raftudp.server.replica.snapshots.compaction import Compaction
 from raftudp.simulation.checks.violations import Stuck, Violation
@@ -41,7 +41,10 @@ def random_long_run(seed: int) -> Counts:
     conditions = [one for one in CONDITIONS if random.random() < 0.5]
     events = random.choices(EVENTS, (3, 3, 2, 2, 2, 2, 1), k=random.randint(1, 10))
     if "updates" in conditions:
-        events.insert(random.randrange(len(events)), "upgrade")
+        upgrade_at = random.randrange(len(events))
+        events.insert(upgrade_at, "upgrade")
+        if random.random() < 0.5:
+            events.insert(random.randint(upgrade_at + 1, len(events)), "raise")
     return long_run(conditions, events, seed)
 
 
@@ -69,6 +72,8 @@ class LongWorld(ScriptedWorld):
         if "updates" in conditions:
             # All of them, because a leader of this release raises the level.
             self.pods.outdated.update(self.names)
+        else:
+            self._bounds.shorten_margins()
 
     def _draw_faults(self, random: Random) -> DrawnFaults:
         conditions = self._conditions
@@ -223,6 +228,22 @@ class LongWorld(ScriptedWorld):
         self.pods.outdated.clear()
         self._do_restart()
         self._wait_for(lambda: self._has_lasting_times)
+
+    def _do_raise(self) -> None:
+        """Raise the feature level, so that the keys that exist get a shorter margin."""
+
+        def is_raised() -> bool:
+            leader = self._working_leader()
+            if leader is not None and leader.state_machine.level >= SHORT_MARGIN:
+                return True
+            self.administrators.raise_level(SHORT_MARGIN)
+            return False
+
+        self._bounds.shorten_margins()
+        self._bounds.pass_time(0, is_change=True)
+        self._wait_for(is_raised)
+        # The leader may have told a time with the earlier margin meanwhile.
+        self._bounds.pass_time(0, is_change=True)
 
     def _do_restore(self) -> None:
         bounds = self._bounds

@@ -81,11 +81,32 @@ def _wait_too_short(self: LeaseExpiry, lease: TimeToLive) -> int:
     return lease.ttl_ms * 100
 
 
+@bug("increment-needs-no-ttl", ["keyspace", "store", "watch"], settings=QUIET._replace(seconds=10))
+@replaces(ReplicatedState, "_set_level")
+def _never_refuse(self: ReplicatedState, level: int) -> None:
+    """An increment without a time changes a key that expires, also at feature level 12."""
+    _set_level(self, level)
+    self.store.increments_need_ttl = False
+
+
+@bug(
+    "old-increment-needs-ttl",
+    ["keyspace", "store", "watch"],
+    settings=QUIET._replace(seconds=10, faults=("updates",)),
+)
+@replaces(ReplicatedState, "_set_level")
+def _always_refuse(self: ReplicatedState, level: int) -> None:
+    """The rule of feature level 12 also applies to the entries before that level."""
+    _set_level(self, level)
+    self.store.increments_need_ttl = True
+
+
 @bug("increment-moves-expiry", ["keyspace", "store", "watch"], settings=QUIET._replace(seconds=10))
 @replaces(ReplicatedState, "_set_level")
 def _always_restart(self: ReplicatedState, level: int) -> None:
-    """An increment restarts the time to live from a put, also at feature level 11."""
+    """An increment restarts the time to live from a put, also from feature level 11 on."""
     _set_level(self, level)
+    self.store.increments_need_ttl = False
     self.store.increments_keep_expiry = False
 
 

@@ -28,6 +28,7 @@ WITH_ONE_REPLICA: list[Step] = [
     ("get b", {"value": "3"}),
     ("increment b", {"operation": "increment", "value": "4", **DONE}),
     ("increment b -6 --ttl 10m", {"value": "-2"}),
+    ("increment b", {"operation": "increment", "error": re.compile("Add --ttl TIME")}),
     ("get b --ttl", {"left_s": re.compile(r"^(5\d\d|60\d)\.")}),
     ("lease grant 10m", {"ttl_s": 600}),
     ("put leased 5 --lease {lease}", DONE),

@@ -48,16 +48,32 @@ def test_ttl_applies_to_a_key_without_expiry(counter: Any, other: Client, done: 
     other.put("timed", "1", ttl=600)
     lease = other.grant_lease(600).id
     other.put("leased", "1", lease=lease)
-    for number, ttl in enumerate((None, 1), 2):
-        for key in ("timed", "leased"):
-            assert done(counter.increment(key, ttl=ttl)) == number
-        assert other.lifetime("timed") > 300 and other.get("leased").lease == lease
+    for key in ("timed", "leased"):
+        assert done(counter.increment(key, ttl=1)) == 2
+    assert done(counter.increment("leased")) == 3
+    assert other.lifetime("timed") > 300 and other.get("leased").lease == lease
+
     other.put("reset", "0")
     other.put("huge", "9" * 30)
     assert done(counter.increment("refunded", -1)) == -1 and other.lifetime("refunded") is None
     for key in ("new", "reset", "huge", "refunded"):
         done(counter.increment(key, ttl=600))
         assert 300 < other.lifetime(key) < 610
+
+
+def test_a_key_with_its_own_time_needs_ttl(counter: Any, other: Client, done: Any) -> None:
+    other.compare_and_set("put", None, "0", ttl=600)
+    other.put("huge", "9" * 30, ttl=600)
+    other.increment("window", ttl=600)
+    before = other.list()
+
+    for key in ("put", "huge", "window"):
+        with pytest.raises(InvalidRequest, match=f"'{key}' has a time to live.*Add `ttl="):
+            done(counter.increment(key))
+    assert other.list() == before
+
+    other.put("put", "0")
+    assert done(counter.increment("put")) == 1 and other.lifetime("put") is None
 
 
 def test_a_window_does_not_become_a_lease(counter: Any, other: Client, done: Any) -> None:
@@ -76,7 +92,7 @@ def test_a_busy_counter_expires(counter: Any, other: Client, done: Any) -> None:
     other.put("timed", "1", ttl=1)
     other.compare_and_set("plain", None, "1", ttl=1)
     done(counter.increment("new", ttl=1))
-    busy = {"timed": 60, "plain": None, "new": 60}
+    busy = {"timed": 60, "plain": 60, "new": 60}
 
     def have_expired() -> bool:
         for key, ttl in list(busy.items()):

@@ -22,7 +22,7 @@ def test_calls_take_a_timedelta(client: Any, other: Client, done: Any) -> None:
     done(client.put("c", "2", ttl=2 * DAY, must_exist=True))
     done(client.increment("d", ttl=1.5 * DAY))
     done(client.put("e", "1", lease=done(client.grant_lease(30 * DAY))))
-    assert [days_left(other, key) for key in "abcde"] == [12, 1.2, 2.4, 1.5, 30]
+    assert [days_left(other, key) for key in "abcde"] == [10, 1, 2, 1.5, 30]
     for wrong in (-DAY, timedelta(0), timedelta.max):
         with pytest.raises(InvalidRequest):
             done(client.put("f", "1", ttl=wrong))
@@ -32,7 +32,7 @@ def test_calls_take_a_timedelta(client: Any, other: Client, done: Any) -> None:
 
 def test_blocks_take_a_timedelta(other: Client) -> None:
     with other.lock("day", ttl=DAY), other.present("here", "", ttl=DAY):
-        assert days_left(other, "raftudp/lock/day") == days_left(other, "here") == 1.2
+        assert days_left(other, "raftudp/lock/day") == days_left(other, "here") == 1
     with other.lease(DAY) as lease:
         assert lease.ttl == 86_400
     assert other.run_as_leader("day", lambda held: held.left_s, ttl=DAY) > 80_000
@@ -50,10 +50,10 @@ def test_delays_take_a_timedelta(other: Client) -> None:
 
     with other.lock("held", ttl=600, hold=DAY):
         pass
-    assert days_left(other, "raftudp/lock/held") == 1.2
+    assert days_left(other, "raftudp/lock/held") == 1
     other.delete("raftudp/lock/held")
     jobs = other.queue("jobs/", int, retry_delay=DAY)
     job = jobs.put(1)
     jobs.work(fail)
-    assert days_left(other, f"jobs/claims/{job}") == 1.2
+    assert days_left(other, f"jobs/claims/{job}") == 1
     assert Presence("here", "", DAY).pause_s == 8 * 3_600

@@ -180,7 +180,8 @@ def test_a_backup_is_restored(run: Program) -> None:
     assert run.client.cluster_id is not None
     run(f"restore monday --yes {run.client.cluster_id.hex()}")
     assert run("get saved --raw").strip() == "old" and run.client.get("added") is None
-    assert run.client.increment("quota") == -4 and 86_000 < run.client.lifetime("quota") < 86_410
+    assert run.client.increment("quota", ttl=1) == -4
+    assert 86_000 < run.client.lifetime("quota") < 86_410
 
 
 @runs("rotate-backups")

@@ -13,7 +13,7 @@ from tests.suites.integration.replicas import TIMEOUT_S, RealCluster
 
 pytestmark = [pytest.mark.release, pytest.mark.timeout(1_500)]
 TTL_S = 600
-PROMISED_S = {"key": 1.2 * TTL_S, "counter": TTL_S, "lease": TTL_S, "renewed": TTL_S}
+PROMISED_S = {"key": TTL_S + 60, "counter": TTL_S, "lease": TTL_S, "renewed": TTL_S}
 """Only the key has a large margin."""
 RESTARTS_AT_S = (120, 420)
 DELAY_PER_RESTART_S = 60

@@ -122,7 +122,7 @@ def test_released_clients_keep_long_times(release: str, other: RealCluster, tmp_
         empty(client)
         options = ("--marker", other.marker_file, "--yes", client.cluster_id.hex())
         python_of(release, other, *RAFTUDP, "restore", file, *options)
-        assert client.increment("counter") == 2 and client.lifetime("key") > HOUR_S / 2
+        assert client.increment("counter", ttl=1) == 2 and client.lifetime("key") > HOUR_S / 2
         assert HOUR_S / 2 < client.lifetime("counter") <= HOUR_S + 1
 
 

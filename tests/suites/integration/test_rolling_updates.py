@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from raftudp import Client, NotDone, OutcomeUnknown, Watch
+from raftudp import Client, InvalidRequest, NotDone, OutcomeUnknown, Watch
 from raftudp.feature_level import COUNTERS, FLOOR, LEVEL_SUPPORTED
 from raftudp.limits import DATAGRAM_BYTES_MINIMUM
 from raftudp.server.replica.expiry.ticks import TICK_INTERVAL_US
@@ -265,7 +265,9 @@ def test_an_increment_restarts_a_time_until_the_level_is_raised(tmp_path: Path) 
         client.raise_feature_level()
         client.put("n", "0", ttl=200)
         wait_until(lambda: client.lifetime("n") < 239)
-        increment()
+        with pytest.raises(InvalidRequest, match="Add `ttl="):
+            increment()
+        assert client.increment("n", ttl=200) == 1
         assert client.lifetime("n") < 239
         assert restarts_time(slide)
 

@@ -120,7 +120,7 @@ def test_an_export_that_loses_its_revision_leaves_no_file(
 
 
 def test_the_life_of_a_lease(client: Client, shell: Shell) -> None:
-    """Its ID is that of the Python client, in hexadecimal. It gets no 20%."""
+    """Its ID is that of the Python client, in hexadecimal. It gets no margin."""
     lease = shell("lease grant 1h --raw").removesuffix("\n")
     assert client.leases() == [int(lease, 16)] and shell("lease list", "lease") == 2 * f"{lease}\n"
     shell(f"put a 1 --lease {lease}", f"put b 1 --new --lease {lease}", f"put c 1 --lease {lease}")
@@ -202,6 +202,6 @@ def test_a_new_cluster_has_the_newest_level(shell: Shell) -> None:
 def test_the_time_of_a_counter_has_no_margin(client: Client, shell: Shell) -> None:
     client.increment("counter", ttl=3_600)
     client.put("number", "1", ttl=3_600)
-    client.increment("number")
+    client.increment("number", ttl=60)
     assert re.search(r"\(expires in \w+\)\n", shell("get counter --ttl"))
-    assert "20%" in shell("get number --ttl")
+    assert "margin" in shell("get number --ttl")

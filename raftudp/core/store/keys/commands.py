@@ -205,6 +205,7 @@ class Increment(NamedTuple):
 
     The key keeps its lease or its own time to live, and ends when it would have ended. Below
     feature level 11, an increment without `ttl_ms` restarts the time as `PutKey.keeps_lease` does.
+    From level 12 on, it fails for a key with its own time to live (`counters.NEEDS_TTL`).
     """
 
     key: bytes

@@ -10,6 +10,10 @@ from typing import Final
 from raftudp.core.store.keys.records import head_bytes
 from raftudp.limits import COUNTER_MAXIMUM
 
+NEEDS_TTL: Final = 1
+"""The number in the receipt of an `Increment` that failed as `DIFFERENT`, because it has no time
+and the key has its own time to live. Clients of 0.12.0 could not decode a new `Failure`.
+"""
 _DIGITS_MAXIMUM: Final = len(str(COUNTER_MAXIMUM))
 
 

@@ -41,7 +41,7 @@ from raftudp.core.store.keys.commands import (
     WithReceipt,
     declared_fields,
 )
-from raftudp.core.store.keys.counters import sum_of, to_receipt
+from raftudp.core.store.keys.counters import NEEDS_TTL, sum_of, to_receipt
 from raftudp.core.store.keys.intervals import Interval
 from raftudp.core.store.keys.key_value_store import KeyValueStore
 from raftudp.core.store.keys.leases import FIND_WORK, INDEX_BLOCK_KEYS, lease_name
@@ -542,6 +542,8 @@ class KeyspaceExecutor:
         lease = 0 if record is None else lease_of(record)
         has_own_time = store.ttls.records.get(key) is not None
         if not (new_lease and ttl_ms):
+            if has_own_time and store.increments_need_ttl:
+                return Failure.DIFFERENT, NEEDS_TTL
             if not store.increments_keep_expiry:
                 self._restart_own_time(key, index)
         elif store.has_windows:

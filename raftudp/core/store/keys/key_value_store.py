@@ -65,6 +65,10 @@ class KeyValueStore:
         """Whether an `Increment` never restarts a time to live. False below feature level 11, where
         one without `ttl_ms` acts like `PutKey.keeps_lease`.
         """
+        self.increments_need_ttl = False
+        """Whether an `Increment` without `ttl_ms` fails for a key that has its own time to live.
+        False below feature level 12.
+        """
 
         self.revisions = Revisions()
         self.changed_at = 0
@@ -332,6 +336,7 @@ class KeyValueStore:
         new.counts_versions = True
         new.has_windows = self.has_windows
         new.increments_keep_expiry = self.increments_keep_expiry
+        new.increments_need_ttl = self.increments_need_ttl
         new.finish_loading(index)
         return new
 

@@ -17,11 +17,11 @@ from raftudp.gateways.http.dashboard.monitor import Monitor
 from raftudp.gateways.http.request_input import Query, json_body, require_known
 from raftudp.gateways.http.routing import WithoutToken, route
 from raftudp.gateways.http.shared_state import HttpState
+from raftudp.gateways.http.versioned_keys import remaining_ttl_s
 from raftudp.gateways.shared.access.rights import Right
 from raftudp.gateways.shared.responses import DONE, UNKNOWN, HttpError, json_response
-from raftudp.limits import KIB, TTL_MS_MINIMUM
+from raftudp.limits import KIB
 from raftudp.operations.local.controls import Controls
-from raftudp.server.replica.expiry.ttl_expiry import MARGIN_DIVISOR
 from raftudp.timeline.bundle import Bundle, bundle
 
 FILES: Final = (
@@ -68,12 +68,8 @@ async def _time_to_live(shared: HttpState, request: Request, caller: Caller) -> 
     if not key:
         raise HttpError(400, "name one key: /page/time-to-live?key=KEY")
     is_present = await caller.get(key) is not None  # this checks the right to read it
-    left_s = await shared.gateway.client.lifetime(key) if is_present else None
-    if left_s is None:
-        return json_response({"ttl_s": None})
-    # The leader adds a margin to each time to live. Without this, each save would prolong the key.
-    ttl_s = left_s * MARGIN_DIVISOR / (MARGIN_DIVISOR + 1)
-    return json_response({"ttl_s": max(round(ttl_s, 3), TTL_MS_MINIMUM / 1_000)})
+    ttl_s = await remaining_ttl_s(shared.gateway.client, key) if is_present else None
+    return json_response({"ttl_s": ttl_s})
 
 
 async def _act(controls: Controls, request: Request, caller: Caller) -> Response:

@@ -17,6 +17,7 @@ from raftudp.core.consensus.vocabulary import FIRST_EPOCH, Index
 from raftudp.core.store.commands import Command, ExpireKey, Operation
 from raftudp.core.store.keys.commands import ExpireLease, LogRenewal
 from raftudp.core.store.keys.leases import lease_id
+from raftudp.core.store.keys.margin import with_margin_us
 from raftudp.core.store.keys.range_reads import SEEK_WORK
 from raftudp.core.store.keys.times_to_live import TimesToLive, TimeToLive
 from raftudp.core.store.state_machine import ReplicatedState
@@ -48,12 +49,6 @@ LATE_US: Final = 100_000
 """How long a key or lease must be overdue before `TtlExpiry.is_late` reports a backlog. A short
 burst of expiries stays below this time.
 """
-MARGIN_DIVISOR: Final = 5
-"""A time to live divided by this number is the margin that is added to it. A leader waits for a
-fifth longer, because its clock may be faster than the client's. Programs that set the clock may
-change its rate by up to a twelfth. If they do so on both machines, in opposite directions, one
-clock is faster by 2/11.
-"""
 TAKEOVER_US: Final = 1_000_000
 """The time that a new leader adds to each lease, as etcd does, because clients could not renew
 their leases while there was no leader.
@@ -69,11 +64,12 @@ def leader_command(operation: Operation) -> bytes:
     return encode_command(Command(bytes(IDENTIFIER_BYTES), 0, 0, 0, operation))
 
 
-def with_margin_us(ttl: TimeToLive) -> int:
-    """How long a key with this time to live lasts after a renewal."""
-    ttl_us = ttl.ttl_ms * 1_000
-    # Nobody holds a counter, and a longer window would lower the rate that it allows.
-    return ttl_us + (LEASE_MARGIN_US if ttl.is_window else ttl_us // MARGIN_DIVISOR)
+def lasting_us(ttl: TimeToLive, level: int) -> int:
+    """How long a key with this time to live lasts after a renewal, at a feature level."""
+    if ttl.is_window:
+        # Nobody holds a counter, and a longer window would lower the rate that it allows.
+        return ttl.ttl_ms * 1_000 + LEASE_MARGIN_US
+    return with_margin_us(ttl.ttl_ms, level)
 
 
 class TtlExpiry:
@@ -120,7 +116,7 @@ class TtlExpiry:
         self._is_leading = False
         self.is_loading = False
         """Whether the store's existing times to live have yet to be read, after this replica became
-        the leader or a restore replaced the store.
+        the leader, or after `reload`.
         """
         self._loaded: bytes | None = None
         self._unused: list[dict[bytes, int] | list[tuple[int, bytes]]] = []
@@ -172,7 +168,9 @@ class TtlExpiry:
         self.alarm.set()
 
     def reload(self) -> None:
-        """A restore has replaced the store: read all times to live again."""
+        """Read all times to live again, because a restore has replaced the store, or the margin has
+        changed.
+        """
         self.is_loading = self._is_leading
         self._loaded = None
         self.alarm.reset()
@@ -380,7 +378,7 @@ class TtlExpiry:
     def _wait_us(self, ttl: TimeToLive) -> int:
         """How long the leader waits after a renewal before it proposes the expiry, in
         microseconds."""
-        return with_margin_us(ttl)
+        return lasting_us(ttl, self._state_machine.level)
 
     def _expiry_of(self, key: bytes, ttl: TimeToLive) -> Operation:
         # The command names the renewal that it ends. If another renewal is before it in the log, it

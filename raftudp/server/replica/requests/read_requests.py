@@ -74,7 +74,7 @@ from raftudp.limits import (
     SYSTEM_PREFIX,
 )
 from raftudp.server.replica.expiry.switch_lookahead import SwitchLookahead
-from raftudp.server.replica.expiry.ttl_expiry import Renewal, TtlExpiry, with_margin_us
+from raftudp.server.replica.expiry.ttl_expiry import Renewal, TtlExpiry, lasting_us
 from raftudp.server.replica.expiry.unapplied import UnappliedCommands
 from raftudp.server.replica.guards.restore_refusals import refuses_read
 from raftudp.server.replica.received import Origin, RequestReport
@@ -457,7 +457,8 @@ class Reads:
                 assert ttl is not None
                 self.served += 1
                 # All of it is left, because every time to live begins again after the switch.
-                self._responses.add(origin, LifetimeAnswer(request, with_margin_us(ttl)))
+                left_us = lasting_us(ttl, machine.level)
+                self._responses.add(origin, LifetimeAnswer(request, left_us, level=machine.level))
                 return COMMAND_WORK
             case LeaseCheck():
                 return self._check(origin, one, now_us)

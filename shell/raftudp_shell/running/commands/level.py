@@ -6,7 +6,7 @@ from raftudp.common.sentences import listed
 from raftudp.diagnosis.advice import LEFT_BEHIND
 from raftudp.diagnosis.level_figure import outdated
 from raftudp.errors import NotDone
-from raftudp.feature_level import FIXED_EXPIRY, LASTING_TIMES
+from raftudp.feature_level import EXPLICIT_TTL, FIXED_EXPIRY, LASTING_TIMES
 from raftudp_shell.parsing.arguments import CommandCall
 from raftudp_shell.printing.command_results import DONE, CommandResult, FailedCommand
 from raftudp_shell.running.context import CommandCode, CommandContext
@@ -28,8 +28,18 @@ _CHANGES = {
         "If a counter must always expire, give each `increment` a `ttl`: without one, it creates a"
         " permanent key after the expiry. See raftudp/docs/reference/keys.md#counters"
     ),
+    EXPLICIT_TTL: (
+        "`increment` without `ttl` will be refused for a key that has its own time to live. First"
+        " give each `increment` of such a key a `ttl`. Clients of 0.12.0 get no error.\n"
+        "Keys and locks with a `ttl` above five minutes lose their extra fifth, also those that"
+        " exist: they get one minute more, or a thousandth of `ttl` if that is longer. So the"
+        " leader's clock must not gain more than that on the clock of a lock's holder. See"
+        " raftudp/docs/reference/keys.md#times-to-live\n"
+        "Upgrade all HTTP gateways first: one of 0.12.0 would shorten the keys that its dashboard"
+        " saves, and the locks that it renews."
+    ),
 }
-"""What each feature level changes for programs, which get no error from it."""
+"""What each feature level changes for programs."""
 
 
 def run(context: CommandContext) -> CommandResult:

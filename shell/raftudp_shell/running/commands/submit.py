@@ -3,6 +3,7 @@
 import re
 from typing import Any
 
+from raftudp.client.counting import TtlNeeded
 from raftudp.client.inspection.json_fields import JsonObject, number_fields
 from raftudp.errors import InvalidValue, KeyNotFound, NotDone
 from raftudp_shell.parsing.arguments import CommandCall, WrongUsage, typed_revision
@@ -257,6 +258,12 @@ def increment(
         command = context.to_copy(f"get {typed_key(name)}")
         raise NotDone(
             f"not done: {visible(key)} is not a whole number. To see its value, run: {command}"
+        ) from None
+    except TtlNeeded:
+        raise NotDone(
+            f"not done: {visible(key)} has a time to live, and an increment without --ttl would"
+            " create a permanent key after the expiry. Add --ttl TIME, which does not move the"
+            " present expiry"
         ) from None
 
     fields = submit_fields("increment", name, b"%d" % number, None, DONE)
