@@ -394,11 +394,14 @@ class AsyncClient(ClientBase):
         key: str | bytes,
         function: Callable[[bytes | None], str | bytes | Deletion | None],
         *,
+        ttl: float | timedelta | None = None,
         keep_lease: bool | None = None,
         timeout: float | None = None,
     ) -> Item | None:
         """Replace the value by `function(value)`. See `Client.update`."""
-        return await methods.update(self, key, function, keep_lease=keep_lease, timeout=timeout)
+        return await methods.update(
+            self, key, function, ttl=ttl, keep_lease=keep_lease, timeout=timeout
+        )
 
     async def increment(
         self,

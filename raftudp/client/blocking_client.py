@@ -291,6 +291,7 @@ class Client(BlockingBase):
         key: str | bytes,
         function: Callable[[bytes | None], str | bytes | Deletion | None],
         *,
+        ttl: float | timedelta | None = None,
         keep_lease: bool | None = None,
         timeout: float | None = None,
     ) -> Item | None:
@@ -302,15 +303,17 @@ class Client(BlockingBase):
         If another client changes the key at the same time, `function` is called again with the new
         value. Returns the key as `get` does.
 
-        A new value for a key that expires raises InvalidRequest, unless `keep_lease` is given.
-        With True, the key still expires, as with `put`, and an absent key raises KeyNotFound.
-        With False, a changed key becomes permanent. Either saves the request for the expiry.
+        With `ttl`, a created or changed key expires that long after the change. With
+        `keep_lease=True`, the key keeps its lease or restarts its time to live, as with `put`, and
+        an absent key raises KeyNotFound. With `keep_lease=False`, a changed key becomes permanent.
+        Pass at most one of them. Without any, a new value for a key that expires raises
+        InvalidRequest. An unchanged value is not written, so its expiry stays as it is.
 
         Raises NoAnswer if the key could not be read, and NotDone if others changed it until the
         time was nearly over: nothing was changed. After OutcomeUnknown, it may have been changed.
         """
         return run_blocking(
-            methods.update, self, key, function, keep_lease=keep_lease, timeout=timeout
+            methods.update, self, key, function, ttl=ttl, keep_lease=keep_lease, timeout=timeout
         )
 
     def increment(

@@ -293,7 +293,7 @@ def expectation(content: Expected) -> bytes | int:
 
 def absent(key: str | bytes, *, needs_lease: bool = False) -> KeyNotFound:
     """Build the error for a write that requires `key` to exist, but found it absent. `needs_lease`
-    means that the write was to keep the key's expiry.
+    means that the write has `keep_lease`.
     """
     text = f"not done: the key {key!r} is absent. It may have expired"
     if needs_lease:

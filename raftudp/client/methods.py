@@ -30,7 +30,7 @@ from raftudp.client.inspection.levels import feature_level_of
 from raftudp.client.keys import LeaseInfo
 from raftudp.client.locks.lock_progress import Holder, holder_of, key_of
 from raftudp.client.overrides import call_override, overrides_any
-from raftudp.client.requests import Get, ListKeys, Question, TimedQuestions, check_limits
+from raftudp.client.requests import Get, ListKeys, Question, TimedQuestions, check_limits, check_ttl
 from raftudp.client.results import (
     Administered,
     Deleted,
@@ -57,7 +57,14 @@ from raftudp.core.store.keys.commands import DeletePrefix
 from raftudp.core.store.keys.items import Item
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.reports import Explanation, is_foreign_error
-from raftudp.errors import ClientError, InvalidRequest, InvalidValue, LeaseNotFound, NotDone
+from raftudp.errors import (
+    ClientError,
+    InvalidRequest,
+    InvalidValue,
+    KeyNotFound,
+    LeaseNotFound,
+    NotDone,
+)
 from raftudp.formats.wire.admin_messages import (
     DiagnosisAnswer,
     DiagnosisRequest,
@@ -270,21 +277,32 @@ async def update(
     key: str | bytes,
     function: Callable[[bytes | None], str | bytes | Deletion | None],
     *,
+    ttl: float | timedelta | None,
     keep_lease: bool | None,
     timeout: float | None,
 ) -> Item | None:
     """Replace a key's value by `function(value)`, retrying if another caller changes the value
     between the read and the write.
     """
-    options = {"keep_lease": True} if keep_lease else {}
+    options = _expiry_options(ttl, keep_lease)
+    is_for_permanent_keys = ttl is None and keep_lease is None
+    # Only a write can add an expiry, but it may leave the value as it is. An override gets the
+    # value all the same, because it may not expect a revision.
+    compares_revision = is_for_permanent_keys and not overrides_any(client, _METHODS_WITH_VALUES)
+
+    expires = False
+    """Whether the key had an expiry at the latest read that found it."""
     latest: tuple[bytes | None, str | bytes | Deletion | None] | None = None
     """The argument and the result of the latest call of `function`."""
 
     async def attempt(left: ContendedCall) -> Item | Conflict | None:
-        nonlocal latest
+        nonlocal expires, latest
         item = await awaited(client.get(key, timeout=left.seconds()))
         if keep_lease and item is None:
-            raise calls.absent(key)
+            raise KeyNotFound(f"{calls.absent(key)}. To create it, pass ttl in place of keep_lease")
+        # After the function, a key that has expired meanwhile would look like a permanent one.
+        if is_for_permanent_keys and item is not None:
+            expires = await _expires(client, key, item, left)
 
         before = None if item is None else item.value
         # A slow function would lose each time to a client that keeps writing the same value.
@@ -306,13 +324,12 @@ async def update(
             deleted = await awaited(client.delete(key, expected=before, timeout=left.seconds()))
             return None if deleted else CONFLICT
 
+        if expires:
+            raise _needs_expiry_option(key)
+
         expected: Expected = before
-        if keep_lease is None and item is not None:
-            await _require_permanent(client, key, item, left)
-            # Only a write can add an expiry, but it may leave the value as it is. An override
-            # gets the value all the same, because it may not expect a revision.
-            if not overrides_any(client, _METHODS_WITH_VALUES):
-                expected = item.revision
+        if compares_revision and item is not None:
+            expected = item.revision
 
         swapped = await awaited(
             client.compare_and_set(key, expected, value, timeout=left.seconds(), **options)
@@ -338,21 +355,39 @@ def _returned_none(key: str | bytes) -> InvalidValue:
     )
 
 
-async def _require_permanent(
-    client: ClientBase, key: str | bytes, item: Item, left: ContendedCall
-) -> None:
-    """Raise InvalidRequest if `key`, which was read as `item`, expires. An item shows only a lease,
-    so the leader is asked for a time to live.
+def _expiry_options(ttl: float | timedelta | None, keep_lease: bool | None) -> dict[str, object]:
+    """Return the options that `update` passes to `compare_and_set`. They are only those that are
+    needed, because an override may lack the others. Raises InvalidRequest.
     """
+    if ttl is None:
+        return {"keep_lease": True} if keep_lease else {}
+
+    if keep_lease is not None:
+        raise InvalidRequest("use only one of `ttl` and `keep_lease`")
+    check_ttl(calls.in_ms(ttl))
+    return {"ttl": ttl}
+
+
+async def _expires(client: ClientBase, key: str | bytes, item: Item, left: ContendedCall) -> bool:
+    """Whether `key`, which was read as `item`, expires. An item shows only a lease, so the leader
+    is asked for a time to live.
+    """
+    if item.lease:
+        return True
+
     # A subclass may change keys. Its own `lifetime` changes them too, and ours needs the result.
     asked = key if overrides_any(client, frozenset({"lifetime"})) else item.key
-    if item.lease or await awaited(client.lifetime(asked, timeout=left.seconds())) is not None:
-        # Callers repeat a call after NotDone, which would not help here.
-        raise InvalidRequest(
-            f"not done: {_shown(key)} expires, and `update` does not know whether it still"
-            " should. Add keep_lease=True to keep the expiry, or keep_lease=False to make the key"
-            " permanent"
-        )
+    return await awaited(client.lifetime(asked, timeout=left.seconds())) is not None
+
+
+def _needs_expiry_option(key: str | bytes) -> InvalidRequest:
+    # Callers repeat a call after NotDone, which would not help here.
+    return InvalidRequest(
+        f"not done: {_shown(key)} expires, and `update` does not know whether it still should. Add"
+        " ttl=SECONDS to set a new time to live, keep_lease=True to keep its lease or restart its"
+        " time to live, or keep_lease=False to make a changed key permanent. For a fixed end,"
+        " create the key with a lease"
+    )
 
 
 def _shown(key: str | bytes) -> str:

@@ -2,13 +2,14 @@
 
 import asyncio
 from collections.abc import Iterator
+from datetime import timedelta
 from typing import Any
 
 import pytest
 
-from raftudp import DELETE, InvalidRequest, InvalidValue
+from raftudp import DELETE, InvalidRequest, InvalidValue, KeyNotFound
 from raftudp.client import calls
-from raftudp.core.store.commands import CompareAndSet, Transaction
+from raftudp.core.store.commands import CompareAndSet, Delete, Transaction
 from tests.in_memory_async_client import InMemoryAsyncClient, no_fault
 from tests.in_memory_cluster import one_replica
 
@@ -68,7 +69,7 @@ def test_none_for_a_stored_null_changes_nothing(client: Any, run: Any) -> None:
 
 @pytest.mark.usefixtures("expiring")
 def test_a_key_that_expires_needs_a_choice(client: Any, run: Any) -> None:
-    with pytest.raises(InvalidRequest, match=r"'a' expires.*keep_lease=True.*keep_lease=False"):
+    with pytest.raises(InvalidRequest, match=r"'a' expires.*ttl=.*=True.*=False.*changed key"):
         run(client.update("a", lambda _: "2"))
     with pytest.raises(InvalidRequest, match="keep_lease"):
         run(client.view("", int).update("a", lambda _: 2))
@@ -123,8 +124,91 @@ def test_an_expiry_that_is_set_just_before_the_write_stays(client: Any, run: Any
     assert run(client.lifetime("a"))
 
 
-@pytest.mark.parametrize(("keep_lease", "count"), [(None, 3), (True, 2), (False, 2)])
-def test_the_number_of_requests(client: Any, run: Any, keep_lease: Any, count: int) -> None:
+@pytest.mark.parametrize("first_result", ["2", DELETE])
+def test_a_key_that_expires_during_the_function_does_not_become_permanent(
+    client: Any, run: Any, first_result: object
+) -> None:
+    def slow(value: bytes | None) -> object:
+        if value is None:
+            return "new"
+        client.replicas.run(2_000_000)
+        return first_result
+
+    run(client.put("a", "1", ttl=1))
+
+    with pytest.raises(InvalidRequest, match="keep_lease"):
+        run(client.update("a", slow))
+
+    assert client.replicas.value(b"a") is None
+
+
+def test_a_permanent_key_that_is_deleted_during_the_function_is_created(
+    client: Any, run: Any
+) -> None:
+    def slow(value: bytes | None) -> str:
+        client.replicas.write(Delete(b"a"))
+        return "new" if value is None else "2"
+
+    run(client.put("a", "1"))
+
+    assert run(client.update("a", slow)).value == b"new"
+
+
+def test_ttl_creates_a_key_that_expires(client: Any, run: Any) -> None:
+    carts = client.view("carts/", list[str])
+
+    cart = run(carts.update("ada", lambda old: [*(old or []), "tea"], ttl=timedelta(minutes=30)))
+
+    assert cart == ["tea"]
+    assert client.replicas.ttl_s(b"carts/ada") == 1_800
+
+
+@pytest.mark.usefixtures("expiring")
+def test_ttl_replaces_any_expiry(client: Any, run: Any) -> None:
+    item = run(client.update("a", lambda _: "2", ttl=30))
+
+    assert item == run(client.get("a"))
+    assert item.lease == 0
+    assert client.replicas.ttl_s(b"a") == 30
+
+
+@pytest.mark.parametrize(("result", "is_alive"), [("2", True), ("1", False)])
+def test_only_a_change_restarts_the_ttl(client: Any, run: Any, result: str, is_alive: bool) -> None:
+    run(client.update("a", lambda _: "1", ttl=2))
+    client.replicas.run(1_500_000)
+
+    run(client.update("a", lambda _: result, ttl=2))
+    client.replicas.run(1_500_000)
+
+    assert (client.replicas.value(b"a") is not None) == is_alive
+
+
+@pytest.mark.usefixtures("expiring")
+def test_an_unchanged_key_does_not_become_permanent(client: Any, run: Any) -> None:
+    run(client.update("a", lambda old: old, keep_lease=False))
+
+    assert run(client.lifetime("a"))
+
+
+@pytest.mark.parametrize(
+    "options",
+    [{"ttl": 0}, {"ttl": "5"}, {"ttl": 5, "keep_lease": True}, {"ttl": 5, "keep_lease": False}],
+)
+def test_a_wrong_ttl_is_refused_before_the_function(client: Any, run: Any, options: Any) -> None:
+    with pytest.raises(InvalidRequest, match="ttl"):
+        run(client.update("a", lambda _: pytest.fail("it was called"), **options))
+
+
+def test_keep_lease_names_ttl_for_an_absent_key(client: Any, run: Any) -> None:
+    with pytest.raises(KeyNotFound, match="ttl in place of keep_lease"):
+        run(client.update("a", lambda _: "1", keep_lease=True))
+
+
+@pytest.mark.parametrize(
+    ("options", "count"),
+    [({}, 3), ({"keep_lease": True}, 2), ({"keep_lease": False}, 2), ({"ttl": 5}, 2)],
+)
+def test_the_number_of_requests(client: Any, run: Any, options: Any, count: int) -> None:
     requests = []
 
     async def record(operation: object) -> None:
@@ -133,14 +217,14 @@ def test_the_number_of_requests(client: Any, run: Any, keep_lease: Any, count: i
     run(client.put("a", "1"))
     client.before = record
 
-    run(client.update("a", lambda _: "2", keep_lease=keep_lease))
+    run(client.update("a", lambda _: "2", **options))
 
     assert len(requests) == count
 
 
 @pytest.mark.parametrize("has_lifetime", [True, False])
 def test_overrides_that_change_keys(client: Any, run: Any, has_lifetime: bool) -> None:
-    """Their `compare_and_set` knows neither `keep_lease` nor revisions."""
+    """Their `compare_and_set` knows no `ttl`, `keep_lease` or revisions."""
     run(client.put("own/permanent", "1"))
     run(client.put("own/timed", "1", ttl=600))
     get = client.get
@@ -159,3 +243,18 @@ def test_overrides_that_change_keys(client: Any, run: Any, has_lifetime: bool) -
 
     assert client.replicas.value(b"own/permanent") == b"2"
     assert client.replicas.value(b"own/timed") == b"1"
+
+
+def test_an_override_gets_the_ttl_as_it_was_given(client: Any, run: Any) -> None:
+    given = []
+    compare_and_set = client.compare_and_set
+
+    def record(*arguments: Any, ttl: timedelta, timeout: float) -> Any:
+        given.append(ttl)
+        return compare_and_set(*arguments, ttl=ttl, timeout=timeout)
+
+    client.compare_and_set = record
+
+    run(client.view("", int).update("a", lambda _: 1, ttl=timedelta(days=1)))
+
+    assert given == [timedelta(days=1)]

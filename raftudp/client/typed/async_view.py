@@ -67,11 +67,12 @@ class AsyncTypedView[T](ViewCalls[T]):
         key: str,
         function: Callable[[T | None], T | Deletion | None],
         *,
+        ttl: float | timedelta | None = None,
         keep_lease: bool | None = None,
         timeout: float | None = None,
     ) -> T | None:
         """Replace the value by `function(value)`, and return it. See `Client.update`."""
-        return await self._update(key, function, keep_lease, timeout)
+        return await self._update(key, function, ttl, keep_lease, timeout)
 
     async def items(self, *, timeout: float | None = None) -> list[tuple[str, T]]:
         """All keys in order, with their values, at one revision."""

@@ -48,6 +48,7 @@ class ViewCalls[T]:
         self,
         key: str,
         function: Callable[[T | None], T | Deletion | None],
+        ttl: float | timedelta | None,
         keep_lease: bool | None,
         timeout: float | None,
     ) -> T | None:
@@ -58,7 +59,7 @@ class ViewCalls[T]:
             return keys.updated(full, data, function)
 
         item = await methods.update(
-            self._client, full, change, keep_lease=keep_lease, timeout=timeout
+            self._client, full, change, ttl=ttl, keep_lease=keep_lease, timeout=timeout
         )
         return None if item is None else keys.decode(full, item.value)
 
@@ -114,6 +115,7 @@ class TypedView[T](ViewCalls[T]):
         key: str,
         function: Callable[[T | None], T | Deletion | None],
         *,
+        ttl: float | timedelta | None = None,
         keep_lease: bool | None = None,
         timeout: float | None = None,
     ) -> T | None:
@@ -122,7 +124,7 @@ class TypedView[T](ViewCalls[T]):
         Stored fields that the type does not know are kept, except in a changed copy of an item of a
         list or set. After a change in place, `function` must still return the value.
         """
-        return run_blocking(self._update, key, function, keep_lease, timeout)
+        return run_blocking(self._update, key, function, ttl, keep_lease, timeout)
 
     def items(self, *, timeout: float | None = None) -> list[tuple[str, T]]:
         """All keys in order, with their values, at one revision."""

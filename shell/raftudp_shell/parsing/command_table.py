@@ -46,7 +46,7 @@ _REVISION = _detail("--revision", "as it was at this revision", "N")
 _DETAILS = _detail("--details", "also show create revision, version and lease")
 _FOR_LEASES = (
     _detail("--lease", "delete the key when this lease ends", "ID"),
-    _detail("--keep-lease", "keep the key's lease or time to live"),
+    _detail("--keep-lease", "keep a lease and its end, or restart a --ttl"),
 )
 _STATUS = ShellCommand(
     ("status",),
@@ -293,7 +293,7 @@ _MORE = (
         (_KEY, Argument("REVISION", ArgumentKind.NUMBER, "as 'history KEY' shows it")),
         "give a key an earlier value again",
         options=(
-            _detail("--keep-lease", "a key that expires keeps its expiry"),
+            _detail("--keep-lease", "keep a lease and its end, or restart a --ttl"),
             _detail("--permanent", "a key that expires loses its expiry"),
         ),
         changes_state=True,

@@ -76,6 +76,9 @@ A typed line matches an equivalent if it has the same first word, and contains t
 other words anywhere. The first match counts. In the raftudp command, `|` separates alternative
 suggestions. A name in braces is replaced by the typed argument if there is exactly one.
 """
+_ABOUT_KEEPTTL: Final = (
+    ". Here a write restarts the time of --ttl, so create a key with --lease if its end is fixed"
+)
 
 
 def about_other_tool(texts: Sequence[str], known: Container[str]) -> str | None:
@@ -101,6 +104,8 @@ def about_other_tool(texts: Sequence[str], known: Container[str]) -> str | None:
                 if first == "logs":
                     note, commands = _about_logs(ours, known)
                     problem += note
+                elif "keepttl" in others:
+                    problem += _ABOUT_KEEPTTL
                 meant = (f"'{_filled(one, rest)}'" for one in commands.split("|"))
                 return f"{problem}. Did you mean {listed(meant, 'or')}?"
 

@@ -250,7 +250,8 @@ _LIFETIME: Final = (
     _parameter(
         "keep_lease",
         _FLAG,
-        "Instead of ttl: the key keeps its lease or time to live. An absent key gives 404.",
+        "Instead of ttl: the key keeps its lease, or its time to live starts again. For a fixed"
+        " end, use a lease. An absent key gives 404.",
     ),
 )
 _LEASE_IN_PATH: Final = _parameter("lease", _LEASE_ID, "The ID of the lease.", "path")

@@ -116,8 +116,8 @@ def revert(
     expires = value is not None and context.client.lifetime(name) is not None
     if expires and not (keep_lease or permanent):
         raise NotDone(
-            f"not done: {visible(key)} expires. Add --keep-lease to keep its expiry, or --permanent"
-            " to remove it"
+            f"not done: {visible(key)} expires. Add --keep-lease to keep its lease or restart its"
+            " time to live, or --permanent to remove the expiry"
         )
 
     keeps_expiry = expires and keep_lease
