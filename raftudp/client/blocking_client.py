@@ -490,8 +490,10 @@ class Client(BlockingBase):
         """Keep a key alive during a `with` block, and delete it at the end. If this client fails,
         the key expires. `timeout` is for the first write.
 
-        A key that vanishes during the block is written again. A key that another client has written
-        is not deleted at the end.
+        The key has a lease of its own, whose `ttl` is rounded up to whole seconds. To change the
+        value, write it with `keep_lease=True`. Any other write takes the key off the lease, so it
+        is neither renewed nor deleted. A key that vanishes during the block is written again, with
+        `value`.
         """
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
         return self._raftudp_block(lambda: (PresenceJob(key, value, ttl, timeout_s), None))

@@ -17,9 +17,9 @@ from raftudp.client.session.fast_path import FastPathSession
 from raftudp.client.session.roster import AnswerSource
 from raftudp.core.congestion.runs import Run, cut
 from raftudp.core.consensus.vocabulary import Cluster, Member, Membership, ServerId
-from raftudp.core.store.commands import Command, Outcome, Put, UseMachine
+from raftudp.core.store.commands import CallStatus, Command, Outcome, Put, UseMachine
 from raftudp.core.store.keys.changes import Loss, Place
-from raftudp.core.store.keys.commands import Failure, Page
+from raftudp.core.store.keys.commands import Failure, Page, WithReceipt
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.core.store.user_machine.runner import MachineRunner
 from raftudp.core.store.work import finish
@@ -27,6 +27,7 @@ from raftudp.diagnosis.places import Places
 from raftudp.errors import ClientError
 from raftudp.feature_level import FLOOR
 from raftudp.formats.encoding.changes import encode_page
+from raftudp.formats.encoding.keyspace import encode_result
 from raftudp.formats.encoding.records import decode_command, encode_command
 from raftudp.formats.wire.admin_messages import (
     Admin,
@@ -457,7 +458,8 @@ class Replica:
             return refusal_of(write, RefusalReason.OTHER_PROCESS, self.hint)
         if not self.leads:
             return refusal_of(write, RefusalReason.NOT_LEADER, self.hint)
-        client_id = decode_command(write.commands[0]).client_id
+        first = decode_command(write.commands[0])
+        client_id = first.client_id
         results = tuple(self.state.commit(data) for data in write.commands)
         sequence, outcome, revision = results[0]
         if outcome is Outcome.ANSWERED:
@@ -466,6 +468,11 @@ class Replica:
             return Called(client_id, sequence, revision, *called)
         if sequence == 0:
             return SessionOpened(client_id, revision, self.state.level, None)
+        if outcome is Outcome.DONE and isinstance(first.operation, WithReceipt):
+            receipt = self.state.machine.keyspace.receipt_at(revision)
+            return Called(
+                client_id, sequence, revision, CallStatus.DONE, encode_result(receipt, ())
+            )
         return WriteAnswer(client_id, results)
 
     def _get(self, number: int, key: bytes) -> GetResult:

@@ -76,6 +76,7 @@ def test_sta_means_status() -> None:
         ("stauts", "'stauts' is unknown. Did you mean 'status'?"),
         ("transaction", "'transaction' is unknown. Did you mean 'submit transaction'?"),
         ("rm a", "'rm' is unknown. Did you mean 'del'?"),
+        ("set a 1 keepttl", "'keepttl' is unknown after 'set'. Here a write restarts the time"),
         ("keys *", "'keys' is unknown. Did you mean 'ls'?"),
         ("kill ss-0", "'kill' is unknown. Did you mean 'stop'?"),
         ("submit rm a", "'rm' is unknown after 'submit'. Did you mean 'submit delete'?"),

@@ -1,1 +1,1 @@
-"""Locks, leader election and presence, built on keys with a time to live."""
+"""Locks, leader election and presence, built on keys that expire."""

@@ -1,114 +1,44 @@
-"""`Client.present`: a key with a time to live that is renewed during a `with` block.
+"""`Client.present`: a key that lives under a lease of its own during a `with` block.
 
-Renewals are conditional on the key's value, not on its revision. So they need no knowledge of
-earlier answers, and they are also right after an unknown outcome or a recovery.
+The lease says whose key it is, whatever its value or revision. A write with `keep_lease` leaves the
+key with the block, and any other write takes it away. So the end of the block only revokes the
+lease, which spares the key of a new process that has started before the old one ends.
 
-The final deletion checks the revision too. During a restart, the new process may write the same key
-and value before the old process ends, and the old process must not delete that key.
+The lease's ID is random and never changes. So the requests need no knowledge of earlier answers,
+and they are also right after an unknown outcome, a recovery or a restore.
 """
 
 import logging
-from collections.abc import Callable
+from collections.abc import Generator
 from datetime import timedelta
 from functools import partial
-from math import inf
-from typing import Final
+from math import ceil, inf
+from typing import Any, Final
 
 from raftudp.client import calls
+from raftudp.client.keys.keyspace import new_lease_id
+from raftudp.client.keys.transactions import matches, receipt_of, require_user_key
 from raftudp.client.locks.keeper_job import (
     RELEASE_TIMEOUT_S,
     AskCluster,
+    JobStep,
     JobSteps,
     KeeperJob,
     Pause,
 )
 from raftudp.client.locks.lock_progress import RENEWALS_PER_TTL
 from raftudp.client.passing_errors import is_passing
-from raftudp.client.requests import ClientOperation
-from raftudp.client.results import Swapped, Value, Written
+from raftudp.client.requests import ClientOperation, Get, check_limits
+from raftudp.client.results import Found, Value
 from raftudp.common.clock import boot_us
-from raftudp.core.store.commands import RenewTtl, Transaction
-from raftudp.errors import ClientError, OutcomeUnknown
+from raftudp.core.store.keys.commands import GrantLease, KeepLease, PutKey, RevokeLease, Txn
+from raftudp.errors import ClientError, LeaseNotFound, NotDone
 
-RETRY_S: Final = 1.0
-"""The longest pause before a failed renewal of a `present` key is retried, in seconds."""
+RETRY_US: Final = 1_000_000
+"""The longest pause before a failed renewal of a `present` key is retried."""
 _FAILS: Final = "the key %r can't be renewed: %s"
 _FAILS_FOR_GOOD: Final = "the key %r can't be renewed, and waiting does not help: %s"
 _LOG: Final = logging.getLogger(__name__)
-
-
-class Presence:
-    """Decides which request writes, renews or deletes a `present` key next, and when. It has no
-    I/O.
-    """
-
-    def __init__(self, key: str | bytes, value: str | bytes, ttl: float | timedelta) -> None:
-        self._value = calls.in_bytes(value)
-        self._renew = RenewTtl(calls.in_bytes(key), self._value, calls.in_ms(ttl))
-        self._create = calls.compare_and_set(key, None, value, ttl)
-        ttl_s = self._renew.ttl_ms / 1_000
-        self._interval_s = ttl_s / RENEWALS_PER_TTL
-
-        self._warned: set[str] = set()
-        """The format strings of the warnings logged since the last successful request, so that each
-        is logged only once.
-        """
-        self.warn: Callable[..., None] = _LOG.warning
-
-        self.first: Final = calls.put(key, value, ttl)
-        self._revision: int | None = None
-        """The revision of this client's latest write of the key. None if its outcome is unknown."""
-        self.timeout_s: Final = min(ttl_s, RELEASE_TIMEOUT_S)
-        """The timeout, in seconds, of the requests that renew, recreate or delete the key. The
-        first write uses the caller's timeout.
-        """
-
-        self.request: ClientOperation = self._renew
-        self.pause_s = self._interval_s
-        """How long to wait before `request` is sent."""
-
-    @property
-    def last(self) -> Transaction:
-        """The request that deletes the key, unless another process has written it since."""
-        key = self._renew.key
-        value = self._value
-        revision = () if self._revision is None else ((key, self._revision),)
-        return Transaction(((key, value), *revision), (), (key,))
-
-    def begin(self, answer: Value | ClientError) -> None:
-        """Handle the answer to the initial write of the key. If `answer` is an error, raise it."""
-        self._revision = calls.value_or_raise(answer, Written).revision
-
-    def note_revision(self, answer: Value | ClientError) -> None:
-        """Record the key's revision if `answer` shows that this client has created the key again,
-        or forget the revision if that outcome is unknown. The final deletion (`last`) checks the
-        revision.
-        """
-        if isinstance(answer, Swapped) and answer:
-            self._revision = answer.revision
-        elif isinstance(answer, OutcomeUnknown) and self.request is self._create:
-            self._revision = None
-
-    def receive(self, answer: Value | ClientError) -> None:
-        """Handle the answer to `request`. A key that has expired is created again."""
-        self.note_revision(answer)
-        if isinstance(answer, ClientError):
-            # The block can't get an error. So the renewals go on, in case the addresses were wrong.
-            warning = _FAILS if is_passing(answer) else _FAILS_FOR_GOOD
-            if warning not in self._warned:
-                self._warned.add(warning)
-                self.warn(warning, self._renew.key, answer)
-            self.request = self._renew
-            self.pause_s = min(self._interval_s, RETRY_S)
-            return
-
-        self._warned.clear()
-        if self.request is self._renew and not answer:
-            self.request = self._create
-            self.pause_s = 0.0
-        else:
-            self.request = self._renew
-            self.pause_s = self._interval_s
 
 
 class PresenceJob(KeeperJob):
@@ -119,36 +49,113 @@ class PresenceJob(KeeperJob):
     def __init__(
         self, key: str | bytes, value: str | bytes, ttl: float | timedelta, timeout_s: float
     ) -> None:
+        """Raises InvalidRequest for a wrong argument, so that no lease is granted for it."""
         super().__init__(timeout_s)
-        self._presence = Presence(key, value, ttl)
-        self._presence.warn = lambda *parts: self.log(partial(_LOG.warning, *parts))
+        self._key = calls.in_bytes(key)
+        ttl_ms = calls.in_ms(ttl)
+        check_limits(calls.put(key, value, ttl))
+        require_user_key(self._key, "`present`")
+
+        self._lease = new_lease_id()
+        self._put = PutKey(self._key, calls.in_bytes(value), self._lease)
+        self._ttl_s = ceil(ttl_ms / 1_000)  # a lease has whole seconds
+        self._interval_us = self._ttl_s * 1_000_000 // RENEWALS_PER_TTL
+        self._due_us = 0
+        """When the lease must be renewed."""
+        self._must_revoke = True
+        """Whether the lease may exist. A grant without an answer may have been executed."""
+
+        self._warned: set[str] = set()
+        """The format strings of the warnings logged since the last successful renewal, so that each
+        is logged only once.
+        """
 
     @property
     def end_s(self) -> float:
-        """The timeout of the deletion."""
-        return self._presence.timeout_s
+        """The timeout of each request after the first write, which has the caller's timeout."""
+        return min(self._ttl_s, RELEASE_TIMEOUT_S)
 
     def begin(self) -> JobSteps:
-        """Write the key."""
-        self._presence.begin((yield AskCluster(self._presence.first, self.timeout_s)))
+        """Grant the lease and write the key, both within the caller's timeout."""
+        deadline_us = boot_us() + self.timeout_s * 1_000_000
+
+        def left_s() -> float:
+            if (left_us := deadline_us - boot_us()) <= 0:
+                raise NotDone(f"not done: the timeout ended before {self._key!r} could be written")
+            return left_us / 1_000_000
+
+        while True:
+            try:
+                yield from self._grant(left_s())
+            except NotDone:
+                self._must_revoke = False
+                raise
+
+            try:
+                yield from self._execute(Txn((), (self._put,)), left_s())
+            except LeaseNotFound:  # the write took longer than the lease lives
+                continue
+            return
 
     def keep(self) -> JobSteps:
-        """Renew the key, or create it again."""
-        presence = self._presence
+        """Renew the lease periodically, and soon again after an error."""
         while self.is_wanted:
-            yield Pause(boot_us() + presence.pause_s * 1_000_000)
-            if self.is_forked:  # with gevent, the keeper survives a fork
+            yield Pause(self._due_us)
+            if self.is_forked or not self.is_wanted:  # with gevent, the keeper survives a fork
                 break
-            if self.is_wanted:
-                answer = yield AskCluster(presence.request, presence.timeout_s)
-                if self.is_wanted:
-                    presence.receive(answer)
-                else:  # a request that was given up needs no warning
-                    presence.note_revision(answer)
+
+            try:
+                yield from self._renew()
+            except ClientError as error:
+                # The block can't get an error. So renewals go on, in case the addresses were wrong.
+                self._warn(error)
+                self._due_us = boot_us() + min(self._interval_us, RETRY_US)
+            else:
+                self._warned.clear()
+
         while not self.has_left:
             yield Pause(inf)
 
     def end(self) -> JobSteps:
-        """Delete the key, if it was written."""
-        if self.has_begun:
-            yield AskCluster(self._presence.last, self.end_s, is_cancellable=False)
+        """Revoke the lease. That deletes the key, unless a write has taken it off the lease."""
+        if self._must_revoke:
+            yield AskCluster(RevokeLease(self._lease), self.end_s, is_cancellable=False)
+
+    def _renew(self) -> JobSteps:
+        """Renew the lease, and create it or the key again if it is absent."""
+        self._due_us = boot_us() + self._interval_us
+        try:
+            yield from self._execute(KeepLease(self._lease), self.end_s)
+        except LeaseNotFound:
+            yield from self._grant(self.end_s)
+
+        # A conditional write needs a log entry even if it changes nothing. A read needs none.
+        answer = yield from self._ask(Get(self._key), self.end_s)
+        if calls.value_or_raise(answer, Found).item is None:
+            is_absent = matches(self._key, 0)
+            yield from self._execute(Txn((is_absent,), (self._put,)), self.end_s)
+
+    def _grant(self, timeout_s: float) -> JobSteps:
+        self._due_us = boot_us() + self._interval_us
+        yield from self._execute(GrantLease(self._lease, self._ttl_s * 1_000), timeout_s)
+
+    def _execute(self, command: GrantLease | KeepLease | Txn, timeout_s: float) -> JobSteps:
+        """Send a command. Raises ClientError if it fails."""
+        answer = yield from self._ask(command, timeout_s)
+        receipt_of(answer)
+
+    def _ask(
+        self, request: ClientOperation, timeout_s: float
+    ) -> Generator[JobStep, Any, Value | ClientError]:
+        # The keeper cancels only the request that is under way when the caller leaves.
+        if self.has_left:
+            return NotDone("not done: the block has ended")
+        answer: Value | ClientError = yield AskCluster(request, timeout_s)
+        return answer
+
+    def _warn(self, error: ClientError) -> None:
+        warning = _FAILS if is_passing(error) else _FAILS_FOR_GOOD
+        # A request that was given up needs no warning.
+        if self.is_wanted and warning not in self._warned:
+            self._warned.add(warning)
+            self.log(partial(_LOG.warning, warning, self._key, error))

@@ -6,7 +6,6 @@ from typing import Any
 import pytest
 
 from raftudp import Client, InvalidRequest
-from raftudp.client.locks.presence import Presence
 
 DAY = timedelta(days=1)
 
@@ -56,4 +55,3 @@ def test_delays_take_a_timedelta(other: Client) -> None:
     job = jobs.put(1)
     jobs.work(fail)
     assert days_left(other, f"jobs/claims/{job}") == 1
-    assert Presence("here", "", DAY).pause_s == 8 * 3_600

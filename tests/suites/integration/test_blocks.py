@@ -75,7 +75,7 @@ def test_decorators_work_with_asyncio(cluster: RealCluster, client: Client) -> N
             async def work() -> tuple[int, int]:
                 return len(await own.leases()), len(await own.list())
 
-            assert [await work() for _ in range(3)] == [(2, 1)] * 3
+            assert [await work() for _ in range(3)] == [(3, 1)] * 3
             for one in (own, client):
                 with pytest.raises(InvalidRequest):
                     one.lease(0)

@@ -116,7 +116,8 @@ def child():
 with blocks[0] as held, blocks[1] as lease, blocks[2]:
     in_child(child)
     assert client.holder("n").token == held.token and client.get("p")
-    assert client.leases() == [lease.id] and next(watch).key == b"w2"
+    assert set(client.leases()) == {lease.id, client.get("p").lease}
+    assert next(watch).key == b"w2"
 """,
     "mirrors": """
 client, seen = Client(timeout=60), []

@@ -12,7 +12,6 @@ from tests.suites.integration.commands import raftudp, shell
 from tests.suites.integration.etcd.administering import restore, without_cluster
 from tests.suites.integration.etcd.clients import Grpc
 from tests.suites.integration.etcd.servers import OPEN, server
-from tests.suites.integration.http_gateway.callers import until
 from tests.suites.integration.released_version import python_of, released_source, run_program
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster
 from tests.suites.released.sources import FILES
@@ -73,8 +72,8 @@ def test_each_format_is_restored_by_one_rule(tmp_path: Path, number: int) -> Non
 
 
 def test_running_processes_keep_their_keys_when_data_is_replaced(tmp_path: Path) -> None:
-    """A lock stays with its holder. A `present` key is kept if the backup has it, or else comes
-    back. With --leases live, all keys that have expired since are restored, and expire again.
+    """A lock stays with its holder, and so does a `present` key, whether the backup has it or not.
+    With --leases live, all keys that have expired since are restored, and expire again.
     """
     file = tmp_path / "backup"
     with RealCluster(tmp_path, 1) as cluster, cluster.client(timeout=TIMEOUT_S) as client:
@@ -87,8 +86,8 @@ def test_running_processes_keep_their_keys_when_data_is_replaced(tmp_path: Path)
             client.delete("expiring")
             with client.lock("job", ttl=HOUR_S) as held, client.present("late", "1", ttl=3):
                 told = restore(cluster, file, "--leases=live", "--yes", cluster_id)
-                assert "add 2 keys: expiring, leased" in told and "delete 1 key: late" in told
-                until(lambda: client.get("late"))
+                assert "add 2 keys: expiring, leased" in told and "delete 1 key" not in told
+                assert client.get("early") and client.get("late")
                 assert client.holder("job").token == held.token
         assert client.get("early") is None and client.get("late") is None
         assert client.lease_info(lease, keys=True).keys == (b"leased",)

@@ -9,10 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from raftudp import AsyncClient, AsyncHeld, Client, LockLost, NotDone, OutcomeUnknown
+from raftudp import AsyncClient, AsyncHeld, Client, LockLost
 from raftudp.client.locks import leader_loop
-from raftudp.client.locks.presence import RETRY_S, Presence
-from raftudp.client.results import Renewed, Swapped, Written
 from tests.marks import thorough
 from tests.suites.integration.replicas import TIMEOUT_S
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
@@ -222,44 +220,6 @@ def test_a_process_that_ends_keeps_the_key_of_its_successor(servers: ScriptedSer
             ending.__exit__(None, None, None)
             assert new.get("workers/7")
         assert new.get("workers/7") is None
-
-
-def test_a_key_that_cannot_be_renewed_is_reported_once(caplog: pytest.LogCaptureFixture) -> None:
-    """The next attempt comes soon. After a success, the next failure is reported again."""
-    presence = Presence("k", "v", 600)
-    renewal = presence.request
-    usual_s = presence.pause_s
-    presence.begin(Written(5, "id"))
-    for times in (1, 2):
-        for _ in range(3):
-            presence.receive(NotDone("no leader"))
-            assert (presence.request, presence.pause_s) == (renewal, RETRY_S)
-        presence.receive(Renewed(True, 6, "id"))
-        assert presence.pause_s == usual_s
-        assert caplog.text.count("the key b'k' can't be renewed: no leader") == times
-
-
-def test_a_key_that_may_have_been_created_again_is_deleted_by_its_value() -> None:
-    """Its revision is not known then. After an unknown renewal, it is still known."""
-    presence = Presence("k", "v", 600)
-    presence.begin(Written(5, "id"))
-    presence.receive(OutcomeUnknown("of the renewal", "id"))
-    assert presence.last.expected == ((b"k", b"v"), (b"k", 5))
-    presence.receive(Renewed(False, 6, "id"))
-    presence.receive(OutcomeUnknown("of the creation", "id"))
-    assert presence.last.expected == ((b"k", b"v"),)
-
-
-def test_a_key_that_was_created_again_is_renewed_and_deleted() -> None:
-    presence = Presence("k", "v", 600)
-    renewal = presence.request
-    presence.begin(Written(5, "id"))
-
-    presence.receive(Renewed(False, 6, "id"))
-    presence.receive(Swapped(True, 7, "id"))
-
-    assert presence.request == renewal
-    assert presence.last.expected == ((b"k", b"v"), (b"k", 7))
 
 
 def test_a_cancelled_worker_keeps_its_lock_until_it_has_stopped(servers: ScriptedServers) -> None:

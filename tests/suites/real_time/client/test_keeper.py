@@ -14,7 +14,7 @@ import pytest
 
 from raftudp import Client, LockLost, NotDone
 from raftudp.client.locks import held_lock
-from raftudp.client.locks.presence import Presence
+from raftudp.client.locks.presence import PresenceJob
 from raftudp.client.locks.thread_keeper import LostEvent
 from raftudp.client.requests import ReadChanges, Release
 from raftudp.core.store.commands import PutWithTtl, RenewTtl
@@ -163,9 +163,11 @@ def test_a_log_handler_can_take_a_lock(
             messages.put(message)
             return True
 
-    receive = Presence.receive
-    monkeypatch.setattr(Presence, "receive", lambda self, _: receive(self, NotDone("no leader")))
-    monkeypatch.setattr(logging.getLogger(Presence.__module__), "handlers", [Handler()])
+    def fail(_job: PresenceJob) -> None:
+        raise NotDone("no leader")
+
+    monkeypatch.setattr(PresenceJob, "_renew", fail)
+    monkeypatch.setattr(logging.getLogger(PresenceJob.__module__), "handlers", [Handler()])
     with Client(servers.addresses, key=KEY, timeout=60) as client, client.present("k", "", ttl=1):
         assert messages.get() == "the key b'k' can't be renewed: no leader"
 

@@ -1,0 +1,190 @@
+"""`present` keeps its key under a lease of its own."""
+
+import asyncio
+import logging
+from unittest.mock import patch
+
+import pytest
+
+from raftudp import InvalidRequest, NotDone, OutcomeUnknown
+from raftudp.client.locks import presence
+from raftudp.core.store.keys.commands import GrantLease, KeepLease, Txn
+from tests.in_memory_async_client import Pause, failing, no_fault
+from tests.suites.real_time.client.lease_holder import Holder, with_holder
+
+TTL_S = 3
+INTERVAL_S = 1
+
+
+async def pass_time(client: Holder, seconds: int) -> None:
+    """Move the clocks of the cluster and of the client, a second at a time."""
+    for _ in range(seconds):
+        client.replicas.run(1_000_000)
+        await client.pass_time(1)
+
+
+def is_txn(operation: object) -> bool:
+    return isinstance(operation, Txn)
+
+
+@with_holder
+async def test_a_changed_value_stays_until_the_block_ends(client: Holder) -> None:
+    async with client.present("k", "idle", ttl=TTL_S):
+        await client.update("k", lambda _: "busy", keep_lease=True)
+        await pass_time(client, 2 * TTL_S)
+
+        assert client.replicas.value(b"k") == b"busy"
+
+    assert client.replicas.value(b"k") is None
+    assert not await client.leases()
+
+
+@with_holder
+async def test_a_renewal_costs_one_log_entry(client: Holder) -> None:
+    state = client.replicas.leader().state
+    async with client.present("k", "v", ttl=TTL_S):
+        first = state.last_applied
+        await pass_time(client, 4 * INTERVAL_S)
+
+        assert state.last_applied - first == 4
+
+
+@with_holder
+async def test_a_deleted_key_is_written_again(client: Holder) -> None:
+    async with client.present("k", "v", ttl=TTL_S):
+        await client.delete("k")
+        await pass_time(client, INTERVAL_S)
+
+        assert client.replicas.value(b"k") == b"v"
+
+    assert client.replicas.value(b"k") is None
+
+
+@with_holder
+async def test_an_expired_lease_is_granted_again(client: Holder) -> None:
+    async with client.present("k", "v", ttl=TTL_S):
+        client.replicas.run((TTL_S + 1) * 1_000_000)
+        assert client.replicas.value(b"k") is None
+
+        await client.pass_time(TTL_S + 1)
+        assert client.replicas.value(b"k") == b"v"
+
+    assert client.replicas.value(b"k") is None
+
+
+@with_holder
+async def test_the_key_of_another_client_stays(client: Holder) -> None:
+    """Even with the same value, as in a restart with overlap."""
+    async with client.present("k", "v", ttl=TTL_S):
+        await client.put("k", "v")
+        await pass_time(client, INTERVAL_S)
+
+    assert client.replicas.value(b"k") == b"v"
+    assert await client.lifetime("k") is None
+
+
+@with_holder
+async def test_a_key_that_is_written_after_the_read_stays(client: Holder) -> None:
+    async with client.present("k", "v", ttl=TTL_S):
+        await client.delete("k")
+        client.before = pause = Pause(is_txn)
+        await pass_time(client, INTERVAL_S)
+        assert pause.is_reached
+
+        await client.put("k", "other")
+        pause.resume()
+        await client.pass_time(0)
+
+    assert client.replicas.value(b"k") == b"other"
+
+
+@with_holder
+async def test_renewals_go_on_after_a_recovery(client: Holder) -> None:
+    async with client.present("k", "idle", ttl=TTL_S):
+        await client.put("k", "busy", keep_lease=True)
+        client.replicas.recover()
+        await client.get("k")  # finding the new epoch takes real time
+        await pass_time(client, 2 * TTL_S)
+
+        assert client.replicas.value(b"k") == b"busy"
+
+    assert client.replicas.value(b"k") is None
+
+
+@with_holder
+async def test_a_lease_that_expires_before_the_first_write_is_granted_again(client: Holder) -> None:
+    async def delay(operation: object) -> None:
+        if isinstance(operation, GrantLease):
+            client.after = no_fault
+            client.replicas.run((TTL_S + 1) * 1_000_000)
+
+    client.after = delay
+
+    async with client.present("k", "v", ttl=TTL_S):
+        assert client.replicas.value(b"k") == b"v"
+
+
+@with_holder
+async def test_a_failed_first_write_leaves_no_lease(client: Holder) -> None:
+    for error in (NotDone("the store is full"), OutcomeUnknown("no answer", "")):
+        client.before = failing(error, is_txn)
+
+        with pytest.raises(type(error)):
+            await client.present("k", "v", ttl=TTL_S).__aenter__()
+
+        assert not await client.leases()
+
+
+@with_holder
+async def test_a_cancelled_entry_leaves_nothing(client: Holder) -> None:
+    for pause in (Pause(is_txn), Pause(lambda operation: isinstance(operation, GrantLease))):
+        client.after = pause
+        entry = asyncio.create_task(client.present("k", "v", ttl=TTL_S).__aenter__())
+        await client.pass_time(0)
+        assert pause.is_reached
+
+        entry.cancel()
+        await client.pass_time(0)
+
+        assert client.replicas.value(b"k") is None
+        assert not await client.leases()
+
+
+@with_holder
+async def test_the_time_to_live_is_rounded_up_to_whole_seconds(client: Holder) -> None:
+    async with client.present("k", "v", ttl=1.5):
+        item = await client.get("k")
+
+        assert (await client.lease_info(item.lease)).ttl == 2
+
+
+@with_holder
+async def test_a_wrong_argument_sends_nothing(client: Holder) -> None:
+    client.before = failing(AssertionError("it was sent"), lambda _: True)
+
+    for key, ttl in (("k", 0.5), ("k", 10**9), ("", 5), ("k" * 10**6, 5), ("raftudp/k", 5)):
+        with pytest.raises(InvalidRequest):
+            await client.present(key, "v", ttl=ttl).__aenter__()
+
+
+@with_holder
+async def test_a_key_that_cannot_be_renewed_is_reported_once(client: Holder) -> None:
+    """The next attempt comes soon. After a success, the next failure is reported again."""
+    failures = []
+
+    async def refuse(operation: object) -> None:
+        if isinstance(operation, KeepLease):
+            failures.append(operation)
+            raise NotDone("no leader")
+
+    with patch.object(logging.getLogger(presence.__name__), "warning") as warning:
+        async with client.present("k", "v", ttl=300):
+            for times in (1, 2):
+                client.before = refuse
+                for seconds in (100, 1, 1):
+                    await client.pass_time(seconds)
+                client.before = no_fault
+                await client.pass_time(1)
+
+                assert len(failures) == 3 * times
+                assert warning.call_count == times
