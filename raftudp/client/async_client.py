@@ -20,6 +20,7 @@ from raftudp.client.calls import (
     LeaseOrId,
     NoCondition,
 )
+from raftudp.client.change_scope import CURRENT_SCOPE
 from raftudp.client.client_base import ClientBase, follow_up
 from raftudp.client.connection.link import Link
 from raftudp.client.deletion import Deletion
@@ -789,6 +790,9 @@ class AsyncClient(ClientBase):
         return dict(zip(asked, await asyncio.gather(*asked.values()), strict=True))
 
     async def _result_of(self, operation: ClientOperation, timeout_s: float) -> Value | ClientError:
+        if (scope := CURRENT_SCOPE.get()) is not None:
+            operation = scope.bind(self, operation)
+
         handle = self._begin(operation, timeout_s)
         outcome = self._outcomes[handle]
         try:

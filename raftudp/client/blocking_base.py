@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
+from raftudp.client.change_scope import CURRENT_SCOPE
 from raftudp.client.client_base import ClientBase, follow_up
 from raftudp.client.connection.session_thread import ResultQueue, SessionThread
 from raftudp.client.locks.own_locks import OwnLocks
@@ -62,6 +63,9 @@ class BlockingBase(ClientBase):
         return {str(each[0].server): thread.wait(*each) for each in asked}
 
     async def _result_of(self, operation: ClientOperation, timeout_s: float) -> Value | ClientError:
+        if (scope := CURRENT_SCOPE.get()) is not None:
+            operation = scope.bind(self, operation)
+
         thread = self._thread
         outcome: ResultQueue = thread.new_queue()
         try:

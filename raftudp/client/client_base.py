@@ -13,6 +13,7 @@ from random import SystemRandom
 from typing import TYPE_CHECKING, Any
 
 from raftudp.client import calls
+from raftudp.client.change_scope import call_outside
 from raftudp.client.contention import CallLines
 from raftudp.client.inspection.directory import Directory
 from raftudp.client.locks.own_locks import OwnLocks
@@ -91,6 +92,8 @@ class ClientBase(NotCopied):
         if servers is None:
             key, (servers, key_file, marker) = self._raftudp_find(key, key_file, marker)
         self._places = places_of(marker, key_file)._replace(is_found_up=bool(self._raftudp_up))
+        # An event loop runs the session in the context of whichever call has woken it.
+        on_recovery = partial(call_outside, on_recovery)
         self._raftudp_open(partial(Link, servers, key, self._places, on_recovery=on_recovery))
 
     def _raftudp_open(self, open_link: partial[Link]) -> None:

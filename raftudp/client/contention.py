@@ -15,6 +15,8 @@ from collections.abc import Awaitable, Callable
 from enum import Enum
 from typing import Any, Final, Literal, Protocol
 
+from raftudp.client.change_scope import ChangeScope
+from raftudp.client.session.bound_writes import conflict_lost
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.errors import NotDone, OutcomeUnknown
 from raftudp.formats.wire.forks import fork_count
@@ -153,10 +155,13 @@ class CallLines:
 
 class ContendedCall:
     """One read-modify-write call with its retries. Each attempt gets the timeouts of its requests
-    from `seconds`.
+    from `seconds`. After a conflict, the session keeps its writes in that recovery epoch.
     """
 
-    def __init__(self, waiter: WaitingClient, key: object, timeout_s: float) -> None:
+    def __init__(
+        self, waiter: WaitingClient, key: object, timeout_s: float, scope: ChangeScope | None = None
+    ) -> None:
+        """`scope` is that of an earlier write of the same change, if there was one."""
         self.key: Final = key.decode(errors="backslashreplace") if type(key) is bytes else str(key)
         """The key as text, which selects the call's queue and appears in errors. It is not
         validated here: the client's `get` does that, and a subclass may change the key.
@@ -176,8 +181,7 @@ class ContendedCall:
 
         self._asked_in: Cluster | None = None
         """The recovery epoch that the client knew before the latest request."""
-        self._conflict_in: Cluster | None = None
-        """The recovery epoch in which a write of this call had a conflict. None if none had."""
+        self._scope = scope or ChangeScope(waiter)
 
     def seconds(self) -> float:
         """The timeout for the next request. Raises NotDone if too little time is left, and
@@ -194,17 +198,11 @@ class ContendedCall:
         return left_s
 
     def _check_conflict_holds(self) -> None:
-        """Raise OutcomeUnknown if the recovery epoch has changed since a conflict.
-
-        A write that was sent to two leaders can be in two logs. A recovery may lose the log in
-        which it had the conflict, and execute the other copy.
+        """Raise OutcomeUnknown if the recovery epoch has changed since a conflict. Whatever the
+        call has found since then may be the work of its own earlier write.
         """
-        if self._conflict_in is not None and self._conflict_in != self._waiter._cluster():
-            raise OutcomeUnknown(
-                f"result unknown: the cluster was recovered or replaced while {self.key!r} was"
-                " being changed, so an earlier attempt may have been done. Read the key to check",
-                "",
-            )
+        if not self._scope.binding.allows(self._waiter._cluster()):
+            raise conflict_lost(repr(self.key))
 
     def changes_nothing(self) -> None:
         """Report that this attempt does not write, so that the calls queued for the same key may
@@ -232,7 +230,7 @@ class ContendedCall:
             while True:
                 has_turn = await self._wait_for_turn(line)
                 began_s = waiter._raftudp_now_s()
-                result = await attempt(self)
+                result = await self._scope.run(attempt, self)
                 ended_s = waiter._raftudp_now_s()
 
                 if not has_turn and ended_s >= line.moved_s + self._patience_s:
@@ -245,7 +243,8 @@ class ContendedCall:
                 if result is not CONFLICT:
                     return result
 
-                self._conflict_in = self._asked_in
+                # The session has done this, unless an override has sent the write in another way.
+                self._scope.binding.note_conflict(self._asked_in)
                 conflicts += 1
                 waiter._raftudp_lines.wait_again(line, self)
                 await self._pause(conflicts, ended_s - began_s)

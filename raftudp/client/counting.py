@@ -13,6 +13,7 @@ from functools import partial
 from typing import Final
 
 from raftudp.client import calls
+from raftudp.client.change_scope import ChangeScope
 from raftudp.client.client_base import ClientBase, keyspace_of
 from raftudp.client.contention import CONFLICT, Conflict, ContendedCall
 from raftudp.client.coroutines import awaited
@@ -70,13 +71,14 @@ async def increment(
 
     began_s = client._raftudp_now_s()
     timeout_s = calls.call_timeout(timeout, client._timeout_s)
+    scope = ChangeScope(client)  # one for the command and the loop, which is its retry
     if abs(by) <= COUNTER_MAXIMUM and not overrides_any(client, _USED_METHODS):
         command = Increment(calls.in_bytes(key), by, new_lease_id() if ttl_ms else 0, ttl_ms)
-        if (number := await _by_command(client, command, timeout_s)) is not None:
+        if (number := await scope.run(_by_command, client, command, timeout_s)) is not None:
             return number
         timeout_s -= client._raftudp_now_s() - began_s
 
-    call = ContendedCall(client, key, timeout_s)
+    call = ContendedCall(client, key, timeout_s, scope)
     return await call.run(partial(_attempt, client, key, by, ttl_ms))
 
 

@@ -10,8 +10,16 @@ from raftudp.client.blocking_base import BlockingBase
 from raftudp.client.connection.session_thread import ResultQueue
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.methods import LIFETIMES_AT_A_TIME
-from raftudp.client.requests import ClientOperation, ConditionalChange
-from raftudp.client.results import Executed, Found, Swapped, Transacted, Value
+from raftudp.client.requests import (
+    BoundWrite,
+    ClientOperation,
+    ConditionalChange,
+    EpochBinding,
+    Get,
+    WriteOperation,
+)
+from raftudp.client.results import Found
+from raftudp.client.session.bound_writes import is_conflict
 from raftudp.common.clock import monotonic_s
 from raftudp.core.congestion.backlog import Backlog
 from raftudp.core.store.commands import CompareAndSet, PutWithTtl, RenewTtl
@@ -57,20 +65,23 @@ def change_all(
     current item if another client has changed the key. `timeout` is for each request. Raises
     ClientError as soon as a request fails.
     """
-    under_way: deque[tuple[ConditionalChange, ClientOperation, ResultQueue]] = deque()
+    under_way: deque[tuple[ConditionalChange, EpochBinding, ClientOperation, ResultQueue]] = deque()
     under_way_bytes = 0
     backlog = Backlog(*CHANGES_BYTES_AT_A_TIME)
     thread = client._thread
 
-    def begin(change: ConditionalChange, operation: ClientOperation) -> None:
+    def begin(
+        change: ConditionalChange, binding: EpochBinding, request: Get | WriteOperation | RestoreKey
+    ) -> None:
         nonlocal under_way_bytes
         thread.require_process()
-        under_way.append((change, operation, client._begin(operation, timeout)))
+        operation = request if isinstance(request, Get) else BoundWrite(request, binding)
+        under_way.append((change, binding, operation, client._begin(operation, timeout)))
         under_way_bytes += change.size_bytes
 
     def take_first() -> Iterator[tuple[ConditionalChange, Found | None]]:
         nonlocal under_way_bytes
-        change, operation, outcome = under_way.popleft()
+        change, binding, operation, outcome = under_way.popleft()
         under_way_bytes -= change.size_bytes
         thread.require_process()
         value = thread.wait(operation, timeout, outcome)
@@ -81,21 +92,21 @@ def change_all(
         if isinstance(value, Found):
             current = value.item and value.item.value
             if current == change.after and current is not None and change.ttl_ms:
-                begin(change, RenewTtl(change.key, current, change.ttl_ms))
+                begin(change, binding, RenewTtl(change.key, current, change.ttl_ms))
             elif current == change.after:
                 yield change, None
             elif current == change.before:
                 # The first attempt may have failed because of a change that was undone since.
-                begin(change, _command_for(change))
+                begin(change, binding, _command_for(change))
             else:
                 yield change, value
-        elif _is_not_made(value):
-            begin(change, calls.get(change.key, stale=False))
+        elif is_conflict(value):
+            begin(change, binding, calls.get(change.key, stale=False))
         else:
             yield change, None
 
     for change in changes:
-        begin(change, _command_for(change))
+        begin(change, EpochBinding(), _command_for(change))
         allowed_bytes = backlog.allowed(monotonic_s())
         while len(under_way) >= CHANGES_AT_A_TIME or under_way_bytes > allowed_bytes:
             yield from take_first()
@@ -103,7 +114,7 @@ def change_all(
         yield from take_first()
 
 
-def _command_for(change: ConditionalChange) -> ClientOperation:
+def _command_for(change: ConditionalChange) -> WriteOperation | RestoreKey:
     key, before, after, restored, ttl_ms, keeps_revision = change
     if after is None:
         return calls.transact({key: before}, delete=[key])
@@ -114,12 +125,3 @@ def _command_for(change: ConditionalChange) -> ClientOperation:
     if ttl_ms:
         return PutWithTtl(key, after, ttl_ms, 0 if before is None else before, None)
     return CompareAndSet(key, before, after)
-
-
-def _is_not_made(result: Value) -> bool:
-    """Whether `result` reports that a conditional change was not made, possibly because the key had
-    another value.
-    """
-    if isinstance(result, Executed):
-        return bool(result.receipt.failure)
-    return isinstance(result, Swapped | Transacted) and not result

@@ -1,7 +1,7 @@
 """All requests to a session, and the limits that are checked before anything is sent."""
 
 from collections import Counter
-from typing import Final, NamedTuple, Protocol, assert_never
+from typing import Final, NamedTuple, Protocol, TypeIs, assert_never
 
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.commands import (
@@ -106,6 +106,35 @@ class Release(NamedTuple):
     """Whether the session continues the release after its timeout. False if the target may belong
     to another client by then, such as a lease with an ID that the caller chose.
     """
+
+
+class EpochBinding:
+    """Binds the writes of one change to the recovery epoch in which the first had a conflict.
+
+    A write that was sent to two leaders can be in two logs. A recovery may lose the log in which it
+    had the conflict, and execute the other copy. A retry would then make the change a second time.
+    """
+
+    conflict_in: Cluster | None = None
+    """The cluster and recovery epoch of the first conflict. None if there was none."""
+
+    def allows(self, cluster: Cluster | None) -> bool:
+        """Whether the change may go on in this cluster and recovery epoch."""
+        return self.conflict_in is None or self.conflict_in == cluster
+
+    def note_conflict(self, cluster: Cluster | None) -> None:
+        """Record a conflict. Only the first one counts."""
+        if self.conflict_in is None:
+            self.conflict_in = cluster
+
+
+class BoundWrite(NamedTuple):
+    """A write of a change that is tried again after a conflict. The session records a conflict in
+    `binding`, and sends the write only to an epoch that `binding` allows.
+    """
+
+    write: WriteOperation | KeyspaceWrite
+    binding: EpochBinding
 
 
 class Get(NamedTuple):
@@ -301,6 +330,7 @@ class Administer(NamedTuple):
 type _Other = (
     WriteOperation
     | Release
+    | BoundWrite
     | Get
     | ListKeys
     | ReadRange
@@ -309,10 +339,11 @@ type _Other = (
     | ReadChanges
     | Administer
 )
+type _Read = Get | ListKeys | ReadRange | Question | AskMachine | ReadChanges
 type ClientOperation = _Other | KeyspaceWrite
 
 
-def changes_nothing(operation: ClientOperation) -> bool:
+def changes_nothing(operation: ClientOperation) -> TypeIs[_Read]:
     """Whether it is certain that this operation only reads."""
     return isinstance(operation, Get | ListKeys | ReadRange | Question | AskMachine | ReadChanges)
 
@@ -404,7 +435,7 @@ def _check_other(operation: _Other) -> None:
             _check_list(operation)
         case Administer(_, action):
             _check_action(action)
-        case Release(write):
+        case Release(write) | BoundWrite(write):
             check_limits(write)
         case ReadChanges(prefix):
             _check_key_length("a prefix", prefix)

@@ -21,7 +21,9 @@ from typing import Final
 from raftudp.client.requests import (
     Administer,
     AskMachine,
+    BoundWrite,
     ClientOperation,
+    EpochBinding,
     Get,
     ListKeys,
     Question,
@@ -33,6 +35,7 @@ from raftudp.client.requests import (
 from raftudp.client.results import Replied, Value
 from raftudp.client.session.address_requests import AddressRequests
 from raftudp.client.session.administrative_requests import PendingAction
+from raftudp.client.session.bound_writes import conflict_lost, is_conflict
 from raftudp.client.session.change_requests import PendingChanges, WatchedServers
 from raftudp.client.session.leadership import LeaderSearch
 from raftudp.client.session.lock_endings import ENDING_US, LockEndings, wants_lock
@@ -157,6 +160,8 @@ class Session:
         self._gets = GetBatches(self._requests)
         self._watched: WatchedServers | None = None
         self._endings = LockEndings()
+        self._bindings: dict[int, EpochBinding] = {}
+        """The binding of each unfinished `BoundWrite`, by handle."""
         self._read_ahead = ReadAhead(self._timers, self.submit, self._drop_own)
 
     def _send_hello(self, address: str, hello: Hello, now_us: int) -> None:
@@ -223,6 +228,11 @@ class Session:
             case Release():
                 self._endings.note_release(handle, operation)
                 self._writes.submit(handle, operation.write, now_us)
+            case BoundWrite(_, binding) if not binding.allows(self.roster.cluster):
+                self._complete(handle, conflict_lost())
+            case BoundWrite(write, binding):
+                self._bindings[handle] = binding
+                self._start(handle, write, now_us)
             case _ if isinstance(operation, RENEWALS) and self._writes.is_crowded:
                 self._spare_writes().submit(handle, operation, now_us)
             case _:
@@ -454,6 +464,7 @@ class Session:
             self._search.abandon(leader, now_us)
         self._endings.epoch_changed()
         self._read_ahead.clear()
+        self._end_retries()
         for writes in self._all_writes:
             writes.epoch_changed()
         for request in self._requests:
@@ -461,6 +472,24 @@ class Session:
 
         assert self.epoch is not None
         self._on_recovery(self.epoch)
+
+    def _end_retries(self) -> None:
+        """End the unsent writes that are bound to an earlier epoch, so that `Writes` does not take
+        them into the new one. It ends those that may have arrived.
+        """
+        for handle, binding in list(self._bindings.items()):
+            write = self._requests.by_handle[handle]
+            assert isinstance(write, PendingWrite), "only writes are bound"
+            if not (binding.allows(self.roster.cluster) or write.may_have_arrived):
+                write.writes.finish(write, conflict_lost())
+
+    def _end_bound_write(self, handle: int, outcome: Value | ClientError) -> None:
+        """Record a conflict in the write's binding. The caller can't do that: when it wakes, the
+        session may know a later epoch than the one that has answered.
+        """
+        binding = self._bindings.pop(handle)
+        if is_conflict(outcome):
+            binding.note_conflict(self.roster.cluster)
 
     @property
     def epoch(self) -> int | None:
@@ -546,6 +575,8 @@ class Session:
 
     def _complete(self, handle: int, value: Value | ClientError) -> None:
         self._deadlines.remove(handle)
+        if handle in self._bindings:
+            self._end_bound_write(handle, value)
         if field := REVISION_FIELDS.get(type(value)):
             mark = self._requests.seen_keys
             if type(value) is Replied:

@@ -9,7 +9,7 @@ the same tests with both.
 
 from typing import Any, Final, NamedTuple, cast
 
-from raftudp.client.requests import ClientOperation, Get, Release, check_limits, is_long
+from raftudp.client.requests import BoundWrite, ClientOperation, Get, Release, check_limits, is_long
 from raftudp.client.results import Value
 from raftudp.client.session.client_session import Session
 from raftudp.client.session.pending import Submission
@@ -143,10 +143,12 @@ class FastPathSession(Session):
         if self.terms.is_followed and now_us >= self.terms.due_us.get(path.leader.address, 0):
             return None
 
-        release = None
+        release = binding = None
         if type(operation) is Release and operation.cluster in (None, self.roster.cluster):
             release = operation
             operation = release.write
+        elif type(operation) is BoundWrite and operation.binding.allows(self.roster.cluster):
+            operation, binding = operation
 
         message: Read | messages.Write
         if type(operation) is Get:
@@ -164,6 +166,8 @@ class FastPathSession(Session):
         handle = next(self._handles)
         if release is not None:
             self._endings.note_release(handle, release)
+        if binding is not None:
+            self._bindings[handle] = binding
         self._request = make(_Request, (handle, operation, now_us, deadline_us, number, message))
         self._due_us = deadline_us
         return handle
@@ -284,6 +288,8 @@ class FastPathSession(Session):
                 return False
             revision = value.revision
             self._endings.releases.pop(request.handle, None)
+            if request.handle in self._bindings:
+                self._end_bound_write(request.handle, value)
 
         seen = self._requests.seen_keys
         seen.highest = max(seen.highest, revision)
@@ -350,7 +356,7 @@ class FastPathSession(Session):
 
         handle, operation, submitted_us, deadline_us, number, message = request
         self._deadlines.add(handle, deadline_us)
-        if not was_sent:  # if it is a release, `_endings` knows that already
+        if not was_sent:  # `_endings` knows a release already, and `_bindings` a bound write
             self._start(handle, cast("ClientOperation", operation), submitted_us)
             return
 

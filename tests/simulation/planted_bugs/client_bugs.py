@@ -4,12 +4,15 @@ from collections.abc import Sequence
 from typing import Any, Final
 from unittest import mock
 
+from raftudp.client.requests import EpochBinding
 from raftudp.client.session import writes as client_writes
 from raftudp.client.session.administrative_requests import PendingAction, _FinalRefusal
+from raftudp.client.session.client_session import Session
 from raftudp.client.session.writes import PendingWrite
 from raftudp.core.consensus import refusals
 from raftudp.core.consensus.outputs import Outputs, Proposal, ReadGrant, Refusal
 from raftudp.core.consensus.state import State
+from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store import short_commands
 from raftudp.core.store.commands import (
     Command,
@@ -31,7 +34,7 @@ from raftudp.server.replica.requests.write_requests import PROPOSAL
 from raftudp.server.replica.service import ClientService
 from raftudp.simulation.planted_bugs.planting import SHORT, Patch, also, bug, do_nothing, replaces
 from raftudp.simulation.servers.process import WatchedStateMachine
-from tests.simulation.schedules import world_schedules
+from tests.simulation.schedules import conflict_schedules, world_schedules
 from tests.simulation.schedules.text_schedules import schedule
 
 _refuse_pending = refusals.refuse_pending
@@ -186,3 +189,16 @@ def _apply_here(self: ReplicatedState, command: Command, index: int) -> Stepwise
     if isinstance(command.operation, Delete) and self.identity.name == "ss-0":
         command = command._replace(operation=Transaction((), (), ()))
     return _apply(self, command, index)
+
+
+@bug("retry-in-another-epoch", ["counter"], script=conflict_schedules.refused_increment)
+@replaces(EpochBinding, "allows")
+def _allow_any_epoch(_self: EpochBinding, _cluster: Cluster | None) -> bool:
+    """A change that had a conflict is tried again after a recovery."""
+    return True
+
+
+@bug("unsent-retry-in-another-epoch", ["counter"], script=conflict_schedules.unsent_retry)
+@replaces(Session, "_end_retries")
+def _keep_retries(_self: Session) -> None:
+    """A retry that was unsent at a recovery goes out in the new epoch, like a first attempt."""
