@@ -20,6 +20,7 @@ from raftudp.client.calls import (
     in_bytes,
     run,
 )
+from raftudp.client.change_scope import call_outside
 from raftudp.client.client_base import ClientBase, keyspace_of
 from raftudp.client.contention import CONFLICT, Conflict, ContendedCall
 from raftudp.client.coroutines import MaybeAsync, StoppedIteration, awaited, run_blocking
@@ -308,7 +309,7 @@ async def update(
         # A slow function would lose each time to a client that keeps writing the same value.
         if latest is None or latest[0] != before:
             try:
-                latest = before, function(before)
+                latest = before, call_outside(function, before)
             except StopIteration as error:
                 raise StoppedIteration(error) from error
 

@@ -142,3 +142,25 @@ def test_an_increment_goes_on_if_its_refusal_came_after_the_recovery(client: Any
     client.before = recover
 
     assert run(client.increment("n", 100)) == 105
+
+
+def test_the_function_of_update_is_no_part_of_the_change(client: Any, run: Any) -> None:
+    tasks = []
+
+    def add_and_write(old: bytes | None) -> bytes:
+        if old == b"5":
+            client.replicas.write(Put(b"n", b"6"))
+        else:
+            client.replicas.recover()
+            tasks.append(asyncio.create_task(client.put("other", "1")))
+        return add_100(old)
+
+    async def program() -> None:
+        with pytest.raises(OutcomeUnknown):
+            await client.update("n", add_and_write, keep_lease=False)
+        await asyncio.gather(*tasks)
+
+    run(program())
+
+    assert client.replicas.value(b"other") == b"1"
+    assert client.replicas.value(b"n") == b"6"
