@@ -82,6 +82,7 @@ def _objects(found: Inspection) -> list[dict[str, Any]]:
             "last_term": each.last_term,
             "is_torn": each.is_torn,
             "is_unannounced": each.is_unannounced,
+            "is_before_gap": each.is_before_gap,
             "damage": each.damage,
         }
         for each in found.segments
@@ -131,7 +132,7 @@ def _lines(found: Inspection, set_aside: Path | None) -> list[str]:
 
 def _segment_line(each: SegmentFacts) -> str:
     state = each.damage or ("last write incomplete" if each.is_torn else "complete")
-    if each.is_unannounced and each.damage is None:
+    if each.is_before_gap or (each.is_unannounced and each.damage is None):
         state = "removed at next start"
     numbers = [each.first_index, each.last_index, each.last_term]
     first, last, term = ["-" if number is None else str(number) for number in numbers]

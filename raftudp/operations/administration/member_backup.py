@@ -5,6 +5,7 @@ memory, and writes the result as an ordinary backup. This backup is not reported
 it does not silence the alert for overdue backups.
 """
 
+import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
@@ -216,6 +217,7 @@ def _read_once(directory: Path, machine: MachineChoice) -> _Copy:
 
     replay = machine.replay(found.log.entries)
     written_s = max((directory / one.name).stat().st_mtime for one in found.segments)
+    written_s = min(written_s, time.time())  # a closed segment has a time in the next second
     head = replay_directory(files, found, replay)
     return _Copy(
         found.log.identity.name, replay.state, head, datetime.fromtimestamp(written_s, UTC)

@@ -469,6 +469,7 @@ class _ReplicaData:
         """Write everything that is left, and close the files."""
         if self.disk is not None:
             self.disk.close()
+            self._directory.close()
 
 
 def _log_recovered(telemetry: Telemetry, recovery: Recovery, duration_us: int) -> None:

@@ -72,6 +72,9 @@ class SimulatedFile:
         """Whether the file still has an entry in its directory."""
         return self._disk.has(self)
 
+    def mark_changed(self) -> None:
+        """Do nothing: a simulated file has no times."""
+
     def close(self) -> None:
         """Do nothing: a simulated file holds no resources."""
 

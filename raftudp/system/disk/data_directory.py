@@ -4,7 +4,7 @@ manifest             the name of its replica, and the newest segment of the log
 log-NUMBER           segments of the log
 snapshot-INDEX       the latest snapshot, and the one before it
 set-aside-NUMBER/    files that were damaged, or belonged to an instance that has ended
-lock                 locked by the process that uses the directory
+lock                 locked by the process that uses the directory; has its ID and the path
 aside-*              unfinished files; deleted at the next start
 """
 
@@ -19,6 +19,7 @@ from raftudp.errors import ConfigurationError
 from raftudp.system.disk.directory_lock import prevent_cleaning, take_lock
 from raftudp.system.disk.durability import make_directory
 from raftudp.system.disk.files import RealFile, RealFiles, despite_deletion
+from raftudp.system.disk.live_copies import erase_path, record_path, refuse_live_copy
 
 _LOCK: Final = "lock"
 
@@ -45,10 +46,12 @@ class DataDirectory:
             raise ConfigurationError(f"it can't be used ({error.strerror}); {advice}") from error
 
         try:
+            refuse_live_copy(self._lock, path)  # taking the lock erases the recorded path
             take_lock(self._lock, "replica")
         except ConfigurationError:
             os.close(self._lock)
             raise
+        record_path(self._lock, path)
         self._cleaning_lock = prevent_cleaning(path)
 
     def find_lost(self) -> list[str]:
@@ -62,7 +65,8 @@ class DataDirectory:
         return lost
 
     def close(self) -> None:
-        """Release the locks."""
+        """Release the locks. Call this after the last write."""
+        erase_path(self._lock)
         os.close(self._cleaning_lock)
         os.close(self._lock)
 
@@ -72,9 +76,17 @@ class DataDirectory:
     def _keep_locked(self) -> None:
         """Create the directory and its lock file again if they are lost. Raises OSError."""
         with self._relocking:
-            if not self._has_lock_file():
+            if self._has_lock_file():
+                return
+
+            try:
                 despite_deletion(self._lock_again)
-                self._is_lock_lost = True
+            except DirectoryLost:
+                raise
+            except OSError as error:
+                why = f"it or its lock was deleted, and can't be created again ({error.strerror})"
+                raise DirectoryLost(errno.ESTALE, why) from error
+            self._is_lock_lost = True
 
     def _has_lock_file(self) -> bool:
         try:
@@ -85,13 +97,15 @@ class DataDirectory:
     def _lock_again(self) -> None:
         before = os.fstat(self._cleaning_lock)
         is_in_place = self.path.exists() and os.path.samestat(before, self.path.stat())
-        if before.st_nlink and not is_in_place:
+        if not is_in_place and _has_files(self._cleaning_lock):
             # It would stay behind as a whole, but older, copy.
             raise DirectoryMoved(errno.ESTALE, "it was moved")
-        if not self.path.parent.is_dir():
+
+        resolved = self.path.resolve()  # the path may be a link to the deleted directory
+        if not resolved.parent.is_dir():
             raise DirectoryLost(errno.ENOENT, "the directory above it was deleted")
 
-        make_directory(self.path)
+        make_directory(resolved)
         if self.path.stat().st_dev != before.st_dev:
             # An unmounted volume would come back as an old copy of the directory.
             raise DirectoryLost(errno.EXDEV, "it is on another file system than at the start")
@@ -104,6 +118,7 @@ class DataDirectory:
             os.close(lock)
             raise DirectoryLost(errno.ENOLCK, f"its lock was deleted, and {error}") from error
 
+        record_path(lock, self.path)
         os.close(self._lock)
         self._lock = lock
         if os.path.sameopenfile(cleaning_lock, self._cleaning_lock):
@@ -111,6 +126,16 @@ class DataDirectory:
         else:
             os.close(self._cleaning_lock)
             self._cleaning_lock = cleaning_lock
+
+
+def _has_files(directory: int) -> bool:
+    """Whether an open directory lists files. Its link count does not tell that it was deleted,
+    because overlayfs keeps that count.
+    """
+    try:
+        return bool(os.listdir(directory))
+    except FileNotFoundError:
+        return False
 
 
 class DirectoryLost(OSError):

@@ -4,8 +4,12 @@ import fcntl
 import os
 from contextlib import suppress
 from pathlib import Path
+from typing import Final
 
 from raftudp.errors import ConfigurationError
+
+PROCESS_ID_BYTES: Final = 20
+"""The room for the process ID at the start of a lock file."""
 
 
 def take_lock(descriptor: int, user: str) -> None:
@@ -18,7 +22,8 @@ def take_lock(descriptor: int, user: str) -> None:
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
-        holder = os.pread(descriptor, 20, 0).decode("ascii", "replace").strip() or "unknown"
+        process_id = os.pread(descriptor, PROCESS_ID_BYTES, 0)
+        holder = process_id.decode("ascii", "replace").strip() or "unknown"
         raise ConfigurationError(
             f"it is in use by another {user} (process {holder}); give each one a directory of its"
             " own"

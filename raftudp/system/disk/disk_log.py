@@ -9,6 +9,7 @@ replaces all files by a new segment and a new snapshot.
 """
 
 from collections.abc import Iterable, Sequence
+from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -76,6 +77,8 @@ class DiskLog:
         """The last log index of each snapshot file, in ascending order."""
         self.expected: Final = ExpectedFiles(files)
         """The files of the log. Any thread may ask which of them are lost."""
+        self.has_lost_segment = False
+        """Whether a write has found its segment deleted, and no rewrite has replaced it yet."""
 
     # ---- instances
 
@@ -114,6 +117,9 @@ class DiskLog:
         for name in map(snapshot_name, snapshots):
             self.expected.add(name, read_sample(self._files, name, at_end=True))
 
+        # A process that was killed has not closed its segment.
+        self._mark_changed(segment_name(max(self._last_index_before)))
+
         self.write_again(snapshots[-1] if snapshots else 0, entries)
         self._drop_old()
 
@@ -121,9 +127,7 @@ class DiskLog:
         """Move the files of an instance that has ended into a set-aside folder, and reset the
         manifest, so that the next instance starts empty.
         """
-        if self._segment is not None:
-            self._segment.close()
-            self._segment = None
+        self._close_segment()
         self._last_index_before = {}
         self._snapshots = []
         self._level = 0
@@ -177,6 +181,7 @@ class DiskLog:
             try:
                 self._segment.append(records)
             except FileNotFoundError:
+                self.has_lost_segment = True
                 # An older copy may have taken the segment's name. The new segment records where
                 # this one ends, so that a reader can't take such a copy for the whole log.
                 self._roll(records, has_first_batch=True, covered=self._log_state.last_index)
@@ -230,16 +235,26 @@ class DiskLog:
         names = filter(is_data_file, self._files.names())
         set_aside(self._files, [name for name in names if name not in self.expected])
 
-        # If an old segment came back after a crash, the gap behind it would count as damage.
+        # If an old segment came back after a crash, earlier versions would take the gap for damage.
         self._files.sync_names()
+        self.has_lost_segment = False
 
     def close(self) -> None:
         """Release the file of the current segment. A second call does nothing."""
         if self._segment is not None:
+            self._close_segment()
+            self._mark_changed(MANIFEST)  # it may have replaced one of the same size and second
+
+    # ---- segments
+
+    def _close_segment(self) -> None:
+        if self._segment is not None:
             self._segment.close()
             self._segment = None
 
-    # ---- segments
+    def _mark_changed(self, name: str) -> None:
+        with suppress(OSError), closing(self._files.open(name)) as file:
+            file.mark_changed()
 
     def _raise_level(self, level: int) -> None:
         """Record a higher feature level in the manifest. This must happen before the log gets
@@ -291,7 +306,7 @@ class DiskLog:
         is_large = self._segment is not None and self._segment.has_large_batches
 
         def write_segment() -> Segment:
-            self.close()
+            self._close_segment()
             self._segment = make_segment(self._files, header, ASIDE, for_large_batches=is_large)
             if tail:
                 self._segment.append(tail)

@@ -46,6 +46,11 @@ class File(Protocol):
     def is_linked(self) -> bool:
         """Whether the file still has a directory entry. Data written to a deleted file is lost."""
 
+    def mark_changed(self) -> None:
+        """Move the modification time into the next second, if that is possible. rsync skips a file
+        that has the size and the second of its earlier copy.
+        """
+
     def close(self) -> None:
         """Close the file."""
 
@@ -135,6 +140,11 @@ class RealFile:
     def is_linked(self) -> bool:
         # Deleting a directory does not affect files that are open, so this must be checked.
         return os.fstat(self._descriptor).st_nlink > 0
+
+    def mark_changed(self) -> None:
+        with suppress(OSError):  # the content is durable without it
+            facts = os.fstat(self._descriptor)
+            os.utime(self._descriptor, (facts.st_atime, int(facts.st_mtime) + 1))
 
     def close(self) -> None:
         os.close(self._descriptor)

@@ -29,6 +29,7 @@ from raftudp.system.disk.log_records import (
 from raftudp.system.disk.manifest import read_manifest
 from raftudp.system.disk.recovery import (
     LogContent,
+    first_after_gap,
     read_covered,
     read_log,
     snapshot_mismatch,
@@ -57,6 +58,10 @@ class SegmentFacts(NamedTuple):
     damage: str | None = None
     is_unannounced: bool = False
     """Whether the process ended before it recorded this segment in the manifest. The next start
+    deletes the segment.
+    """
+    is_before_gap: bool = False
+    """Whether a later segment is missing, and the data is complete without both. The next start
     deletes the segment.
     """
 
@@ -144,6 +149,12 @@ def inspect(files: Files, *, is_set_aside: bool = False) -> Inspection:
         damage = str(error)
 
     announced = _inspect_segments(files, [each for each in numbers if each <= newest])
+    if log is not None and damage is None:
+        first = first_after_gap([each for each in numbers if each <= newest])
+        for position, number in enumerate(numbers):
+            if number < first:
+                announced[position] = announced[position]._replace(is_before_gap=True, damage=None)
+
     later = [_inspect_segment(files, each, None) for each in numbers if each > newest]
     headers = [segment.header for segment in announced if segment.header is not None]
     if is_set_aside and headers:
@@ -200,7 +211,9 @@ def _inspect_segments(files: Files, numbers: list[int]) -> list[SegmentFacts]:
     until: RecordBoundary | None = None
     for number in reversed(numbers):
         segment = _inspect_segment(files, number, until)
-        until = None if segment.header is None else segment.header.before
+        until = None
+        if segment.header is not None and number - 1 in numbers:
+            until = segment.header.before
         facts.insert(0, segment)
     return facts
 

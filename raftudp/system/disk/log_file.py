@@ -7,6 +7,7 @@ incomplete after a crash.
 """
 
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Final, NamedTuple
 
 from raftudp.errors import DamageError, DecodeError
@@ -43,6 +44,11 @@ def segment_name(number: int) -> str:
 def segment_number(name: str) -> int | None:
     """The number in the name of a segment's file; None for any other file."""
     return number_in_name(name, PREFIX, _DIGITS)
+
+
+def segment_numbers(files: Files) -> list[int]:
+    """The numbers of the segments in a directory, in ascending order."""
+    return sorted(number for name in files.names() if (number := segment_number(name)))
 
 
 # ---- writing
@@ -89,6 +95,7 @@ class Segment:
         self.sample.part = ((self._sector - 1) * SECTOR_BYTES, data[-SECTOR_BYTES:])
 
     def close(self) -> None:
+        self._file.mark_changed()  # its size never changes
         self._file.close()
 
 
@@ -175,6 +182,15 @@ def read_segment(file: File, number: int, until: RecordBoundary | None) -> Segme
     if until is not None and reader.place != until:
         raise DamageError(f"{segment_name(number)} ends before segment {number + 1} begins")
     return SegmentContent(header, records, reader.place, reader.is_torn)
+
+
+def read_end(file: File, header: Header) -> RecordBoundary:
+    """Where the valid records of a segment end. The segment may be damaged, or still be written."""
+    reader = _Reader(Sectors(file.read(0, header.size_bytes)), header.number, header.before)
+    with suppress(DamageError):
+        for _ in reader.records():
+            pass
+    return reader.place
 
 
 class _Reader:

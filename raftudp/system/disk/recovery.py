@@ -3,7 +3,8 @@ or nothing.
 
 The log is read from the first segment that the latest snapshot needs. If that snapshot is damaged,
 the previous one is used with more of the log. An incomplete write at the very end was never
-acknowledged, and is ignored. Any other difference is damage, and then no file is used.
+acknowledged, and is ignored. So are segments before a gap, if the snapshot does not need them. Any
+other difference is damage, and then no file is used.
 """
 
 from collections.abc import Callable
@@ -33,6 +34,7 @@ from raftudp.system.disk.log_file import (
     read_segment,
     segment_name,
     segment_number,
+    segment_numbers,
 )
 from raftudp.system.disk.log_records import (
     Header,
@@ -214,12 +216,26 @@ def _read_state(
     recovery.log.resume(
         identity, log_state, covered.items(), snapshots, content.entries, level=found.level
     )
+    _remove_before_gap(files, min(covered), recovery)
 
     assert log_state.cluster is not None
     state = RecoveredState(
         log_state.cluster, log_state.hard_state, head, content.entries, log_state.was_member
     )
     recovery.instance = StoredInstance(identity, state, state_machine)
+
+
+def _remove_before_gap(files: Files, first: int, recovery: Recovery) -> None:
+    """Delete the segments before `first`, which follows a gap. Call this only after the state was
+    read without them. No older snapshot can use them either, because a log is never read across a
+    gap.
+    """
+    names = [segment_name(number) for number in segment_numbers(files) if number < first]
+    for name in names:
+        files.remove(name)
+        recovery.notes.append(f"{name} was deleted: a gap follows it, and the data is complete")
+    if names:
+        files.sync_names()
 
 
 def _start_empty(files: Files, found: Manifest, content: LogContent) -> None:
@@ -260,23 +276,36 @@ def snapshot_mismatch(content: LogContent, term: Term) -> str | None:
 
 
 def read_covered(files: Files, newest: int) -> dict[int, Index]:
-    """Return the `Header.covered` of each segment up to `newest`, by segment number. Raises
-    DamageError if a segment is missing or belongs to another instance. Segments after the newest
-    one are ignored.
+    """Return the `Header.covered` of each segment from the last gap up to `newest`, by segment
+    number. Raises DamageError if the newest segment is missing, or if any earlier one belongs to
+    another instance.
     """
-    there = {number for name in files.names() if (number := segment_number(name))}
-    numbers = sorted(number for number in there if number <= newest)
-    if not numbers or numbers != list(range(numbers[0], newest + 1)):
-        missing = next(n for n in range(newest, 0, -1) if n not in there)
-        raise DamageError(f"{segment_name(missing)} is missing")
-    headers = [_header(files, number) for number in numbers]
+    numbers = [number for number in segment_numbers(files) if number <= newest]
+    if newest not in numbers:
+        raise DamageError(f"{segment_name(newest)} is missing")
+
+    first = first_after_gap(numbers)
+    headers = []
+    for number in numbers:
+        try:
+            headers.append(_header(files, number))
+        except DamageError:
+            if number >= first:
+                raise
+
     last = headers[-1]
     for header in headers:
         if header.identity != last.identity:
             raise DamageError(f"{segment_name(header.number)} belongs to another instance")
         if header.cluster and last.cluster and header.cluster[0] != last.cluster[0]:
             raise DamageError(f"{segment_name(header.number)} belongs to another cluster")
-    return {header.number: header.covered for header in headers}
+    return {header.number: header.covered for header in headers if header.number >= first}
+
+
+def first_after_gap(numbers: list[int]) -> int:
+    """The segment number from which on `numbers` has no gap; 0 if there are no numbers."""
+    there = set(numbers)
+    return max((number for number in numbers if number - 1 not in there), default=0)
 
 
 def read_log(files: Files, newest: int, covered: dict[int, Index], snapshot: Index) -> LogContent:
@@ -285,6 +314,8 @@ def read_log(files: Files, newest: int, covered: dict[int, Index], snapshot: Ind
     """
     first = first_segment_for(snapshot, covered)
     if first is None:
+        if any(number < min(covered) for number in segment_numbers(files)):
+            raise DamageError(f"{segment_name(min(covered) - 1)} is missing")
         raise DamageError(f"the log before index {snapshot} is missing")
 
     replay = None

@@ -462,9 +462,10 @@ class DiskWriter:
 
     def _error_of(self, failure: OSError) -> StorageError:
         advice = DISK_IS_FULL if failure.errno in (errno.ENOSPC, errno.EDQUOT) else DATA_IS_SAFE
+        has_lost_files = bool(self.lost_files) or self._log.has_lost_segment
         if isinstance(failure, DirectoryMoved):
             advice = "Start the replica with the moved directory, which has all data"
-        elif self.lost_files or isinstance(failure, FileNotFoundError | DirectoryLost):
+        elif has_lost_files or isinstance(failure, FileNotFoundError | DirectoryLost):
             advice = FILES_ARE_LOST
         return StorageError(
             f"{self._where}: {failure.strerror or failure}; nothing more is acknowledged. {advice}"
