@@ -274,6 +274,7 @@ def test_two_copies_in_use_are_told_and_lose_nothing(tmp_path: Path) -> None:
         victim = next(name for name in NAMES if name != leader)
         run.kill(victim)
         shutil.copytree(disks(tmp_path)[victim], tmp_path / "copy")
+        (tmp_path / "copy/lock").unlink()  # as on another host, where the original is not found
         run.start(victim)
         address = f"127.0.0.1:{free_ports(1)[0]}"
         others = [f"{name}={place}" for name, place in run.addresses.items() if name != victim]
