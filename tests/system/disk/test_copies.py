@@ -258,7 +258,8 @@ def test_the_lock_file_still_names_its_process(original: Path) -> None:
 # ---- segments before a gap
 
 LAST = 24
-PREVIOUS, LATEST = 12, 20
+PREVIOUS = 12
+LATEST = 20
 
 
 def copied_twice() -> tuple[SimulatedFiles, list[int]]:
