@@ -11,6 +11,7 @@ from raftudp.gateways.etcd.loading import etcd_api
 from raftudp.gateways.etcd.protocol.messages import pb
 from raftudp.gateways.shared.access import passwords
 from raftudp.gateways.shared.access.tokens import new_token
+from raftudp.gateways.shared.access.users_file import read_users_file
 from raftudp.gateways.shared.settings import TokenLimits
 from raftudp.gateways.shared.users import LoginKeys
 from raftudp.gateways.shared.watched_files import CHECK_INTERVAL_S
@@ -194,3 +195,21 @@ def test_the_gateway_takes_users(world: GatewayWorld, users: Path) -> None:
     assert http("POST /v1/session", {}, {**browser, **basic("a:b")}).status == 401
     change(world, users, APP)
     assert http("GET /v1/session", b"", browser).status == 401
+
+
+@pytest.mark.parametrize(
+    "last",
+    [APP.replace('["a"]', "[]"), "".join(f"# {line}\n" for line in APP.splitlines())],
+    ids=["empty lists", "only comments"],
+)
+def test_the_last_rights_can_be_removed(world: GatewayWorld, users: Path, last: str) -> None:
+    served = serve(world, users_file=users)
+    login = log_in(served)
+
+    change(world, users, "\n", "users_file_invalid")  # as during `COMMAND > users.toml`
+    assert error_of_put(served, login) is None
+
+    users.write_text(last)
+    read_users_file(users)  # for an invalid file, `change` would wait for a long time
+    change(world, users, last)
+    assert error_of_put(served, login) is not None

@@ -12,13 +12,14 @@ from raftudp.common.user_text import decode
 from raftudp.errors import ConfigurationError, TextError
 from raftudp.gateways.shared.access.management import rights_from
 from raftudp.gateways.shared.access.passwords import Password, hashed_password, plain_password
-from raftudp.gateways.shared.access.rights import GRANTABLE, Right, Rights
+from raftudp.gateways.shared.access.rights import GRANTABLE, KeySet, Right, Rights
 from raftudp.gateways.shared.access.tokens import ADMINISTRATOR
 from raftudp.gateways.shared.watched_files import InvalidContents
 from raftudp.limits import USER_NAME_BYTES_MAXIMUM, USERS_FILE_BYTES_MAXIMUM
 
 _PASSWORD_FIELDS: Final = ("password", "password_file", "password_hash")
-_FIELDS: Final = (*_PASSWORD_FIELDS, "read", "write", "allow")
+_RIGHTS_FIELDS: Final = ("read", "write", "allow")
+_FIELDS: Final = (*_PASSWORD_FIELDS, *_RIGHTS_FIELDS)
 _EXAMPLE: Final = 'For example:\n[users.app]\npassword_file = "app-password"\nread = ["app/"]'
 _TWICE: Final = re.compile(r"Cannot (declare|overwrite)|Duplicate")
 
@@ -68,6 +69,11 @@ def _tables(text: str) -> dict[str, Any]:
             f" characters than letters, digits, '-' and '_'. {_EXAMPLE}"
         ) from None
 
+    # An empty file is not valid, because `COMMAND > users.toml` begins with one.
+    has_only_comments = not document and bool(text.strip())
+    if has_only_comments:
+        return {}
+
     match document:
         case {"users": dict(tables), **others} if not others:
             return tables
@@ -116,14 +122,17 @@ def _check_fields(name: str, fields: Mapping[str, object]) -> None:
 
 
 def _rights(fields: Mapping[str, object]) -> Rights:
-    read, write, allow = (_texts(fields, field) for field in ("read", "write", "allow"))
+    read, write, allow = (_texts(fields, field) for field in _RIGHTS_FIELDS)
     if unknown := sorted(set(allow) - set(GRANTABLE)):
         raise ConfigurationError(f"allow has {unknown[0]!r}. Use {', '.join(GRANTABLE)}")
-    if not (read or write or allow):
+    if fields.keys().isdisjoint(_RIGHTS_FIELDS):
         raise ConfigurationError(
             'it has no rights. Add prefixes, as in read = ["app/"]. For all keys, write read = [""]'
-            ' and write = [""]'
+            ' and write = [""]. To allow nothing, write read = []'
         )
+
+    if not (read or write or allow):
+        return Rights(KeySet(()), KeySet(()), frozenset())
     return rights_from(read, write, map(Right, allow))
 
 
