@@ -143,3 +143,15 @@ policy/{{ semverCompare ">=1.21-0" .Capabilities.KubeVersion.Version | ternary "
 {{- end }}
 {{- mulf (trimSuffix $unit (toString .) | float64) (get $units $unit) | ceil | int64 }}
 {{- end }}
+
+{{/*
+Fails with advice that has `--set`. Takes a list: the context, and the text. An upgrade with `--set`
+drops the release's other values unless it reuses them, and `helm install` has no such option.
+*/}}
+{{- define "raftudp.fail" -}}
+{{- $text := last . }}
+{{- if (first .).Release.IsUpgrade }}
+{{- $text = replace "--set " "--reset-then-reuse-values --set " $text }}
+{{- end }}
+{{- fail $text }}
+{{- end }}

@@ -1,10 +1,10 @@
 {{- $names := include "raftudp.names" . | fromYaml -}}
 {{- $restic := .Values.backup.restic | default dict -}}
 {{- if and $restic.repository (not $restic.existingSecret) -}}
-{{- fail "backup.restic.repository needs a Secret with RESTIC_PASSWORD. Add --set backup.restic.existingSecret=NAME." -}}
+{{- include "raftudp.fail" (list $ "backup.restic.repository needs a Secret with RESTIC_PASSWORD. Add --set backup.restic.existingSecret=NAME.") -}}
 {{- end -}}
 {{- if and $restic.existingSecret (not .Values.backup.enabled) -}}
-{{- fail "backup.restic uploads the regular backups, which are off. Add --set backup.enabled=true, or make backup.restic.existingSecret empty." -}}
+{{- include "raftudp.fail" (list $ "backup.restic uploads the regular backups, which are off. Add --set backup.enabled=true, or make backup.restic.existingSecret empty.") -}}
 {{- end -}}
 {{- if .Values.backup.enabled -}}
 # Regular backups, on a volume of their own: see raftudp/docs/guides/operate/back-up.md#on-kubernetes.

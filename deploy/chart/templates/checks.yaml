@@ -14,27 +14,27 @@ Refuses changes that would lose data or can't work, before anything is changed. 
 {{- $value := print $parents "persistence.enabled" }}
 {{- if $statefulSet }}
 {{- $hasVolumes := not (empty $statefulSet.spec.volumeClaimTemplates) }}
-{{- fail (printf "%s must be true or false. The installed cluster keeps its data %s, and an upgrade can't change that. Add:\n--set %s=%t" $value ($hasVolumes | ternary "on volumes" "only in memory") $value $hasVolumes) }}
+{{- include "raftudp.fail" (list $ (printf "%s must be true or false. The installed cluster keeps its data %s, and an upgrade can't change that. Add:\n--set %s=%t" $value ($hasVolumes | ternary "on volumes" "only in memory") $value $hasVolumes)) }}
 {{- end }}
-{{- fail (printf "%[1]s must be true or false, and can't be changed later. If the cluster was installed without this value, it has no volumes: choose false.\nTo keep the data on volumes, add:\n--set %[1]s=true\nTo keep it only in memory, where it is lost if most pods are killed at once, add:\n--set %[1]s=false" $value) }}
+{{- include "raftudp.fail" (list $ (printf "%[1]s must be true or false, and can't be changed later. If the cluster was installed without this value, it has no volumes: choose false.\nTo keep the data on volumes, add:\n--set %[1]s=true\nTo keep it only in memory, where it is lost if most pods are killed at once, add:\n--set %[1]s=false" $value)) }}
 {{- end }}
 
 {{- if not (regexMatch "^[a-z]([a-z0-9-]{0,43}[a-z0-9])?$" (toString $names.prefix)) }}
 {{- fail (printf "The name %v is not valid. Use up to 45 lower-case letters, digits and hyphens, and begin with a letter. Choose another release name, or set fullnameOverride." $names.prefix) }}
 {{- end }}
 {{- if and .Values.machine.configMap (not .Values.machine.class) }}
-{{- fail "machine.configMap is set without machine.class. Add --set machine.class=MODULE:CLASS." }}
+{{- include "raftudp.fail" (list $ "machine.configMap is set without machine.class. Add --set machine.class=MODULE:CLASS.") }}
 {{- end }}
 {{- if and $persistence.storageClass (not $persistence.enabled) }}
-{{- fail "persistence.storageClass is set, but the replicas would have no volumes. Add --set persistence.enabled=true." }}
+{{- include "raftudp.fail" (list $ "persistence.storageClass is set, but the replicas would have no volumes. Add --set persistence.enabled=true.") }}
 {{- end }}
 {{- with .Values.gateway.ingress }}
 {{- if and .enabled (not (and .host $.Values.gateway.enabled)) }}
-{{- fail "gateway.ingress needs the gateway and a host name. Add --set gateway.enabled=true,gateway.ingress.host=HOST." }}
+{{- include "raftudp.fail" (list $ "gateway.ingress needs the gateway and a host name. Add --set gateway.enabled=true,gateway.ingress.host=HOST.") }}
 {{- end }}
 {{- end }}
 {{- if and (eq (toString (.Values.serviceAccount).create) "false") (not .Values.serviceAccount.name) }}
-{{- fail "serviceAccount.create is false, so the account must exist. Add --set serviceAccount.name=NAME." }}
+{{- include "raftudp.fail" (list $ "serviceAccount.create is false, so the account must exist. Add --set serviceAccount.name=NAME.") }}
 {{- end }}
 
 {{- /*
@@ -43,7 +43,7 @@ that would replace the clusters of existing releases. .Release is all that such 
 */}}
 {{- range list $names.prefix $names.statefulSet | uniq }}
 {{- with get $.Release (print "raftudp/" .) }}
-{{- fail (printf "%s and %s would be one cluster, because both have the name %s. Give one of them another name in the values of the parent chart. A cluster that exists already must keep its name. For example:\n--set %s.fullnameOverride=%s-%s" (base .) $.Chart.Name $names.prefix $.Chart.Name $.Release.Name (kebabcase $.Chart.Name)) }}
+{{- include "raftudp.fail" (list $ (printf "%s and %s would be one cluster, because both have the name %s. Give one of them another name in the values of the parent chart. A cluster that exists already must keep its name. For example:\n--set %s.fullnameOverride=%s-%s" (base .) $.Chart.Name $names.prefix $.Chart.Name $.Release.Name (kebabcase $.Chart.Name))) }}
 {{- end }}
 {{- $_ := set $.Release (print "raftudp/" .) $dependency }}
 {{- end }}
@@ -71,7 +71,7 @@ that would replace the clusters of existing releases. .Release is all that such 
 {{- $previous := index .Chart.Annotations "raftudp/upgrades-from" }}
 {{- if and $installed (dig "status" "readyReplicas" 0 $statefulSet) (not .Values.force) }}
 {{- if semverCompare (print "<" $previous) $installed }}
-{{- fail (printf "The installed version is %s, and replicas of %s can't run beside it. Upgrade to the latest %sx first: see raftudp/docs/guides/operate/upgrade.md#from-an-older-release. If only the chart is that old, and all replicas run %s or later, add --set force=true." $installed .Chart.AppVersion (regexFind "^[0-9]+[.][0-9]+[.]" $previous) $previous) }}
+{{- include "raftudp.fail" (list $ (printf "The installed version is %s, and replicas of %s can't run beside it. Upgrade to the latest %sx first: see raftudp/docs/guides/operate/upgrade.md#from-an-older-release. If only the chart is that old, and all replicas run %s or later, add --set force=true." $installed .Chart.AppVersion (regexFind "^[0-9]+[.][0-9]+[.]" $previous) $previous)) }}
 {{- end }}
 {{- end }}
 
@@ -82,7 +82,7 @@ that would replace the clusters of existing releases. .Release is all that such 
 {{- if and (eq .name "key") (ne $secret $names.key) }}
 {{- $key := dig "data" "key" "" (lookup "v1" "Secret" $namespace $secret) }}
 {{- if and $key (ne $key (dig "data" "key" "" (lookup "v1" "Secret" $namespace $names.key))) }}
-{{- fail (printf "The replicas use the key in the Secret %s, and the Secret %s does not have the same key. Copy the key first, or add --set existingSecret=%s. See also raftudp/docs/guides/secure/cluster-key.md#on-kubernetes." $secret $names.key $secret) }}
+{{- include "raftudp.fail" (list $ (printf "The replicas use the key in the Secret %s, and the Secret %s does not have the same key. Copy the key first, or add --set existingSecret=%s. See also raftudp/docs/guides/secure/cluster-key.md#on-kubernetes." $secret $names.key $secret)) }}
 {{- end }}
 {{- end }}
 {{- end }}
@@ -98,7 +98,7 @@ that would replace the clusters of existing releases. .Release is all that such 
 {{- $hasVolume = or $hasVolume (ne .status.phase "Pending") }}
 {{- $class = get .spec "storageClassName" }}
 {{- else if and (not $statefulSet) (eq $names.prefix "raftudp") (regexMatch "^raft-(ss|raftudp)-[0-9]+$" .metadata.name) }}
-{{- fail (printf "The volume %s belongs to an earlier installation whose key and marker have the same names. Choose another namespace. Or continue with its data: add --set persistence.enabled=true,scriptNames=%t and its other values." .metadata.name (not $.Values.scriptNames)) }}
+{{- include "raftudp.fail" (list $ (printf "The volume %s belongs to an earlier installation whose key and marker have the same names. Choose another namespace. Or continue with its data: add --set persistence.enabled=true,scriptNames=%t and its other values." .metadata.name (not $.Values.scriptNames))) }}
 {{- end }}
 {{- end }}
 {{- $deleteClaims := printf "kubectl delete pvc -n %s %s" $namespace (join " " $claims) }}
@@ -119,14 +119,14 @@ that would replace the clusters of existing releases. .Release is all that such 
 {{- fail (printf "No replica got a volume of the storage class %q, and the class can't be changed. There is no data yet. Run this, then install again:\nhelm uninstall -n %s %s --ignore-not-found && %s" $class $namespace .Release.Name $deleteClaims) }}
 {{- else if $isLarger }}
 {{- $patch := dict "spec" (dict "resources" (dict "requests" (dict "storage" $persistence.size))) | toJson }}
-{{- fail (printf "Helm can't enlarge the volumes of a StatefulSet. To keep their size, add --set %s. To enlarge them, run this, and then the same upgrade again. The pods continue to run:\nkubectl patch pvc -n %s %s -p '%s' && kubectl delete statefulset -n %s %s --cascade=orphan" $present $namespace (join " " $claims) $patch $namespace $names.statefulSet) }}
+{{- include "raftudp.fail" (list $ (printf "Helm can't enlarge the volumes of a StatefulSet. To keep their size, add --set %s. To enlarge them, run this, and then the same upgrade again. The pods continue to run:\nkubectl patch pvc -n %s %s -p '%s' && kubectl delete statefulset -n %s %s --cascade=orphan" $present $namespace (join " " $claims) $patch $namespace $names.statefulSet)) }}
 {{- else if not $isSame }}
-{{- fail (printf "The volumes of a StatefulSet can't be changed. To get others, restore a backup into a new release. To keep them, add:\n--set %s" $present) }}
+{{- include "raftudp.fail" (list $ (printf "The volumes of a StatefulSet can't be changed. To get others, restore a backup into a new release. To keep them, add:\n--set %s" $present)) }}
 {{- end }}
 {{- else if and $claims (not $hasVolume) }}
 {{- fail (printf "Claims of an earlier installation still wait for volumes of the storage class %q. They have no data. Delete them first:\n%s" $class $deleteClaims) }}
 {{- else if and $claims (not $persistence.enabled) }}
-{{- fail (printf "The volumes of an earlier installation still exist. To continue with their data, add --set persistence.enabled=true. To delete the data:\n%s && kubectl delete configmap -n %s %s-marker" $deleteClaims $namespace $names.prefix) }}
+{{- include "raftudp.fail" (list $ (printf "The volumes of an earlier installation still exist. To continue with their data, add --set persistence.enabled=true. To delete the data:\n%s && kubectl delete configmap -n %s %s-marker" $deleteClaims $namespace $names.prefix)) }}
 {{- end }}
 
 {{- /* A member leaves only while it runs. One that never starts again counts as a failure for ever. */}}
@@ -139,14 +139,14 @@ that would replace the clusters of existing releases. .Release is all that such 
 {{- $needed = max $needed (splitList "-" .name | last | add1) }}
 {{- end }}
 {{- if lt $wanted $needed }}
-{{- fail (printf "The cluster on these volumes has members up to %s-%d. With replicaCount=%d the last ones would stay members and count as failed, because a member leaves only while it runs. Start all of them, wait until they are Ready, and scale down in a second upgrade. Add:\n--set replicaCount=%d" $names.statefulSet (sub $needed 1) $wanted $needed) }}
+{{- include "raftudp.fail" (list $ (printf "The cluster on these volumes has members up to %s-%d. With replicaCount=%d the last ones would stay members and count as failed, because a member leaves only while it runs. Start all of them, wait until they are Ready, and scale down in a second upgrade. Add:\n--set replicaCount=%d" $names.statefulSet (sub $needed 1) $wanted $needed)) }}
 {{- end }}
 {{- end }}
 
 {{- /* Without volumes, the data is only in the replicas that run. */}}
 {{- if and $statefulSet (not $persistence.enabled) (not .Values.force) $marker }}
 {{- if not .Values.replicaCount }}
-{{- fail "replicaCount=0 deletes all data, because the replicas have no volumes. To do that, add --set force=true." }}
+{{- include "raftudp.fail" (list $ "replicaCount=0 deletes all data, because the replicas have no volumes. To do that, add --set force=true.") }}
 {{- end }}
 {{- /* The last pods are replaced first. If only they are broken, an upgrade can repair them. */}}
 {{- $ready := int $statefulSet.status.readyReplicas }}
@@ -155,7 +155,7 @@ that would replace the clusters of existing releases. .Release is all that such 
 {{- $pod := printf "%s-%d" $names.statefulSet $ordinal }}
 {{- range dig "status" "containerStatuses" list (lookup "v1" "Pod" $namespace $pod) }}
 {{- if and (eq .name "servidor") .state.running (or .ready (not $ready)) }}
-{{- fail (printf "Only %d of %d replicas are Ready, and an upgrade could replace those that have the data. Wait until all are Ready, or add --set force=true. This shows what helps:\nkubectl exec -n %s -ti %s -- raftudp-shell -c status" $ready $scale $namespace $pod) }}
+{{- include "raftudp.fail" (list $ (printf "Only %d of %d replicas are Ready, and an upgrade could replace those that have the data. Wait until all are Ready, or add --set force=true. This shows what helps:\nkubectl exec -n %s -ti %s -- raftudp-shell -c status" $ready $scale $namespace $pod)) }}
 {{- end }}
 {{- end }}
 {{- end }}
@@ -164,6 +164,6 @@ that would replace the clusters of existing releases. .Release is all that such 
 {{- $image := (first $statefulSet.spec.template.spec.containers).image }}
 {{- $restarts := or (ne $checksum (include "raftudp.replicaChecksum" .)) (ne $image (include "raftudp.image" . | fromYaml).image) }}
 {{- if and $restarts $ready (lt $wanted 3) }}
-{{- fail "This upgrade restarts the replicas, and fewer than three without volumes lose their data then. To keep the data, upgrade with --set replicaCount=3, wait until all are Ready, and scale down in a second upgrade. To accept the loss, add --set force=true." }}
+{{- include "raftudp.fail" (list $ "This upgrade restarts the replicas, and fewer than three without volumes lose their data then. To keep the data, upgrade with --set replicaCount=3, wait until all are Ready, and scale down in a second upgrade. To accept the loss, add --set force=true.") }}
 {{- end }}
 {{- end }}

@@ -11,7 +11,7 @@
 {{- with $etcd.maxTxnOps }}{{ $_ := set $settings "RAFTUDP_MAX_TXN_OPS" (int64 . | toString) }}{{ end -}}
 {{- range $value := list "clientCertificates" "clientCertAuth" -}}
 {{- if and (get $etcd $value) (not $etcd.tlsSecret) -}}
-{{- fail (printf "etcd.%s needs TLS. Add --set etcd.tlsSecret=NAME, a Secret that also has the field ca.crt." $value) -}}
+{{- include "raftudp.fail" (list $ (printf "etcd.%s needs TLS. Add --set etcd.tlsSecret=NAME, a Secret that also has the field ca.crt." $value)) -}}
 {{- else if get $etcd $value -}}
 {{- $_ := set $settings "RAFTUDP_TLS_CLIENT_CA_FILE" "/etc/raftudp/tls/ca.crt" -}}
 {{- end -}}
@@ -22,11 +22,11 @@
 {{- if has .name (list "RAFTUDP_USERS_FILE" "RAFTUDP_ANONYMOUS_TOKEN") }}{{ $hasRights = true }}{{ end -}}
 {{- end -}}
 {{- if and $etcd.clientCertAuth (not $hasRights) -}}
-{{- fail "etcd.clientCertAuth does not say which rights a certificate has. Add --set etcd.usersSecret=NAME, a Secret whose field users.toml declares the certificates' names. Or give unknown names the rights of one user or token with --set etcd.anonymousToken=NAME; `administrator` has all rights." -}}
+{{- include "raftudp.fail" (list $ "etcd.clientCertAuth does not say which rights a certificate has. Add --set etcd.usersSecret=NAME, a Secret whose field users.toml declares the certificates' names. Or give unknown names the rights of one user or token with --set etcd.anonymousToken=NAME; `administrator` has all rights.") -}}
 {{- end -}}
 {{- if $etcd.clientCrlSecret -}}
 {{- if not (or $etcd.clientCertAuth $etcd.clientCertificates) -}}
-{{- fail "etcd.clientCrlSecret needs client certificates. Add --set etcd.clientCertAuth=true." -}}
+{{- include "raftudp.fail" (list $ "etcd.clientCrlSecret needs client certificates. Add --set etcd.clientCertAuth=true.") -}}
 {{- end -}}
 {{- $_ := set $settings "RAFTUDP_CLIENT_CRL_FILE" "/etc/raftudp/revoked/ca.crl" -}}
 {{- end -}}

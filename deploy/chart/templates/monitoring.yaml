@@ -2,7 +2,7 @@
 {{- if (.Values.prometheusRule).enabled }}
 {{- $values := .Values.prometheusRule }}
 {{- if not .Values.serviceMonitor.enabled }}
-{{- fail "prometheusRule needs the metrics of the ServiceMonitor. Add --set serviceMonitor.enabled=true." }}
+{{- include "raftudp.fail" (list $ "prometheusRule needs the metrics of the ServiceMonitor. Add --set serviceMonitor.enabled=true.") }}
 {{- end }}
 {{- /* The file has a selector that matches all clusters. Here it gets that of this release. */}}
 {{- $jobs := list "metrics" }}

@@ -103,3 +103,17 @@ def test_each_printed_installation_has_a_choice() -> None:
     assert [
         one for one in commands if not re.search(r"persistence.enabled=|values.yaml", one)
     ] == []
+
+
+@needs_helm
+@pytest.mark.parametrize(
+    "values", ["image.tag=1", "persistence.enabled=true,prometheusRule.enabled=true"]
+)
+def test_the_advice_for_an_upgrade_keeps_the_other_values(values: str) -> None:
+    """`helm install` has no such option."""
+    command = ("helm", "template", "a", str(CHART), f"--set={values}")
+
+    told = run(*command, "--is-upgrade").stderr
+    assert told.count("--reset-then-reuse-values --set ") == told.count("--set ") > 0
+
+    assert "reuse-values" not in run(*command).stderr
