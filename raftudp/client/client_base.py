@@ -128,12 +128,12 @@ class ClientBase(NotCopied):
             )
 
             if shared := forced_connection():
-                self._raftudp_pytest = FollowedRun(shared)
+                self._raftudp_pytest = FollowedRun(shared, is_test_cluster=True)
                 return None, shared
             servers = own_servers()
         found = find_connection(servers, key_file, marker)
         if is_test:
-            self._raftudp_pytest = FollowedRun(found)
+            self._raftudp_pytest = FollowedRun(found, is_test_cluster=servers is not None)
         if key is None and key_file is None and is_found_up(found):
             from raftudp.client.connection.followed_up import FollowedUp
 

@@ -10,6 +10,7 @@ from typing import Final, Protocol
 from weakref import WeakValueDictionary
 
 from raftudp.common.connection import ConnectionSettings
+from raftudp.errors import ConfigurationError
 from raftudp.formats.wire.forks import fork_count
 
 
@@ -73,8 +74,10 @@ class FollowedRun:
     thread-safe.
     """
 
-    def __init__(self, connection: ConnectionSettings) -> None:
+    def __init__(self, connection: ConnectionSettings, *, is_test_cluster: bool) -> None:
+        """`is_test_cluster`: whether `connection` leads to a `LocalCluster` of this process."""
         self._connection = connection
+        self._refuses_requests = bool(runs) and not is_test_cluster
         # A test may have chosen another cluster for its own client. That holds until the next test
         # with the shared cluster. A client from before the plugin was loaded moves at once.
         self._seen = (runs[-1], runs[-1].tests) if runs else None
@@ -93,12 +96,18 @@ class FollowedRun:
     def follow(self, switch: Callable[[ConnectionSettings], None]) -> None:
         """Call `switch` if the client does not use the shared test cluster of the current pytest
         run yet. Other threads wait until the switch is done.
+
+        Raises ConfigurationError if the client was created with the plugin loaded, and its request
+        would go to a cluster that may be real.
         """
         if not runs:
+            self._require_test_cluster()
             used_without_plugin.add(self._connection.servers)
             return
         if self._seen == (now := (runs[-1], runs[-1].tests)):
+            self._require_test_cluster()
             return
+
         with self._locks.setdefault(fork_count(), threading.RLock()):
             if self._is_switching:
                 return
@@ -109,4 +118,13 @@ class FollowedRun:
                 finally:
                     self._is_switching = False
             self._connection = shared
+            self._refuses_requests = False
             self._seen = now
+
+    def _require_test_cluster(self) -> None:
+        if self._refuses_requests:
+            raise ConfigurationError(
+                f"the request was not sent to {self._connection.servers}, because a test's Client()"
+                " without servers could change real keys there. Give the test the fixture"
+                " raftudp_shared_cluster. To use those servers, write Client(servers, key_file=...)"
+            )

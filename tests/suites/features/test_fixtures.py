@@ -63,6 +63,58 @@ def test_a_child_process(arguments):
     done = subprocess.run([sys.executable, *arguments], capture_output=True, text=True)
     assert done.returncode and "RAFTUDP_PYTEST_SERVERS" in done.stderr
 """
+FORGOTTEN = """
+import asyncio
+import atexit
+import os
+
+import pytest
+
+from raftudp import AsyncClient, Client, ConfigurationError, LocalCluster
+
+refused = pytest.raises(ConfigurationError, match="raftudp_shared_cluster")
+kept = []
+
+@pytest.mark.parametrize("use", [
+    lambda client: client.delete("real"),
+    lambda client: client.status(),
+    lambda client: next(client.watch("")),
+    lambda client: client.lock("a").acquire(),
+    lambda client: client.view("", str).mirror().sync(),
+    lambda client: client.queue("jobs/", str).work(print),
+])
+def test_a_request(use):
+    with Client() as client:
+        client.lock("a"), client.view("", str), client.queue("jobs/", str)
+        with refused:
+            use(client)
+
+def test_asyncio():
+    async def main():
+        async with AsyncClient() as client:
+            with refused:
+                await client.delete("real")
+    asyncio.run(main())
+
+def test_named_servers():
+    with Client(os.environ["RAFTUDP_SERVERS"], key_file=os.environ["RAFTUDP_KEY_FILE"]) as client:
+        assert client.get("real", timeout=30)
+
+def test_a_local_cluster(monkeypatch):
+    kept.append(Client(timeout=30))
+    with LocalCluster(1) as cluster:
+        monkeypatch.setenv("RAFTUDP_SERVERS", cluster.addresses["ss-0"])
+        monkeypatch.setenv("RAFTUDP_KEY_FILE", str(cluster.key_file))
+        with Client(timeout=30) as client:
+            client.put("a", "1")
+
+def test_an_earlier_client_moves_to_the_shared_cluster(raftudp_client):
+    kept[0].put("a", "1")
+    assert raftudp_client.get("a", timeout=30)
+
+def test_a_request_after_the_run():
+    atexit.register(Client().delete, "real")
+"""
 LATE_PLUGIN = """
 from raftudp import Client
 
@@ -121,3 +173,15 @@ def test_a_request_before_the_plugin_ends_the_run(
     (tmp_path / "test_shop.py").write_text("def test_it(): pass")
 
     assert expected in run_pytest(tmp_path, variables_of(cluster))
+
+
+def test_a_test_without_the_fixture_does_not_reach_the_real_cluster(
+    tmp_path: Path, cluster: RealCluster, other: Client
+) -> None:
+    other.put("real", "1")
+    (tmp_path / "test_shop.py").write_text(FORGOTTEN)
+
+    output = run_pytest(tmp_path, variables_of(cluster), "-x", "-p", "raftudp.testing")
+
+    assert [item.key for item in other.list()] == [b"real"]
+    assert "11 passed" in output, output

@@ -169,8 +169,8 @@ WITHOUT_FIXTURES = """
 def empty_cluster(): pass
 
 def test_last():
-    with Client() as client:
-        assert client.get("real")
+    with Client() as client, pytest.raises(Exception, match="raftudp_shared_cluster"):
+        client.delete("real")
 """
 FASTAPI = """
 import time
