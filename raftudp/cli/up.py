@@ -107,6 +107,11 @@ _NO_INPUT = (
     help="Do not open a shell; run until Ctrl-C or SIGTERM.",
 )
 @reading_options
+@click.option(
+    "--keep-going",
+    is_flag=True,
+    help="Continue a script after an error, also with --data-directory.",
+)
 def up(
     *,
     replicas: int | None,
@@ -120,6 +125,7 @@ def up(
     encoding: str | None,
     commands: tuple[str, ...],
     as_json: bool,
+    keep_going: bool,
 ) -> None:
     """Start a cluster on this machine and open the shell.
 
@@ -128,7 +134,8 @@ def up(
 
     Commands are typed at a prompt, given with -c, or read from a pipe. The shell has all commands
     of `raftudp-shell`, and also `start`, `kill`, `pause`, `resume`, `cut`, `heal`, `forget`,
-    `recover` and `init`. An error does not end it, so the later commands of a script still run.
+    `recover` and `init`. With --data-directory, a script ends at its first error. Without it, the
+    later commands still run, because the data would end with the script.
     """
     if no_shell and commands:
         raise click.UsageError("--no-shell and -c can't be used together; leave out one of them")
@@ -150,6 +157,7 @@ def up(
                     etcd_port=ETCD_PORT if etcd and etcd_port is None else etcd_port,
                     as_json=as_json,
                     encoding=encoding,
+                    keep_going=keep_going or data_directory is None,
                 )
             finally:
                 with undisturbed():
@@ -249,6 +257,7 @@ def _up(
     etcd_port: int | None,
     as_json: bool,
     encoding: str | None,
+    keep_going: bool,
 ) -> ExitStatus:
     """Start the replicas, create or continue the cluster, and run until the shell ends or a signal
     arrives.
@@ -299,6 +308,7 @@ def _up(
             commands=commands,
             as_json=as_json,
             encoding=encoding,
+            keep_going=keep_going,
             processes=ProcessManager(cluster, client),
             controls=controls,
             places=Places(str(cluster.marker_file), str(cluster.key_file)),

@@ -288,6 +288,7 @@ def test_up_starts_without_progress_if_its_shell_gets_a_pipe(
             etcd_port=None,
             as_json=False,
             encoding=None,
+            keep_going=True,
         )
 
     expected = ["starting the replicas", "creating the cluster"] if has_progress else []

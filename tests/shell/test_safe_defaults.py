@@ -22,10 +22,8 @@ from raftudp_shell.program.session import run_shell
 from raftudp_shell.program.shell_program import main
 from raftudp_shell.shell import Shell
 from tests.shell.fakes import (
-    ADDRESSES,
     Captured,
     FakeCluster,
-    FakeProcessManager,
     context_for,
     run,
     run_piped,
@@ -177,18 +175,6 @@ def test_the_script_of_a_subclass_ends_at_an_error(
 
     assert (b"a" in cluster.values) == keep_going
     assert ("stopped at the first failure" in errors_of(capsys)) != keep_going
-
-
-def test_an_error_does_not_end_the_shell_of_up() -> None:
-    cluster = FakeCluster()
-    processes = FakeProcessManager()
-    commands = ["statsu", "put a 1"]
-
-    status = run_shell(
-        cluster, named=ADDRESSES, commands=commands, as_json=False, processes=processes
-    )
-
-    assert (status, values_of(cluster)) == (ExitStatus.WRONG_USAGE, {b"a": b"1"})
 
 
 # ---- lines that a terminal cuts

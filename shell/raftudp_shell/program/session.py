@@ -123,8 +123,7 @@ def run_shell(
         return _run_terminal_as_script(context, output, encoding)
 
     shell = Shell.with_context(context, output)
-    # The end of `raftudp up` would take the cluster's data with it.
-    shell.keep_going = keep_going or processes is not None
+    shell.keep_going = keep_going
 
     if has_screen and not commands:
         with suppress(Ended):

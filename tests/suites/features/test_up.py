@@ -85,3 +85,20 @@ def test_given_commands_need_no_input(tmp_path: Path) -> None:
         text=True,
     )
     assert "done: a = 1" in output and "--no-shell" not in output
+
+
+@pytest.mark.parametrize(
+    ("has_disks", "options", "goes_on"),
+    [(True, [], False), (True, ["--keep-going"], True), (False, [], True)],
+)
+def test_a_script_ends_at_an_error_if_the_data_stays(
+    tmp_path: Path, has_disks: bool, options: list[str], goes_on: bool
+) -> None:
+    data = ["--data-directory", str(tmp_path / "data")] if has_disks else []
+    script = f"put a 1\nexport --file '{tmp_path}/missing/keys'\ndel a\n"
+
+    done = run_up(tmp_path, "--replicas=1", *data, *options, commands=script)
+
+    assert done.returncode == 1, done.stderr
+    assert ("deleted" in done.stdout) == goes_on, done.stdout
+    assert ("add --keep-going" in done.stderr) != goes_on

@@ -101,7 +101,7 @@ def test_up_without_the_class_says_why(tmp_path: Path) -> None:
     ):
         client.call("cash alice 100")
     (data / "cluster").write_text('{"format": 1, "replicas": 3, "base_port": 6000}')
-    done = run_up(tmp_path, "--data-directory", str(data), commands="status\nwhy\n")
+    done = run_up(tmp_path, "--data-directory", str(data), "--keep-going", commands="status\nwhy\n")
     assert "this replica has none. Start it with --machine" in " ".join(done.stderr.split())
     assert "Next, run:\nstart " not in done.stdout
 

@@ -161,7 +161,7 @@ def test_what_can_not_serve_still_has_a_shell(tmp_path: Path, data: Path) -> Non
     aside = data / "ss-1" / "set-aside-000001"
     aside.mkdir(parents=True)
     commands = "status\ninit\ninit --yes\nsubmit write b 2\nsubmit read a\n"
-    done = run_up(tmp_path, "--data-directory", str(data), commands=commands)
+    done = run_up(tmp_path, "--data-directory", str(data), "--keep-going", commands=commands)
     assert str(aside) in done.stderr and str(aside) in done.stdout
     assert "Total loss: " in done.stderr and "total-loss" in done.stdout
     assert "\ninit\n" in done.stderr and "\ninit\n" in done.stdout
