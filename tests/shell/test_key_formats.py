@@ -389,7 +389,6 @@ def test_export_without_the_prefix(capsys: Captured) -> None:
     assert run(cluster, "export app --strip-prefix") == 0
     assert "Warning: the names begin with /. To remove it too" in capsys.readouterr().err
     assert run(cluster, "export --strip-prefix") == 2
-    assert run(cluster, "export --skip-expiring") == 2
 
 
 @pytest.mark.parametrize(

@@ -21,6 +21,11 @@ KEYS = (b"app/a", b"app/\xff", b"other", b"raftudp/lock/x", b"raftudp/system/x")
 APP = ["app/a", {"base64": "YXBwL/8="}]
 
 
+def key_of(line: str) -> object:
+    entry = json.loads(line)
+    return (entry["key"], "expires") if entry.get("expires") else entry.get("key")
+
+
 @pytest.fixture
 def export(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
@@ -38,17 +43,16 @@ def export(
             shell_program.main.main(["export", *words])
 
         out, errors = capsys.readouterr()
-        return ended.value.code, [json.loads(line).get("key") for line in out.splitlines()], errors
+        return ended.value.code, list(map(key_of, out.splitlines())), errors
 
     return run
 
 
 def test_a_backup(export: Export, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Locks and the keys of the system are left out, and times to live are named."""
+    """Locks and the keys of the system are left out, and times to live are marked."""
     assert export("app/", "--from", "backup") == (0, APP, "keys at revision 9\n")
     monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(Path("backup").read_bytes())))
-    _, keys, errors = export("--from", "-")
-    assert keys == [*APP, "other"] and "'other': the key has a time to live" in errors
+    assert export("--from", "-")[1] == [*APP, ("other", "expires")]
 
 
 def test_the_variable_for_json_applies(export: Export, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -74,8 +78,8 @@ def test_a_file_of_etcd(export: Export) -> None:
     leases = {b"lease": [etcd_files.lease_record(7, 60)]}
     Path("db").write_bytes(etcd_files.member_file(changes, leases))
     status, keys, errors = export("app/", "--from", "db", "--strip-prefix")
-    assert (status, keys) == (0, ["a"])
-    assert "has a lease" in errors and "may lack the latest writes" in errors
+    assert (status, keys) == (0, [("a", "expires")])
+    assert "may lack the latest writes" in errors
 
 
 def test_keys_that_expire_are_skipped_on_request(export: Export) -> None:

@@ -240,7 +240,7 @@ _MORE = (
             _detail("--strip-prefix", "write the keys without PREFIX: app/HOST becomes HOST"),
             _REVISION,
             _detail("--from", "read a backup or a snapshot of etcd, not the cluster", "FILE"),
-            _detail("--skip-expiring", "with --from: omit keys with a lease or a time to live"),
+            _detail("--skip-expiring", "omit keys with a lease or a time to live"),
         ),
     ),
     ShellCommand(
@@ -258,7 +258,7 @@ _MORE = (
             _FORMAT,
             _detail("--encoding", "of the file, if it is not Unicode: cp1252", "NAME"),
             _detail("--system", "also import records of tokens, and locks"),
-            _detail("--permanent", "let --yes remove the expiry of keys"),
+            _detail("--permanent", "accept that keys lose their expiry"),
         ),
         changes_state=True,
     ),

@@ -1,11 +1,19 @@
 """Commands that write an earlier value back remove no expiry, unless the user says so."""
 
+import json
+import re
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
 from raftudp import Client, KeyNotFound
+from raftudp.client import many_keys
 from raftudp_shell.shell import Shell
+from tests.suites.integration.replicas import RealCluster, clean_environment
+
+MARKED_LOCK = '{"key": "raftudp/lock/a", "value": "", "expires": true}\n'
 
 
 @pytest.mark.parametrize("value", ["1", "2"])
@@ -51,3 +59,100 @@ def test_keep_lease_does_not_bring_an_expired_key_back(
     Shell(other).onecmd("put session 1 --keep-lease --new")
     assert "no lease to keep" in capsys.readouterr().err
     assert other.get("session") is None
+
+
+@pytest.mark.parametrize("is_from_backup", [False, True])
+def test_an_exported_key_does_not_become_permanent(
+    other: Client,
+    cluster: RealCluster,
+    tmp_path: Path,
+    capsys: pytest.CaptureFixture[str],
+    is_from_backup: bool,
+) -> None:
+    permanent = {f"app/a{number:03}": "1" for number in range(120)}
+    other.transact(put=permanent)
+    other.put("app/leased", "1", lease=other.grant_lease(600))
+    other.put("app/token", "1", ttl=600)
+
+    export = "export app/"
+    if is_from_backup:
+        backup = [sys.executable, "-m", "raftudp", "backup", str(tmp_path / "monday")]
+        backup += ["--servers", cluster.servers, "--key-file", str(cluster.key_file)]
+        subprocess.run(backup, env=clean_environment(), check=True)
+        export += f" --from '{tmp_path}/monday'"
+    Shell(other).onecmd(f"{export} --file '{tmp_path}/all'")
+    Shell(other).onecmd(f"{export} --file '{tmp_path}/some' --skip-expiring")
+    assert "Warning" not in capsys.readouterr().err
+
+    Shell(other).onecmd(f"{export} --format env --strip-prefix")
+    assert "'app/leased', 'app/token': the key expires" in capsys.readouterr().err
+    other.delete_prefix("app/")
+
+    Shell(other).onecmd(f"import '{tmp_path}/all' --dry-run")
+    assert "--permanent" in capsys.readouterr().err
+
+    Shell(other).onecmd(f"import '{tmp_path}/all' --yes")
+    refusal = capsys.readouterr().err
+    assert re.search("2 keys, such as 'app/leased'.*export --skip-expiring.*--permanent", refusal)
+    assert other.list("app/") == []
+
+    Shell(other).onecmd(f"import '{tmp_path}/some' --yes")
+    assert [item.key.decode() for item in other.list("app/")] == list(permanent)
+
+    Shell(other).onecmd(f"import '{tmp_path}/all' --yes --permanent")
+    assert other.get("app/token") and other.lifetime("app/token") is None
+    assert "Warning" not in capsys.readouterr().err
+
+
+def test_a_key_that_ends_during_the_export_is_marked(
+    other: Client, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    other.transact(put={"a": "1", "c": "1"})
+    other.put("b", "1", ttl=600)
+    keys_with_ttl = many_keys.keys_with_ttl
+
+    def ask_too_late(client: Client, keys: list[bytes]) -> set[bytes]:
+        other.delete("b")
+        return keys_with_ttl(client, keys)
+
+    monkeypatch.setattr(many_keys, "keys_with_ttl", ask_too_late)
+    Shell(other).onecmd("export")
+
+    out, errors = capsys.readouterr()
+    assert [json.loads(line).get("expires") for line in out.splitlines()] == [None, True, None]
+    assert "'b': the key was deleted during the export" in errors
+
+
+def test_an_earlier_revision_keeps_its_deleted_keys(
+    other: Client, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """They are the reason for such an export."""
+    revision = other.put("a", "1").revision
+    other.delete("a")
+
+    Shell(other).onecmd(f"export --revision {revision} --skip-expiring")
+
+    out, errors = capsys.readouterr()
+    assert json.loads(out) == {"key": "a", "value": "1"}
+    assert "'a': the key no longer exists" in errors
+
+
+@pytest.mark.parametrize(
+    ("text", "keys"),
+    [
+        ('{"key": "a", "value": "1", "expires": true}', []),
+        ('{\n "key": "a",\n "value": "1",\n "expires": true\n}', []),
+        ('{"key": "a", "value": "1", "expires": "never"}', [b"a"]),
+        ('{\n "key": "a",\n "value": "1",\n "expires": "1"\n}', [b"expires", b"key", b"value"]),
+        (MARKED_LOCK + '{"key": "a", "value": "1"}', [b"a"]),
+    ],
+    ids=["one line", "after jq", "another field", "the format json", "a lock that is left out"],
+)
+def test_only_the_mark_refuses_an_import(
+    other: Client, tmp_path: Path, text: str, keys: list[bytes]
+) -> None:
+    (tmp_path / "keys").write_text(text)
+
+    Shell(other).onecmd(f"import '{tmp_path}/keys' --yes")
+
+    assert [item.key for item in other.list()] == keys

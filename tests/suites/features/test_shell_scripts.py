@@ -15,7 +15,6 @@ import pytest
 
 from raftudp import Client
 from raftudp_shell.printing.answers import read_answer
-from raftudp_shell.running.commands.export import CHECKED_KEYS_MAXIMUM
 from tests.marks import thorough
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, clean_environment
 from tests.suites.terminal_process import TerminalProcess
@@ -100,8 +99,8 @@ def terminal_with(settings: dict[str, str], *arguments: str) -> TerminalProcess:
 def test_an_export_through_a_terminal_can_be_imported(
     other: Client, settings: dict[str, str]
 ) -> None:
-    for key in ("a", *range(CHECKED_KEYS_MAXIMUM)):
-        other.put(f"app/{key}", "1")
+    other.put("app/a", "1")
+    other.put("app/b", "1")
     with terminal_with(settings, "export") as terminal:
         saved = terminal.read()
     other.delete("app/a")

@@ -15,7 +15,6 @@ from raftudp import AsyncClient, Client
 from raftudp.client import calls, many_keys
 from raftudp.client.keys import Keyspace
 from raftudp.limits import VALUE_BYTES_MAXIMUM
-from raftudp_shell.running.commands import export
 from tests.shell.fakes import as_at_a_terminal
 from tests.suites.integration.captured_shell import Shell
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, clean_environment
@@ -135,18 +134,6 @@ def test_revert_says_that_the_lease_does_not_come_back(client: Client, shell: Sh
     assert "never expires" in shell.errors
 
 
-def test_an_export_names_keys_with_a_time_to_live(
-    shell: Shell, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """If it has not checked all keys, it says so."""
-    shell("put a 1", "put b 1 --ttl 600", "export")
-    assert "Warning: 'b': the key has a time to live" in shell.errors
-    assert "checked" not in shell.errors
-    monkeypatch.setattr(export, "CHECKED_KEYS_MAXIMUM", 1)
-    shell("export")
-    assert "Not all keys were checked" in shell.errors
-
-
 def test_an_import_finds_each_time_to_live_with_few_questions(
     shell: Shell, client: Client, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -183,8 +170,14 @@ def test_keep_alive_says_that_it_has_outlived_its_script(
     assert b"raftudp lease run" in errors and b"there is no lease" in errors
 
 
-def test_an_export_asks_for_few_times_to_live(client: Client, shell: Shell) -> None:
+def test_an_export_asks_for_few_times_to_live(
+    client: Client, shell: Shell, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Each takes a request, which costs much more than the export of its key."""
     client.transact(put={f"a{number}": "" for number in range(100)})
-    shell("put b 1 --ttl 600", "export")
-    assert "Not all keys were checked" in shell.errors and "'b'" not in shell.errors
+    client.put("b", "1", ttl=600)
+    asked = Mock(wraps=calls.lifetime)
+    monkeypatch.setattr(calls, "lifetime", asked)
+
+    assert shell("export").count('"expires": true') == 1
+    assert asked.call_count < 5

@@ -187,7 +187,7 @@ def test_export_and_import_treat_leases_as_times_to_live(client: Client, shell: 
     client.put("timed", "1", ttl=600)
     client.put("changed", "1")
     assert shell.json("export --file f")["revision"] == client.list().revision
-    assert "'leased': the key has a lease" in shell.errors
+    assert Path("f").read_text().count('"expires": true') == 2
     client.put("changed", "2", lease=lease)
     assert "lease or time to live is removed from 3 keys" in shell("import f --dry-run")
     shell("import f --yes --permanent")

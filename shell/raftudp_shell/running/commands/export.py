@@ -3,13 +3,15 @@
 import errno
 import tempfile
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple
 
+from raftudp.client import many_keys
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.core.store.keys.items import Item
-from raftudp.errors import ClientError, NotDone, RaftudpError
+from raftudp.errors import NotDone, RaftudpError
+from raftudp.limits import KEY_MEMORY_BYTES, MIB
 from raftudp.system.disk.durability import whole_file
 from raftudp_shell.parsing.arguments import WrongUsage, typed_revision
 from raftudp_shell.parsing.texts import bytes_of, counted, revision_note, text_of
@@ -19,15 +21,20 @@ from raftudp_shell.printing.questions import Question
 from raftudp_shell.printing.reserved_keys import check_printable, is_protected
 from raftudp_shell.running.context import CommandCode, CommandContext, require_confirmation
 from raftudp_shell.running.key_files.file_warnings import FileWarnings
-from raftudp_shell.running.key_files.formats import check_format, format_for, lines_in
+from raftudp_shell.running.key_files.formats import ExpiringItem, check_format, format_for, lines_in
 from raftudp_shell.running.key_hints import star_hint
 from raftudp_shell.running.value_files import STANDARD_INPUT, AwaitingInput, ReadInput
 
-_KEYS_STAY: Final = "An export has no leases and no times to live, so imported keys never expire."
-CHECKED_KEYS_MAXIMUM: Final = 100
-"""Maximum number of exported keys that are checked for a time to live, to warn that the export
-omits it. A listing has no times to live, so each check takes a request.
-"""
+_NOT_MARKED: Final = (
+    "the key expires, but this format can't mark it, and imported keys never expire."
+    " --skip-expiring leaves such keys out."
+)
+_GONE_MEANWHILE: Final = "the key was deleted during the export, so it counts as expiring."
+_GONE_EARLIER: Final = (
+    "the key no longer exists, so it counts as permanent, even if it had a time to live."
+)
+_BATCH_BYTES: Final = 4 * MIB
+"""How much of a live export is held back while its times to live are read."""
 
 
 class Streams(NamedTuple):
@@ -94,7 +101,6 @@ class Export:
         self._revision = typed_revision(options.get("revision"))
         self._warnings = FileWarnings()
         self._count = 0
-        self._without_lease: list[bytes] = []
 
         check_format(self._format)
         if self._strips_prefix and not prefix:
@@ -103,11 +109,6 @@ class Export:
             )
         if "from" in options and self._revision:
             raise WrongUsage("a backup has only one revision; leave out --revision")
-        if skip_expiring and "from" not in options:
-            raise WrongUsage(
-                "--skip-expiring needs --from, because only a backup shows all times to live at one"
-                " revision. Run: raftudp backup - | raftudp export --from - --skip-expiring"
-            )
 
         self._path: Path | None = None
         if self._file == STANDARD_INPUT:
@@ -118,8 +119,7 @@ class Export:
     def from_cluster(self, context: CommandContext) -> CommandResult:
         """Export the keys of the cluster."""
         pages = KeyPages(context.client, self._prefix, self._revision)
-        result = self._write(pages, pages.revision)
-        _warn_of_times_to_live(context, self._without_lease, self._warnings)
+        result = self._write(self._marked_by_cluster(context, pages), pages.revision)
         hint = star_hint(context, self._prefix, "export", "export")
         return self._with_notes(result, pages.revision, hint)
 
@@ -139,23 +139,40 @@ class Export:
 
                 backup = stack.enter_context(open_backup(source_at(path, self._standard_input)))
 
-            items = items_of(backup, prefix)
-            if self._skips_expiring:
-                items = _permanent(items, backup.keys_with_ttl())
+            items = _marked(items_of(backup, prefix), backup.keys_with_ttl())
             result = self._write(items, backup.facts.revision)
 
-            if not self._skips_expiring:
-                self._warn_of(backup.keys_with_ttl())
         for warning in backup.facts.data_warnings:
             self._streams.say(f"Warning: {warning}")
         has_star = prefix.endswith(b"*") and not self._count
         hint = "* is no wildcard here. Give the prefix without it." if has_star else None
         return self._with_notes(result, backup.facts.revision, hint)
 
-    def _warn_of(self, keys_with_ttl: Iterable[bytes]) -> None:
-        for key in keys_with_ttl:
-            if key.startswith(self._prefix) and not is_protected(key, self._prefix):
-                self._warnings.add(f"the key has a time to live. {_KEYS_STAY}", text_of(key))
+    def _marked_by_cluster(self, context: CommandContext, items: Iterable[Item]) -> Iterator[Item]:
+        """Yield the items, and those that expire as `ExpiringItem`.
+
+        The cluster knows only the present times to live, so it can't tell that of a deleted key. If
+        the key was there when the export began, it may have expired. But deleted keys are the usual
+        reason to export an earlier revision, so there they must not be left out.
+        """
+        for batch in _batches(items):
+            keys = [
+                item.key
+                for item in batch
+                if not item.lease and not is_protected(item.key, self._prefix)
+            ]
+            expiring = many_keys.keys_with_ttl(context.client, keys)
+
+            for key in _deleted(context, self._prefix, keys):
+                if key in expiring:
+                    continue
+                if self._revision:
+                    self._warnings.add(_GONE_EARLIER, text_of(key))
+                else:
+                    self._warnings.add(_GONE_MEANWHILE, text_of(key))
+                    expiring.add(key)
+
+            yield from _marked(batch, iter(sorted(expiring)))
 
     def _backup_path(self) -> Path:
         try:
@@ -187,13 +204,16 @@ class Export:
             require_confirmation(warning, self._streams.say, self._streams.ask)
         return path
 
-    def _exported(self, items: Iterable[Item]) -> Iterator[Item]:
+    def _exported(self, items: Iterable[Item], *, has_marks: bool) -> Iterator[Item]:
         prefix = self._prefix
         strips = self._strips_prefix
         warnings = self._warnings
 
         for item in items:
             if is_protected(item.key, prefix):
+                continue
+            expires = isinstance(item, ExpiringItem)
+            if expires and self._skips_expiring:
                 continue
             if strips and item.key == prefix:
                 reason = "left out, because its name is empty without the prefix."
@@ -202,18 +222,16 @@ class Export:
 
             if strips and item.key.startswith(prefix + b"/") and not prefix.endswith(b"/"):
                 warnings.add("the names begin with /. To remove it too, end the prefix with /.")
-            if item.lease:
-                warnings.add(f"the key has a lease. {_KEYS_STAY}", text_of(item.key))
-            elif len(self._without_lease) <= CHECKED_KEYS_MAXIMUM:
-                self._without_lease.append(item.key)
+            if expires and not has_marks:
+                warnings.add(_NOT_MARKED, text_of(item.key))
 
             self._count += 1
             yield item._replace(key=item.key.removeprefix(prefix)) if strips else item
 
     def _write(self, found: Iterable[Item], revision: int) -> CommandResult:
         file = self._file
-        items = self._exported(found)
         name = self._format or format_for(file, self._warnings)
+        items = self._exported(found, has_marks=name == "jsonl")
         texts = joined(lines_in(name, items, self._warnings, revision))
         if self._path is None:
             json_texts = joined(lines_in("jsonl", items))
@@ -237,27 +255,52 @@ class Export:
         return result._replace(hint=hint)
 
 
-def _permanent(items: Iterable[Item], keys_with_ttl: Iterator[bytes]) -> Iterator[Item]:
-    """Yield the items that have neither a lease nor a time to live. Both inputs are sorted."""
+def _marked(items: Iterable[Item], keys_with_ttl: Iterator[bytes]) -> Iterator[Item]:
+    """Yield the items, and those with a lease or a time to live as `ExpiringItem`. Both inputs are
+    sorted.
+    """
     expiring = next(keys_with_ttl, None)
     for item in items:
         while expiring is not None and expiring < item.key:
             expiring = next(keys_with_ttl, None)
-        if not item.lease and item.key != expiring:
+        if item.lease or item.key == expiring:
+            yield ExpiringItem(*item)
+        else:
             yield item
 
 
-def _warn_of_times_to_live(
-    context: CommandContext, keys: list[bytes], warnings: FileWarnings
-) -> None:
-    with suppress(ClientError):  # the export itself is complete
-        for key, left_s in context.client.lifetimes(keys[:CHECKED_KEYS_MAXIMUM]):
-            if left_s is not None:
-                warnings.add(f"the key has a time to live. {_KEYS_STAY}", text_of(key))
-        # For a large export the note is routine, because it does not depend on the keys.
-        if len(keys) <= CHECKED_KEYS_MAXIMUM or not context.shows_routine:
-            return
-    context.say(f"Not all keys were checked for a time to live. {_KEYS_STAY}")
+def _batches(items: Iterable[Item]) -> Iterator[list[Item]]:
+    batch = []
+    size_bytes = 0
+    for item in items:
+        batch.append(item)
+        size_bytes += len(item.key) + len(item.value) + KEY_MEMORY_BYTES
+        if size_bytes >= _BATCH_BYTES:
+            yield batch
+            batch = []
+            size_bytes = 0
+    yield batch
+
+
+def _deleted(context: CommandContext, prefix: bytes, keys: list[bytes]) -> list[bytes]:
+    """Return those of the sorted `keys` that the cluster no longer has. All begin with `prefix`."""
+    if not keys:
+        return []
+
+    # A listing begins after a key, so the first key needs a request of its own.
+    first = keys[0]
+    missing = set(keys)
+    if context.client.get(first) is not None:
+        missing.remove(first)
+
+    after = first
+    while after < keys[-1]:
+        names = context.client.list_names(prefix, after=after, limit=len(keys))
+        if not names:
+            break
+        missing.difference_update(names)
+        after = names[-1]
+    return sorted(missing)
 
 
 @contextmanager

@@ -1,7 +1,7 @@
 """`import`: write the keys of a file, after showing what will change."""
 
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
@@ -31,8 +31,9 @@ from raftudp_shell.printing.command_results import (
     LongResult,
 )
 from raftudp_shell.printing.long_results import joined, with_items
+from raftudp_shell.printing.reserved_keys import is_protected
 from raftudp_shell.running.context import CommandCode, CommandContext
-from raftudp_shell.running.import_plan import ImportPlan
+from raftudp_shell.running.import_plan import ImportPlan, SomeKeys
 from raftudp_shell.running.key_files.formats import KeyFile, check_format, read_keys
 from raftudp_shell.running.many_changes import make_changes, summary_of_counts
 from raftudp_shell.running.value_files import STANDARD_INPUT, read_chunks
@@ -73,10 +74,19 @@ def run(
 
     from raftudp_shell.running.staged_keys import staged_keys  # likewise
 
+    marked = SomeKeys()
+
+    def count_marked(key: bytes) -> None:
+        if system or not is_protected(start + key, b""):
+            marked.add(key)
+
     with ExitStack() as stack:
         try:
             staged = stack.enter_context(staged_keys(start))
-            found = _read(context, file, encoding, format, staged)
+            found = _read(context, file, encoding, format, staged, on_expiring=count_marked)
+            if marked.count and not permanent:
+                _refuse_marked(context, source, marked, dry_run=dry_run)
+
             plan = ImportPlan(context.client, staged)
             plan.compare(has_system=system, dry_run=dry_run, is_confirmed=yes and permanent)
         except sqlite3.Error as error:
@@ -100,6 +110,20 @@ def run(
                 f" live from {plan.expiring}. Remove such keys from the file, or add --permanent"
             )
         return _import(context, file, staged, plan, yes=yes, dry_run=dry_run)
+
+
+def _refuse_marked(
+    context: CommandContext, source: str, marked: SomeKeys, *, dry_run: bool
+) -> None:
+    """Raise NotDone for a file with keys that are marked as expiring. A dry run only warns."""
+    reason = (
+        f'it has "expires" for {marked}, but imported keys never expire. To leave such keys out,'
+        " write the file with `export --skip-expiring`, or remove their lines. To keep them for"
+        " ever, add --permanent"
+    )
+    if not dry_run:
+        raise NotDone(f"nothing was imported from {source}: {reason}")
+    context.say(f"Warning: {source} would be refused: {reason}.")
 
 
 def _source(file: str) -> str:
@@ -164,14 +188,20 @@ def _listing(staged: StagedKeys, fields: JsonObject) -> LongResult:
 
 
 def _read(
-    context: CommandContext, file: str, encoding: str | None, name: str | None, staged: StagedKeys
+    context: CommandContext,
+    file: str,
+    encoding: str | None,
+    name: str | None,
+    staged: StagedKeys,
+    *,
+    on_expiring: Callable[[bytes], None],
 ) -> KeyFile:
     """Parse and validate the whole file, and put its keys into `staged`. `name` is the file's
     format, or None to detect it.
     """
     try:
         check = partial(_check_sizes, staged.prefix)
-        found = read_keys(_texts(context, file, encoding), staged, name, check)
+        found = read_keys(_texts(context, file, encoding), staged, name, check, on_expiring)
     except ValueError as error:
         raise NotDone(f"nothing was imported from {_source(file)}: {error}") from None
     for warning in found.warnings:

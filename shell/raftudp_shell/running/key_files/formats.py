@@ -15,7 +15,7 @@ from raftudp_shell.parsing.texts import text_of
 from raftudp_shell.running.key_files import env_writer
 from raftudp_shell.running.key_files.env_reader import read_env
 from raftudp_shell.running.key_files.file_warnings import FileWarnings
-from raftudp_shell.running.key_files.json_reader import ESCAPED_KEY, read_json
+from raftudp_shell.running.key_files.json_reader import ESCAPED_KEY, EXPIRES, read_json
 from raftudp_shell.running.key_files.other_formats import is_section
 from raftudp_shell.running.key_files.text_window import TextWindow
 
@@ -34,6 +34,10 @@ class Values(Protocol):
         """The value of a key."""
 
     def __setitem__(self, key: bytes, value: bytes, /) -> None: ...
+
+
+class ExpiringItem(Item):
+    """An exported key that has a lease or a time to live."""
 
 
 class KeyFile(NamedTuple):
@@ -67,7 +71,7 @@ def lines_in(
     name: str, items: Iterable[Item], warnings: FileWarnings | None = None, revision: int = 0
 ) -> Iterator[str]:
     """Format the items as newline-terminated lines in the format `name`. Only the format `etcd`
-    includes `revision`.
+    includes `revision`, and only `jsonl` marks an `ExpiringItem`.
     """
     dumps = json.dumps
     match name:
@@ -86,11 +90,17 @@ def lines_in(
             header = dumps({"revision": revision} if revision else {})
             return _enclosed(f'{{"header": {header}, "kvs": [', map(dumps, pairs), "]}")
         case _:
-            pairs = (
-                {"key": text_or_base64(one.key), "value": text_or_base64(one.value)}
-                for one in items
-            )
-            return (f"{dumps(pair)}\n" for pair in pairs)
+            return map(_json_line, items)
+
+
+def _json_line(item: Item) -> str:
+    entry: dict[str, object] = {
+        "key": text_or_base64(item.key),
+        "value": text_or_base64(item.value),
+    }
+    if isinstance(item, ExpiringItem):
+        entry[EXPIRES] = True
+    return f"{json.dumps(entry)}\n"
 
 
 def _json_fields(items: Iterator[Item]) -> Iterator[str]:
@@ -122,11 +132,13 @@ def read_keys(
     values: Values,
     name: str | None = None,
     check: Callable[[bytes, bytes], None] | None = None,
+    on_expiring: Callable[[bytes], None] = lambda _key: None,
 ) -> KeyFile:
     """Parse the text in `pieces`, whose lines end with LF, and put its keys into `values`. `name`
     is the format; if it is None, the format is detected from the beginning of the text.
 
     Raises ValueError, which names the line or the key. `check` can raise it for a key and value.
+    `on_expiring` is called with each key that the file marks as expiring.
     """
     window = TextWindow(pieces)
     warnings = FileWarnings()
@@ -142,7 +154,7 @@ def read_keys(
     if name == "env" or (name is None and not _begins_as_json(window.text)):
         read_env(window, add, lambda key: values.get(key) is not None, warnings)
     else:
-        lacks_values = read_json(window, name, add, warnings)
+        lacks_values = read_json(window, name, add, on_expiring, warnings)
     return KeyFile(warnings.lines(), lacks_values)
 
 

@@ -27,9 +27,11 @@ ESCAPED_KEY: Final = r'"\u006bey"'
 """The JSON string "key", spelt with an escape sequence. `export` uses it so that a json file with
 the two keys `key` and `value` is not mistaken for a jsonl entry.
 """
+EXPIRES: Final = "expires"
+"""The field of a jsonl entry that is `true` if the key had a lease or a time to live."""
 _KNOWN_FIELDS: Final = frozenset(
     ("key", "Key", "value", "flags", "Flags", "lease", "create_revision", "mod_revision")
-) | {"header", "kvs", "more"}
+) | {"header", "kvs", "more", EXPIRES}
 """The field names of a top-level JSON object that the reader uses to detect the format or to read
 an entry.
 """
@@ -58,10 +60,12 @@ def read_json(
     window: TextWindow,
     name: str | None,
     add: Callable[[bytes, bytes], None],
+    on_expiring: Callable[[bytes], None],
     warnings: FileWarnings,
 ) -> bool:
     """Parse a file in the JSON format `name`, and call `add` with each key and value. If `name` is
-    None, the format is detected from the beginning of the file.
+    None, the format is detected from the beginning of the file. `on_expiring` is called with each
+    key that is marked with `EXPIRES`.
 
     Returns True for a file of etcd that has keys but no values. Raises ValueError, usually with the
     line number, if the file is invalid.
@@ -79,7 +83,8 @@ def read_json(
         entries = _entries(name, window, warnings, is_guessed=is_guessed)
         for line, entry in entries:
             try:
-                add(*_pair(name, entry))
+                key, value = _pair(name, entry)
+                add(key, value)
             except ValueError as error:
                 # A missing bracket makes an entry look wrong. The syntax after it shows the cause.
                 deque(islice(entries, _MEMBERS_READ_AHEAD), maxlen=0)
@@ -88,6 +93,9 @@ def read_json(
             count += 1
             has_values = has_values or name != "etcd" or "value" in entry
             if name == "jsonl":
+                if entry.get(EXPIRES) is True:
+                    on_expiring(key)
+                    del entry[EXPIRES]
                 if len(entry) > len(_ENTRY_FIELDS):
                     fields.update(dict.fromkeys(entry))
             elif name != "json":
@@ -168,12 +176,17 @@ def _format_of(text: str) -> str:
             return "consul"
         case {"header": dict(), "kvs": list()} | {"header": {"cluster_id": _, "revision": _}}:
             return "etcd"
-        case {"key": _, "value": _, **others} if not others and ESCAPED_KEY not in text:
+        case {"key": _, "value": _, **others} if _is_only_mark(others) and ESCAPED_KEY not in text:
             return "jsonl"
         case {"key": _, "value": _} if "\n" not in text.strip():
             return "jsonl"
         case _:
             return "jsonl" if has_more else "json"
+
+
+def _is_only_mark(fields: dict[object, object]) -> bool:
+    """Whether the fields are at most the mark of a key that expires."""
+    return fields in ({}, {EXPIRES: True})
 
 
 def _entries(
