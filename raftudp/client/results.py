@@ -274,7 +274,7 @@ class FeatureLevel(NamedTuple):
     """
     newest: int
     """The highest feature level that this version of raftudp supports. While all servers that
-    answer run an older version, it is the highest level of the previous release.
+    answer run an older version, it is the highest level that one of them supports.
     """
     outdated: tuple[str, ...]
     """The names of the servers that don't support `newest`."""
