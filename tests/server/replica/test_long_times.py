@@ -263,7 +263,7 @@ def test_a_lock_loses_its_fifth_at_the_raise_but_outlasts_its_ttl(changes_leader
     lock = LOCK_PREFIX + b"a"
     began_us = cluster.now_us
     cluster.write(PutWithTtl(lock, b"held", 900_000, None, None))
-    cluster.run(100 * SECOND)
+    cluster.run(30 * SECOND)
 
     cluster.run_version(SHORT_MARGIN).run(ELECTION_US)
     cluster.raise_level(SHORT_MARGIN)
