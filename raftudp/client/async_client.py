@@ -28,6 +28,7 @@ from raftudp.client.inspection.comparison import Comparison
 from raftudp.client.keys import Keyspace, LeaseInfo
 from raftudp.client.keys.keyspace import ResultReceiver
 from raftudp.client.keys.leases import AsyncLease, existing_lease, new_lease
+from raftudp.client.keys.presence import PresenceJob
 from raftudp.client.keys.watches import new_watch
 from raftudp.client.locks.async_leader import run_as_leader_async
 from raftudp.client.locks.async_lock import AsyncLock
@@ -36,7 +37,6 @@ from raftudp.client.locks.held_lock import AsyncHeld
 from raftudp.client.locks.keeper_job import KeeperJob
 from raftudp.client.locks.lock_progress import Holder
 from raftudp.client.locks.own_locks import OwnLocks
-from raftudp.client.locks.presence import PresenceJob
 from raftudp.client.locks.task_keeper import TaskKeeper
 from raftudp.client.queues.async_queue import AsyncJobQueue
 from raftudp.client.queues.queue_keys import QueueKeys

@@ -26,13 +26,13 @@ from raftudp.client.deletion import Deletion
 from raftudp.client.inspection.comparison import Comparison
 from raftudp.client.keys import Keyspace, LeaseInfo
 from raftudp.client.keys.leases import Lease, existing_lease, new_lease
+from raftudp.client.keys.presence import PresenceJob
 from raftudp.client.keys.watches import new_watch
 from raftudp.client.locks import leader_loop
 from raftudp.client.locks.blocks import KeptBlock
 from raftudp.client.locks.held_lock import Held, Lock
 from raftudp.client.locks.keeper_job import KeeperJob
 from raftudp.client.locks.lock_progress import Holder
-from raftudp.client.locks.presence import PresenceJob
 from raftudp.client.locks.thread_keeper import ThreadKeeper
 from raftudp.client.queues.job_queue import JobQueue
 from raftudp.client.queues.queue_keys import QueueKeys

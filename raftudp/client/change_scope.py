@@ -6,7 +6,7 @@ change's `EpochBinding` travels in a context variable.
 
 from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
-from typing import Final
+from typing import Final, Protocol
 
 from raftudp.client.requests import (
     Administer,
@@ -16,8 +16,14 @@ from raftudp.client.requests import (
     Release,
     changes_nothing,
 )
+from raftudp.client.session.bound_writes import conflict_lost
+from raftudp.core.consensus.vocabulary import Cluster
 
 CURRENT_SCOPE: Final[ContextVar[ChangeScope | None]] = ContextVar("change", default=None)
+
+
+class _Client(Protocol):
+    def _cluster(self) -> Cluster | None: ...
 
 
 class ChangeScope:
@@ -26,7 +32,7 @@ class ChangeScope:
     That includes the writes of a task that an override starts, but only until the attempt ends.
     """
 
-    def __init__(self, client: object) -> None:
+    def __init__(self, client: _Client) -> None:
         self._client = client
         self._is_open = False
 
@@ -49,6 +55,13 @@ class ChangeScope:
             # The garbage collector closes an abandoned coroutine in any context.
             if CURRENT_SCOPE.get() is self:
                 CURRENT_SCOPE.set(outer)
+
+    def check_conflict_holds(self, subject: str) -> None:
+        """Raise OutcomeUnknown about `subject` if the recovery epoch has changed since a conflict.
+        Whatever the change has found since then may be the work of its own earlier write.
+        """
+        if not self.binding.allows(self._client._cluster()):
+            raise conflict_lost(subject)
 
     def _covers(self, client: object) -> bool:
         return self._is_open and client is self._client

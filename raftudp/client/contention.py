@@ -16,7 +16,6 @@ from enum import Enum
 from typing import Any, Final, Literal, Protocol
 
 from raftudp.client.change_scope import ChangeScope
-from raftudp.client.session.bound_writes import conflict_lost
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.errors import NotDone, OutcomeUnknown
 from raftudp.formats.wire.forks import fork_count
@@ -188,7 +187,7 @@ class ContendedCall:
         OutcomeUnknown if the cluster was recovered after a conflict.
         """
         self._asked_in = self._waiter._cluster()
-        self._check_conflict_holds()
+        self._scope.check_conflict_holds(repr(self.key))
 
         left_s = self._end_s - self._waiter._raftudp_now_s()
         if self._has_competed and left_s < self._reserve_s / 2:
@@ -196,13 +195,6 @@ class ContendedCall:
         if left_s <= 0:
             raise NotDone(f"not done: the timeout ended before {self.key!r} could be written")
         return left_s
-
-    def _check_conflict_holds(self) -> None:
-        """Raise OutcomeUnknown if the recovery epoch has changed since a conflict. Whatever the
-        call has found since then may be the work of its own earlier write.
-        """
-        if not self._scope.binding.allows(self._waiter._cluster()):
-            raise conflict_lost(repr(self.key))
 
     def changes_nothing(self) -> None:
         """Report that this attempt does not write, so that the calls queued for the same key may
@@ -239,7 +231,7 @@ class ContendedCall:
                     waiter._raftudp_lines.pass_first(line, self)
                 line.moved_s = ended_s
 
-                self._check_conflict_holds()
+                self._scope.check_conflict_holds(repr(self.key))
                 if result is not CONFLICT:
                     return result
 
@@ -251,7 +243,8 @@ class ContendedCall:
         except OutcomeUnknown:
             raise
         except Exception:
-            self._check_conflict_holds()  # any other error says that the key was not changed
+            # Any other error says that the key was not changed.
+            self._scope.check_conflict_holds(repr(self.key))
             raise
         finally:
             waiter._raftudp_lines.leave(self)

@@ -4,8 +4,10 @@ import pytest
 
 from raftudp.client import calls
 from raftudp.client.requests import BoundWrite, EpochBinding, Get, WriteOperation
-from raftudp.client.results import Swapped
+from raftudp.client.results import Executed, Swapped
+from raftudp.client.session.bound_writes import is_conflict
 from raftudp.core.store.commands import CompareAndSet
+from raftudp.core.store.keys.commands import Failure, Receipt
 from raftudp.errors import InvalidRequest, OutcomeUnknown
 from tests.client.world import CLUSTER, RECOVERED, SessionWorld, expect, opened
 
@@ -49,6 +51,14 @@ def test_a_retry_does_not_use_an_open_session_of_the_new_epoch() -> None:
     expect(world.ask(BoundWrite(CREATION, binding)), OutcomeUnknown)
 
     assert world.state.machine.get(b"new") is None
+
+
+def test_a_failed_comparison_of_a_transaction_is_a_conflict() -> None:
+    """`keep_lease=True` writes with such a transaction."""
+    receipt = Receipt(Failure.NONE, 1, 1, succeeded=(False,))
+
+    assert is_conflict(Executed(receipt, (), 1, ""))
+    assert not is_conflict(Executed(receipt._replace(succeeded=(True,)), (), 1, ""))
 
 
 def test_a_retry_is_executed_in_the_same_epoch() -> None:

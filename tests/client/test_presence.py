@@ -7,7 +7,7 @@ from unittest.mock import patch
 import pytest
 
 from raftudp import InvalidRequest, NotDone, OutcomeUnknown
-from raftudp.client.locks import presence
+from raftudp.client.keys import presence
 from raftudp.core.store.keys.commands import GrantLease, KeepLease, Txn
 from tests.in_memory_async_client import Pause, failing, no_fault
 from tests.suites.real_time.client.lease_holder import Holder, with_holder

@@ -1,1 +1,1 @@
-"""Locks, leader election and presence, built on keys that expire."""
+"""Locks and leader election, built on keys that expire."""

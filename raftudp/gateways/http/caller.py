@@ -5,6 +5,7 @@ from functools import partial
 from typing import Final, Literal, NamedTuple
 
 from raftudp.client.async_client import AsyncClient
+from raftudp.client.change_scope import ChangeScope
 from raftudp.client.inspection.json_fields import text_or_base64
 from raftudp.client.keys import LeaseForbidden, LeaseInfo, LeaseList
 from raftudp.client.keys.watches import Position
@@ -198,6 +199,10 @@ class Caller(KnownCaller):
         await self._permit(write=[key])
         async with self.audited("put", key, size_bytes=len(key) + len(value)):
             return await self._keys.put(key, value, lifetime, self._rights.write.prefixes)
+
+    def change_scope(self) -> ChangeScope:
+        """A new scope for the writes of a change that is tried again after a conflict."""
+        return ChangeScope(self._gateway.client)
 
     async def put_if(
         self, key: bytes, expected: Expectation, value: bytes, lifetime: Lifetime

@@ -13,15 +13,12 @@ import os
 import threading
 from collections.abc import Callable
 from pathlib import Path
-from typing import Final
 
 from raftudp.errors import ConfigurationError
-from raftudp.system.disk.directory_lock import prevent_cleaning, take_lock
+from raftudp.system.disk.directory_lock import LOCK_FILE, prevent_cleaning, take_lock
 from raftudp.system.disk.durability import make_directory
 from raftudp.system.disk.files import RealFile, RealFiles, despite_deletion
 from raftudp.system.disk.live_copies import erase_path, record_path, refuse_live_copy
-
-_LOCK: Final = "lock"
 
 
 class DataDirectory:
@@ -60,7 +57,7 @@ class DataDirectory:
         """
         self._keep_locked()
         with self._relocking:
-            lost = [_LOCK] if self._is_lock_lost else []
+            lost = [LOCK_FILE] if self._is_lock_lost else []
             self._is_lock_lost = False
         return lost
 
@@ -71,7 +68,7 @@ class DataDirectory:
         os.close(self._lock)
 
     def _open_lock(self) -> int:
-        return os.open(self.path / _LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        return os.open(self.path / LOCK_FILE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
 
     def _keep_locked(self) -> None:
         """Create the directory and its lock file again if they are lost. Raises OSError."""
@@ -90,7 +87,7 @@ class DataDirectory:
 
     def _has_lock_file(self) -> bool:
         try:
-            return os.path.samestat(os.fstat(self._lock), (self.path / _LOCK).stat())
+            return os.path.samestat(os.fstat(self._lock), (self.path / LOCK_FILE).stat())
         except OSError as error:
             return not isinstance(error, FileNotFoundError)
 

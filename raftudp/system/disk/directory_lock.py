@@ -8,6 +8,8 @@ from typing import Final
 
 from raftudp.errors import ConfigurationError
 
+LOCK_FILE: Final = "lock"
+"""The name of the lock file in a data directory."""
 PROCESS_ID_BYTES: Final = 20
 """The room for the process ID at the start of a lock file."""
 
@@ -39,6 +41,16 @@ def take_lock(descriptor: int, user: str) -> None:
         os.pwrite(descriptor, f"{os.getpid()}\n".encode(), 0)
     except OSError:
         return  # the disk is full, but the lock works without the ID
+
+
+def is_locked(path: Path) -> bool:
+    """Whether a process has taken the lock of this file."""
+    try:
+        with path.open("rb") as file:
+            fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except OSError as error:
+        return isinstance(error, BlockingIOError)
+    return False
 
 
 def prevent_cleaning(directory: Path) -> int:

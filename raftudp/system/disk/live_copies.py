@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.errors import ConfigurationError, DamageError
-from raftudp.system.disk.directory_lock import PROCESS_ID_BYTES
+from raftudp.system.disk.directory_lock import LOCK_FILE, PROCESS_ID_BYTES, is_locked
 from raftudp.system.disk.files import ReadOnlyFiles
 from raftudp.system.disk.log_file import read_end, read_header, segment_name, segment_numbers
 from raftudp.system.disk.manifest import read_manifest
@@ -39,8 +39,8 @@ def erase_path(lock: int) -> None:
 
 
 def refuse_live_copy(lock: int, path: Path) -> None:
-    """Raise ConfigurationError if the lock file of `path` names another directory that has a later
-    log of the same instance. Changes nothing.
+    """Raise ConfigurationError if the lock file of `path` names another directory of the same
+    instance, which has a later log or is still in use. Changes nothing.
     """
     original = _other_directory(lock, path)
     if original is None:
@@ -55,6 +55,13 @@ def refuse_live_copy(lock: int, path: Path) -> None:
         raise ConfigurationError(
             f"it was copied or moved while its replica ran, and {original} has later writes; start"
             " with that directory, or stop its replica and then copy it to an empty directory"
+        )
+
+    # Otherwise a trial start would erase the path, and so hide the original's later writes.
+    if is_locked(original / LOCK_FILE):
+        raise ConfigurationError(
+            f"it is a copy of {original}, which is still in use; stop its replica and then copy it"
+            " again"
         )
 
 

@@ -1,6 +1,7 @@
 """A data directory is copied or moved: in two passes, while it is in use, or after a crash."""
 
 import errno
+import fcntl
 import os
 import shutil
 from collections.abc import Iterator
@@ -151,6 +152,18 @@ def test_a_live_copy_is_refused_and_unchanged(
     assert contents(copy) == before
 
 
+@pytest.mark.usefixtures("log")
+def test_a_copy_is_refused_while_its_original_is_in_use(original: Path, copy: Path) -> None:
+    """The original has no later writes yet, but it can get them."""
+    shutil.copytree(original, copy)
+    before = (copy / "lock").read_bytes()
+
+    with pytest.raises(ConfigurationError, match=f"{original}, which is still in use"):
+        DataDirectory(copy)
+
+    assert (copy / "lock").read_bytes() == before
+
+
 def test_each_copy_of_a_rewritten_directory_is_refused(
     log: DiskLog, original: Path, tmp_path: Path
 ) -> None:
@@ -210,9 +223,10 @@ def test_damage_at_the_end_of_the_original_does_not_hide_its_writes(
 
 @pytest.mark.parametrize("fate", ["unchanged", "deleted", "a file", "another instance", "a link"])
 def test_a_directory_may_be_moved_after_a_crash(
-    log: DiskLog, original: Path, copy: Path, fate: str
+    directory: DataDirectory, log: DiskLog, original: Path, copy: Path, fate: str
 ) -> None:
     write(log, entry(2))
+    fcntl.flock(directory._lock, fcntl.LOCK_UN)  # as the end of its process does
     shutil.copytree(original, copy)
     if fate != "unchanged":
         shutil.rmtree(original)

@@ -3,14 +3,14 @@
 import re
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Final
 
 from starlette.requests import Request
 
 from raftudp.client.keys.watches import Position, position_from
 from raftudp.core.consensus.vocabulary import Cluster
-from raftudp.errors import InvalidRequest
+from raftudp.errors import InvalidRequest, NoAnswer, NotDone
 from raftudp.gateways.http.caller import Caller, ConditionFailed
 from raftudp.gateways.shared.responses import HttpError
 
@@ -75,6 +75,16 @@ class Conditions:
             case _:
                 pass
 
+        scope = caller.change_scope()
+        try:
+            return await self._read_and_change(caller, key, partial(scope.run, change_if))
+        except HttpError, NotDone, NoAnswer:  # these say that the key was not changed
+            scope.check_conflict_holds("the key")
+            raise
+
+    async def _read_and_change[ResultT](
+        self, caller: Caller, key: bytes, change_if: Callable[[Position | None], Awaitable[ResultT]]
+    ) -> ResultT:
         for _ in range(ATTEMPTS_MAXIMUM):
             found = await caller.get(key)
             version = None if found is None else found.version

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from raftudp import AsyncClient, NoAnswer
-from raftudp.client.keys import leases
-from raftudp.client.locks import held_lock, keeper, lock_attempt, presence
+from raftudp.client.keys import leases, presence
+from raftudp.client.locks import held_lock, keeper, lock_attempt
 from raftudp.client.requests import Question
 from tests.in_memory_async_client import InMemoryAsyncClient, no_fault
 from tests.in_memory_cluster import InMemoryCluster, one_replica

@@ -13,8 +13,8 @@ from queue import SimpleQueue
 import pytest
 
 from raftudp import Client, LockLost, NotDone
+from raftudp.client.keys.presence import PresenceJob
 from raftudp.client.locks import held_lock
-from raftudp.client.locks.presence import PresenceJob
 from raftudp.client.locks.thread_keeper import LostEvent
 from raftudp.client.requests import ReadChanges, Release
 from raftudp.core.store.commands import PutWithTtl, RenewTtl
