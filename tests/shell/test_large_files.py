@@ -115,6 +115,7 @@ def test_an_export_does_not_collect_large_values(
     """They are fewer than the small ones that are written together."""
     cluster = FakeCluster(values={key: (value, 1) for key, value in large_keys.items()})
     assert peak_bytes(lambda: run(cluster, f"export --file '{tmp_path}/f'")) < 4 * MIB
+    assert len((tmp_path / "f").read_text().splitlines()) == len(large_keys)
 
 
 def test_without_a_temporary_directory_the_keys_stay_in_memory(

@@ -89,7 +89,7 @@ def test_an_exported_key_does_not_become_permanent(
     other.delete_prefix("app/")
 
     Shell(other).onecmd(f"import '{tmp_path}/all' --dry-run")
-    assert "--permanent" in capsys.readouterr().err
+    assert re.search("nothing was imported.*--permanent", capsys.readouterr().err)
 
     Shell(other).onecmd(f"import '{tmp_path}/all' --yes")
     refusal = capsys.readouterr().err
@@ -134,7 +134,44 @@ def test_an_earlier_revision_keeps_its_deleted_keys(
 
     out, errors = capsys.readouterr()
     assert json.loads(out) == {"key": "a", "value": "1"}
-    assert "'a': the key no longer exists" in errors
+    assert "'a': the key was changed or deleted since that revision" in errors
+
+
+@pytest.mark.parametrize(("earlier_ttl", "later_ttl"), [(None, 600), (600, None)])
+def test_an_earlier_revision_keeps_its_changed_keys(
+    other: Client,
+    capsys: pytest.CaptureFixture[str],
+    earlier_ttl: int | None,
+    later_ttl: int | None,
+) -> None:
+    """The present time to live says nothing about the earlier value."""
+    other.put("a", "real", ttl=earlier_ttl)
+    other.put("b", "real")
+    other.put("c", "real", ttl=600)
+    revision = other.put("d", "real", ttl=earlier_ttl).revision
+    other.put("a", "oops", ttl=later_ttl)
+    other.put("d", "oops", ttl=later_ttl)
+    # These keys make the present listing longer than one page.
+    other.transact(put={f"a{number}": "new" for number in range(9)})
+
+    Shell(other).onecmd(f"export --revision {revision} --skip-expiring")
+
+    out, errors = capsys.readouterr()
+    entries = [json.loads(line) for line in out.splitlines()]
+    assert entries == [{"key": key, "value": "real"} for key in "abd"]
+    assert "'a', 'd': the key was changed or deleted since that revision" in errors
+
+
+def test_json_output_marks_a_key_in_every_format(
+    other: Client, capsys: pytest.CaptureFixture[str]
+) -> None:
+    other.put("a", "1", ttl=600)
+
+    Shell(other).onecmd("export --format env --json")
+
+    out, errors = capsys.readouterr()
+    assert json.loads(out) == {"key": "a", "value": "1", "expires": True}
+    assert "Warning" not in errors
 
 
 @pytest.mark.parametrize(

@@ -30,8 +30,9 @@ _NOT_MARKED: Final = (
     " --skip-expiring leaves such keys out."
 )
 _GONE_MEANWHILE: Final = "the key was deleted during the export, so it counts as expiring."
-_GONE_EARLIER: Final = (
-    "the key no longer exists, so it counts as permanent, even if it had a time to live."
+_CHANGED_SINCE: Final = (
+    "the key was changed or deleted since that revision, so it counts as permanent, even if it had"
+    " a time to live."
 )
 _BATCH_BYTES: Final = 4 * MIB
 """How much of a live export is held back while its times to live are read."""
@@ -151,26 +152,29 @@ class Export:
     def _marked_by_cluster(self, context: CommandContext, items: Iterable[Item]) -> Iterator[Item]:
         """Yield the items, and those that expire as `ExpiringItem`.
 
-        The cluster knows only the present times to live, so it can't tell that of a deleted key. If
-        the key was there when the export began, it may have expired. But deleted keys are the usual
-        reason to export an earlier revision, so there they must not be left out.
+        The cluster knows only the present times to live, so it can't tell that of a deleted key or
+        of an earlier value. If a deleted key was there when the export began, it may have expired.
+        But deleted and changed keys are the usual reason to export an earlier revision, so there
+        they must not be left out.
         """
         for batch in _batches(items):
-            keys = [
-                item.key
+            revisions = {
+                item.key: item.revision
                 for item in batch
                 if not item.lease and not is_protected(item.key, self._prefix)
-            ]
+            }
+            keys = list(revisions)
             expiring = many_keys.keys_with_ttl(context.client, keys)
 
-            for key in _deleted(context, self._prefix, keys):
-                if key in expiring:
-                    continue
-                if self._revision:
-                    self._warnings.add(_GONE_EARLIER, text_of(key))
-                else:
-                    self._warnings.add(_GONE_MEANWHILE, text_of(key))
-                    expiring.add(key)
+            if self._revision:
+                for key in _changed(context, self._prefix, revisions):
+                    self._warnings.add(_CHANGED_SINCE, text_of(key))
+                    expiring.discard(key)
+            else:
+                for key in _deleted(context, self._prefix, keys):
+                    if key not in expiring:
+                        self._warnings.add(_GONE_MEANWHILE, text_of(key))
+                        expiring.add(key)
 
             yield from _marked(batch, iter(sorted(expiring)))
 
@@ -234,7 +238,7 @@ class Export:
         items = self._exported(found, has_marks=name == "jsonl")
         texts = joined(lines_in(name, items, self._warnings, revision))
         if self._path is None:
-            json_texts = joined(lines_in("jsonl", items))
+            json_texts = joined(lines_in("jsonl", self._exported(found, has_marks=True)))
             self._streams.show(LongResult(lambda _: texts, json_texts, is_raw=True))
             return CommandResult()
         with _explaining_errors(file):
@@ -301,6 +305,34 @@ def _deleted(context: CommandContext, prefix: bytes, keys: list[bytes]) -> list[
         missing.difference_update(names)
         after = names[-1]
     return sorted(missing)
+
+
+def _changed(context: CommandContext, prefix: bytes, revisions: dict[bytes, int]) -> list[bytes]:
+    """Return the keys that no longer have their revision in `revisions`. All begin with `prefix`.
+
+    This is slower than `_deleted`, because only a listing with values has revisions.
+    """
+    if not revisions:
+        return []
+
+    # A listing begins after a key, so the first key needs a request of its own.
+    first = min(revisions)
+    changed = set(revisions)
+    present = context.client.get(first)
+    if present is not None and present.revision == revisions[first]:
+        changed.remove(first)
+
+    after = first
+    last = max(revisions)
+    while after < last:
+        page = context.client.read_page(
+            prefix, after, limit=len(revisions), size_bytes=_BATCH_BYTES
+        )
+        if not page.items:
+            break
+        changed -= {item.key for item in page.items if item.revision == revisions.get(item.key)}
+        after = page.items[-1].key
+    return sorted(changed)
 
 
 @contextmanager

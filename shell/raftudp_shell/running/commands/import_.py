@@ -85,7 +85,7 @@ def run(
             staged = stack.enter_context(staged_keys(start))
             found = _read(context, file, encoding, format, staged, on_expiring=count_marked)
             if marked.count and not permanent:
-                _refuse_marked(context, source, marked, dry_run=dry_run)
+                raise _has_marked_keys(source, marked)
 
             plan = ImportPlan(context.client, staged)
             plan.compare(has_system=system, dry_run=dry_run, is_confirmed=yes and permanent)
@@ -112,18 +112,13 @@ def run(
         return _import(context, file, staged, plan, yes=yes, dry_run=dry_run)
 
 
-def _refuse_marked(
-    context: CommandContext, source: str, marked: SomeKeys, *, dry_run: bool
-) -> None:
-    """Raise NotDone for a file with keys that are marked as expiring. A dry run only warns."""
-    reason = (
-        f'it has "expires" for {marked}, but imported keys never expire. To leave such keys out,'
-        " write the file with `export --skip-expiring`, or remove their lines. To keep them for"
-        " ever, add --permanent"
+def _has_marked_keys(source: str, marked: SomeKeys) -> NotDone:
+    """Return the refusal of a file with keys that are marked as expiring."""
+    return NotDone(
+        f'nothing was imported from {source}: it has "expires" for {marked}, but imported keys'
+        " never expire. To leave such keys out, write the file with `export --skip-expiring`, or"
+        " remove their lines. To keep them for ever, add --permanent"
     )
-    if not dry_run:
-        raise NotDone(f"nothing was imported from {source}: {reason}")
-    context.say(f"Warning: {source} would be refused: {reason}.")
 
 
 def _source(file: str) -> str:
