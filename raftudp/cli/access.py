@@ -36,7 +36,7 @@ from raftudp.gateways.shared.access.passwords import new_hash
 from raftudp.gateways.shared.access.rights import GRANTABLE, Right, Rights
 from raftudp.gateways.shared.access.token_file import read_token_file
 from raftudp.gateways.shared.access.tokens import TokenRecord
-from raftudp.gateways.shared.access.users_file import read_users_file
+from raftudp.gateways.shared.access.users_file import read_users_file, warnings_about
 from raftudp.limits import PASSWORD_BYTES_MAXIMUM
 from raftudp_shell.parsing.texts import visible
 from raftudp_shell.printing.output import Output
@@ -294,6 +294,8 @@ def check(*, file: Path) -> None:
         for name, user in users.items()
     )
     _print_table(["NAME", "READ", "WRITE", "ALLOW", "PASSWORD"], rows)
+    for warning in warnings_about(users).values():
+        click.echo(f"Warning: {warning}", err=True)
 
 
 @access.command("sign-in", epilog=examples("raftudp access sign-in --token-file token"))

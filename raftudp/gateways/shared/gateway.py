@@ -12,6 +12,7 @@ from raftudp.client.client_base import begin_anew, keyspace_of
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.diagnosis.versions import is_too_old
 from raftudp.formats.wire.client_messages import StatusAnswer
+from raftudp.gateways.shared.access.users_file import warnings_about
 from raftudp.gateways.shared.access_log import AccessLog
 from raftudp.gateways.shared.authentication import Authenticator
 from raftudp.gateways.shared.certificate import Certificate
@@ -105,7 +106,7 @@ class Gateway:
 
         if settings.users_file is not None:
             users = self.authenticator.users
-            self.watch_files("users_file", users.files, self.authenticator.read_users_file)
+            self.watch_files("users_file", users.files, self._read_users_file)
         self.keep_running(self._monitor)
         self.keep_running(self._check_files)
         self.keep_running(self._end_log_waits)
@@ -168,6 +169,11 @@ class Gateway:
     def watch_files(self, name: str, paths: Sequence[Path], load: Callable[[], None]) -> None:
         """Call `load` now, and whenever the files change. See `WatchedFiles`."""
         self.watched.append(WatchedFiles(name, paths, load, self.log))
+
+    def _read_users_file(self) -> None:
+        self.authenticator.read_users_file()
+        for name, message in warnings_about(self.authenticator.users.by_name).items():
+            self.log.warning("user_without_rights", message=message, user=name)
 
     def reload(self) -> None:
         """Read all files again now, whether they have changed or not."""

@@ -199,8 +199,12 @@ def test_the_gateway_takes_users(world: GatewayWorld, users: Path) -> None:
 
 @pytest.mark.parametrize(
     "last",
-    [APP.replace('["a"]', "[]"), "".join(f"# {line}\n" for line in APP.splitlines())],
-    ids=["empty lists", "only comments"],
+    [
+        APP.replace('["a"]', "[]"),
+        APP.replace("read", "# read").replace("write", "# write"),
+        "".join(f"# {line}\n" for line in APP.splitlines()),
+    ],
+    ids=["empty lists", "no lists", "only comments"],
 )
 def test_the_last_rights_can_be_removed(world: GatewayWorld, users: Path, last: str) -> None:
     served = serve(world, users_file=users)
@@ -213,3 +217,12 @@ def test_the_last_rights_can_be_removed(world: GatewayWorld, users: Path, last: 
     read_users_file(users)  # for an invalid file, `change` would wait for a long time
     change(world, users, last)
     assert error_of_put(served, login) is not None
+
+
+def test_a_user_without_a_field_of_rights_is_logged(world: GatewayWorld, users: Path) -> None:
+    users.write_text(f"{APP}[users.idle]\nread = []\n[users.forgotten]")
+
+    serve(world, users_file=users)
+
+    world.until(lambda: world.lines("user_without_rights"))
+    assert {line["user"] for line in world.lines("user_without_rights")} == {"forgotten"}

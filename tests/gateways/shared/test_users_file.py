@@ -43,7 +43,6 @@ def test_files_from_windows_are_read(tmp_path: Path, encoding: str) -> None:
         ('[users.administrator]\nread = [""]', "--token-file"),
         ('[users."a\\n"]\nread = [""]', "invisible"),
         (f'[users.{"a" * (USER_NAME_BYTES_MAXIMUM + 1)}]\nread = [""]', "a name has"),
-        ('[users.root]\npassword = "hunter2"', "no rights"),
         (f'{APP}write = "a/"', "must be a list"),
         (f'{APP}write = ["a/*"]', "looks like a pattern"),
         (f'{APP}allow = ["administer"]', "Use call, ask"),
@@ -66,6 +65,20 @@ def test_a_bad_file_is_explained(tmp_path: Path, text: str, advice: str) -> None
     with pytest.raises(ConfigurationError) as error:
         read_users_file(tmp_path / "users")
     assert advice in str(error.value) and "hunter2" not in str(error.value)
+
+
+def test_a_user_without_a_field_of_rights_gets_a_warning(tmp_path: Path) -> None:
+    """An empty list shows that the field was not forgotten."""
+    text = '[users.app]\npassword = "hunter2"\n[users.host]\n[users.idle]\nread = []'
+    (tmp_path / "users").write_text(text)
+
+    result = CliRunner().invoke(access, ["check", str(tmp_path / "users")])
+
+    app, host, idle = read_users_file(tmp_path / "users").values()
+    assert app.rights == host.rights == idle.rights
+    assert result.exit_code == 0
+    assert "'app' has no rights" in result.stderr and "'host' has no rights" in result.stderr
+    assert "idle" not in result.stderr
 
 
 def test_the_commands_make_a_hash_and_check_a_file(tmp_path: Path) -> None:

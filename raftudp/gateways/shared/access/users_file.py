@@ -31,6 +31,8 @@ class User(NamedTuple):
     password: Password | None
     """The user's password. None if the user has only a client certificate."""
     password_file: Path | None
+    declares_rights: bool
+    """Whether the table has `read`, `write` or `allow`. If not, they may have been forgotten."""
 
 
 def read_users_file(path: Path) -> dict[str, User]:
@@ -45,6 +47,16 @@ def read_users_file(path: Path) -> dict[str, User]:
         return {name: _user(name, fields, path.parent) for name, fields in tables.items()}
     except ConfigurationError as error:  # the fault may be in a password file not yet watched
         raise ConfigurationError(f"{invalid}: {error}") from None
+
+
+def warnings_about(users: Mapping[str, User]) -> dict[str, str]:
+    """Return a warning for each user without a field of rights, by name."""
+    return {
+        name: f'The user {name!r} has no rights. Add prefixes, as in read = ["app/"]. For all keys,'
+        ' write read = [""] and write = [""]. To allow nothing, write read = [].'
+        for name, user in users.items()
+        if not user.declares_rights
+    }
 
 
 def _text_of(path: Path, what: str) -> str:
@@ -90,7 +102,8 @@ def _user(name: str, fields: object, folder: Path) -> User:
         if not isinstance(fields, dict):
             raise ConfigurationError(f"it is not a table. {_EXAMPLE}")  # noqa: TRY301  # gets a name
         _check_fields(name, fields)
-        return User(_rights(fields), *_password(name, fields, folder))
+        declares_rights = any(field in fields for field in _RIGHTS_FIELDS)
+        return User(_rights(fields), *_password(name, fields, folder), declares_rights)
     except ConfigurationError as error:
         raise ConfigurationError(f"user {name!r}: {error}") from None
 
@@ -125,11 +138,6 @@ def _rights(fields: Mapping[str, object]) -> Rights:
     read, write, allow = (_texts(fields, field) for field in _RIGHTS_FIELDS)
     if unknown := sorted(set(allow) - set(GRANTABLE)):
         raise ConfigurationError(f"allow has {unknown[0]!r}. Use {', '.join(GRANTABLE)}")
-    if fields.keys().isdisjoint(_RIGHTS_FIELDS):
-        raise ConfigurationError(
-            'it has no rights. Add prefixes, as in read = ["app/"]. For all keys, write read = [""]'
-            ' and write = [""]. To allow nothing, write read = []'
-        )
 
     if not (read or write or allow):
         return Rights(KeySet(()), KeySet(()), frozenset())
