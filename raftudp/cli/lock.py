@@ -52,7 +52,8 @@ _LEASE_S_MAXIMUM: Final = TTL_MS_MAXIMUM / 1_000
     default=LOCK_TTL_S,
     type=Duration(TTL_MS_MINIMUM / 1_000, _LEASE_S_MAXIMUM),
     metavar="SECONDS",
-    help=f"If this machine fails, another one gets the lock within about this time. {UNITS}",
+    help="If this machine fails, another one gets the lock within this time plus a margin: about"
+    f" 12 s for 10 s. {UNITS}",
 )
 @option(
     "--hold",

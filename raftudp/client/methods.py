@@ -293,17 +293,20 @@ async def update(
 
     expires = False
     """Whether the key had an expiry at the latest read that found it."""
+    has_lease = False
+    """Whether that expiry was a lease."""
     latest: tuple[bytes | None, str | bytes | Deletion | None] | None = None
     """The argument and the result of the latest call of `function`."""
 
     async def attempt(left: ContendedCall) -> Item | Conflict | None:
-        nonlocal expires, latest
+        nonlocal expires, has_lease, latest
         item = await awaited(client.get(key, timeout=left.seconds()))
         if keep_lease and item is None:
             raise KeyNotFound(f"{calls.absent(key)}. To create it, pass ttl in place of keep_lease")
         # After the function, a key that has expired meanwhile would look like a permanent one.
         if is_for_permanent_keys and item is not None:
             expires = await _expires(client, key, item, left)
+            has_lease = bool(item.lease)
 
         before = None if item is None else item.value
         # A slow function would lose each time to a client that keeps writing the same value.
@@ -326,7 +329,7 @@ async def update(
             return None if deleted else CONFLICT
 
         if expires:
-            raise _needs_expiry_option(key)
+            raise _needs_expiry_option(key, has_lease=has_lease)
 
         expected: Expected = before
         if compares_revision and item is not None:
@@ -381,13 +384,24 @@ async def _expires(client: ClientBase, key: str | bytes, item: Item, left: Conte
     return await awaited(client.lifetime(asked, timeout=left.seconds())) is not None
 
 
-def _needs_expiry_option(key: str | bytes) -> InvalidRequest:
+def _needs_expiry_option(key: str | bytes, *, has_lease: bool) -> InvalidRequest:
+    if has_lease:
+        advice = (
+            "Add keep_lease=True to keep its lease. The other choices take it from its lease, or"
+            " from its `present` block: ttl=SECONDS sets a time to live, and keep_lease=False makes"
+            " a changed key permanent"
+        )
+    else:
+        advice = (
+            "Add ttl=SECONDS to set a new time to live, keep_lease=True to restart its time to"
+            " live (one from `increment` keeps its end), or keep_lease=False to make a changed key"
+            " permanent. For a fixed end, create the key with a lease"
+        )
+
     # Callers repeat a call after NotDone, which would not help here.
     return InvalidRequest(
-        f"not done: {_shown(key)} expires, and `update` does not know whether it still should. Add"
-        " ttl=SECONDS to set a new time to live, keep_lease=True to keep its lease or restart its"
-        " time to live, or keep_lease=False to make a changed key permanent. For a fixed end,"
-        " create the key with a lease"
+        f"not done: {_shown(key)} expires, and `update` does not know whether it still should."
+        f" {advice}"
     )
 
 

@@ -69,13 +69,24 @@ def test_none_for_a_stored_null_changes_nothing(client: Any, run: Any) -> None:
 
 @pytest.mark.usefixtures("expiring")
 def test_a_key_that_expires_needs_a_choice(client: Any, run: Any) -> None:
-    with pytest.raises(InvalidRequest, match=r"'a' expires.*ttl=.*=True.*=False.*changed key"):
+    with pytest.raises(InvalidRequest, match=r"'a' expires.*=True.*=False.*changed key"):
         run(client.update("a", lambda _: "2"))
     with pytest.raises(InvalidRequest, match="keep_lease"):
         run(client.view("", int).update("a", lambda _: 2))
 
     assert client.replicas.value(b"a") == b"1"
     assert run(client.lifetime("a"))
+
+
+def test_the_first_advice_fits_the_kind_of_expiry(client: Any, run: Any) -> None:
+    """`ttl` would take a key from its lease, and so from the block of `present`."""
+    run(client.put("leased", "1", lease=run(client.grant_lease(600))))
+    run(client.put("timed", "1", ttl=600))
+
+    with pytest.raises(InvalidRequest, match=r"Add keep_lease=True.*ttl="):
+        run(client.update("leased", lambda _: "2"))
+    with pytest.raises(InvalidRequest, match=r"Add ttl=.*keep_lease=True"):
+        run(client.update("timed", lambda _: "2"))
 
 
 @pytest.mark.usefixtures("expiring")

@@ -7,7 +7,7 @@ from tests.shell.fakes import Captured, FakeCluster, run
 
 LEASES = "lease=counter.lease"
 SLIDING = "keep_lease=True"
-GATEWAYS = "Upgrade all HTTP gateways first"
+GATEWAYS = "Upgrade all gateways and clients"
 
 
 @pytest.mark.parametrize(

@@ -29,14 +29,18 @@ _CHANGES = {
         " permanent key after the expiry. See raftudp/docs/reference/keys.md#counters"
     ),
     EXPLICIT_TTL: (
-        "`increment` without `ttl` will be refused for a key that has its own time to live. First"
-        " give each `increment` of such a key a `ttl`. Clients of 0.12.0 get no error.\n"
-        "Keys and locks with a `ttl` above five minutes lose their extra fifth, also those that"
-        " exist: they get one minute more, or a thousandth of `ttl` if that is longer. So the"
-        " leader's clock must not gain more than that on the clock of a lock's holder. See"
-        " raftudp/docs/reference/keys.md#times-to-live\n"
-        "Upgrade all HTTP gateways first: one of 0.12.0 would shorten the keys that its dashboard"
-        " saves, and the locks that it renews."
+        "Before level 12:\n"
+        "1. Upgrade all gateways and clients. An HTTP gateway of 0.12.0 would shorten the keys that"
+        " its dashboard saves, and the locks that it renews.\n"
+        "2. Give a `ttl` to each `increment` of a key that has its own time to live, or the call"
+        " will be refused. A client of 0.12.0 gets no error, but is much slower under contention,"
+        " and moves the key to a lease: `renew` then returns False, and `keep_lease` no longer"
+        " restarts its time.\n"
+        "3. Check each `ttl` above five minutes. Such keys and locks will end earlier, also those"
+        " that exist: their margin shrinks from a fifth of `ttl` to one minute, or to a thousandth"
+        " if that is longer. So 30 days no longer last 36, and the leader's clock must not gain"
+        " more than the margin on the clock of a lock's holder. See"
+        " raftudp/docs/reference/keys.md#times-to-live"
     ),
 }
 """What each feature level changes for programs."""
