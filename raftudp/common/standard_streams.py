@@ -54,6 +54,18 @@ def surviving_lost_output() -> Iterator[None]:
         raise OSError(lost.number, os.strerror(lost.number)) from None
 
 
+@contextmanager
+def discarding_at_interrupt() -> Iterator[None]:
+    """If Ctrl-C interrupts this block, standard output is discarded from then on. Otherwise the
+    program could not end while nobody reads what is left in its buffer.
+    """
+    try:
+        yield
+    except KeyboardInterrupt:
+        _discard_output()
+        raise
+
+
 def _discard_output() -> None:
     """Redirect standard output to /dev/null, because the interpreter flushes it again at exit."""
     os.dup2(os.open(os.devnull, os.O_WRONLY), _OUTPUT)

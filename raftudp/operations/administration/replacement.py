@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from raftudp.common.standard_streams import surviving_lost_output
+from raftudp.common.standard_streams import discarding_at_interrupt, surviving_lost_output
 from raftudp.diagnosis.advice import SAVED_OTHER_CLUSTER
 from raftudp.errors import BackupError, RestoreInProgress
 from raftudp.limits import KIB
@@ -106,10 +106,11 @@ class PresentData:
         with self._saving():
             if isinstance(place := self._place, StandardOutput):
                 self._fetch()  # a pipe can't begin again after a change of leader
-                for offset in range(0, self._copy.size_bytes, _PIECE_BYTES):
-                    show(offset / self._copy.size_bytes)
-                    place.write_now(self._copy.read_at(offset, _PIECE_BYTES))
-                place.finish()
+                with discarding_at_interrupt():
+                    for offset in range(0, self._copy.size_bytes, _PIECE_BYTES):
+                        show(offset / self._copy.size_bytes)
+                        place.write_now(self._copy.read_at(offset, _PIECE_BYTES))
+                    place.finish()
             elif not place.exists():
                 self._copy.restart()
                 # While this command is blocked, another one may save a file of the same name.

@@ -10,7 +10,7 @@ OTHER_PAGES = re.compile(
 )
 OTHER_SECTIONS = {"On Kubernetes", "With systemd", "Off-site backups"}
 OTHER_PROGRAMS = re.compile(
-    r"\b(kubectl|helm|git|pip|consul|celery|gunicorn|uvicorn) |--kubernetes"
+    r"\b(kubectl|helm|git|pip|consul|celery|gunicorn|uvicorn|systemctl) |--kubernetes"
 )
 
 
