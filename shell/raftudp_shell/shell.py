@@ -66,7 +66,7 @@ class Shell(cmd.Cmd):
         """Show the keys that each server itself holds.
 
         This needs no leader, so a follower or a server that is cut off may be behind. 'get' never
-        is. 'store dump [NAME]' is the same as 'store [NAME]'.
+        is. 'store dump [NAME] [PREFIX]' is the same.
 
         Example: store ss-1 app/
         """

@@ -112,9 +112,20 @@ def test_logs_at_the_prompt_names_the_command_of_this_place(
     assert ("'up'" in told) is place.endswith("up")
 
 
-def test_store_dump_offers_only_servers(capsys: Captured) -> None:
+def test_store_dump_offers_servers(capsys: Captured) -> None:
     rows = printed(capsys, FakeCluster(), "store dump ?").partition("Usage")[0]
-    assert "ss-1" in rows and "PREFIX" not in rows
+    assert "ss-1" in rows
+
+
+@pytest.mark.parametrize("arguments", ["", "leader", "leader greeting"])
+def test_store_dump_is_the_same_as_store(capsys: Captured, arguments: str) -> None:
+    cluster = FakeCluster()
+    printed(capsys, cluster, "put greeting hello", "put other 1")
+
+    dumped = printed(capsys, cluster, f"store dump {arguments}")
+
+    assert "hello" in dumped
+    assert dumped == printed(capsys, cluster, f"store {arguments}")
 
 
 @pytest.mark.parametrize("line", ["help", "help store"])

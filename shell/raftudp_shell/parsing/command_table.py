@@ -48,6 +48,10 @@ _FOR_LEASES = (
     _detail("--lease", "delete the key when this lease ends", "ID"),
     _detail("--keep-lease", "keep a lease and its end, or restart a --ttl"),
 )
+_STORE_ARGUMENTS = (
+    _NAME._replace(optional=True),
+    _PREFIX._replace(help="only keys that begin with this; it needs NAME"),
+)
 _STATUS = ShellCommand(
     ("status",),
     (_NAME._replace(optional=True),),
@@ -350,13 +354,10 @@ _CLEAR = ShellCommand(("clear",), (), "clear the screen, like Ctrl-L")
 _REST = (
     ShellCommand(
         ("store",),
-        (
-            _NAME._replace(optional=True),
-            _PREFIX._replace(help="only keys that begin with this; it needs NAME"),
-        ),
+        _STORE_ARGUMENTS,
         # `dump` can't be a subcommand: a command with subcommands takes no arguments.
         "each server's data; also: store dump [NAME]",
-        other_form=(_NAME._replace(name="dump"), _NAME._replace(optional=True)),
+        other_form=(_NAME._replace(name="dump"), *_STORE_ARGUMENTS),
     ),
     ShellCommand(
         ("log",),

@@ -42,14 +42,19 @@ class _Listing(NamedTuple):
     has_failed: bool
 
 
-def run(context: CommandContext, typed_name: str | None = None, prefix: str = "") -> CommandResult:
-    """Run `store [NAME] [PREFIX]` or `store dump [NAME]`, which lists the keys that each server, or
-    only NAME, holds locally.
+def run(context: CommandContext, *words: str) -> CommandResult:
+    """Run `store [dump] [NAME] [PREFIX]`, which lists the keys that each server, or only NAME,
+    holds locally.
     """
-    # In `store dump NAME`, the name arrives in the place of the prefix.
-    if typed_name == _DUMP and not context.servers.has_name(typed_name):
-        typed_name = prefix or None
-        prefix = ""
+    # A server may have the name `dump`, but only the word can come before two more arguments.
+    if words[:1] == (_DUMP,) and (len(words) == 3 or not context.servers.has_name(_DUMP)):
+        words = words[1:]
+    return _show(context, *words)
+
+
+def _show(
+    context: CommandContext, typed_name: str | None = None, prefix: str = ""
+) -> CommandResult:
     check_printable(bytes_of(prefix))
 
     if typed_name is None:
