@@ -3,11 +3,12 @@
 import re
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from functools import lru_cache, partial
+from functools import lru_cache
 from typing import Final
 
 from starlette.requests import Request
 
+from raftudp.client.change_scope import ChangeScope
 from raftudp.client.keys.watches import Position, position_from
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.errors import InvalidRequest, NoAnswer, NotDone
@@ -77,13 +78,17 @@ class Conditions:
 
         scope = caller.change_scope()
         try:
-            return await self._read_and_change(caller, key, partial(scope.run, change_if))
+            return await self._read_and_change(caller, key, change_if, scope)
         except HttpError, NotDone, NoAnswer:  # these say that the key was not changed
             scope.check_conflict_holds("the key")
             raise
 
     async def _read_and_change[ResultT](
-        self, caller: Caller, key: bytes, change_if: Callable[[Position | None], Awaitable[ResultT]]
+        self,
+        caller: Caller,
+        key: bytes,
+        change_if: Callable[[Position | None], Awaitable[ResultT]],
+        scope: ChangeScope,
     ) -> ResultT:
         for _ in range(ATTEMPTS_MAXIMUM):
             found = await caller.get(key)
@@ -92,7 +97,7 @@ class Conditions:
             if self.excludes(version):
                 raise ConditionFailed
             with suppress(ConditionFailed):
-                return await change_if(version)
+                return await scope.run(change_if, version)
         raise HttpError(503, "other callers changed the key each time: try again")
 
 
