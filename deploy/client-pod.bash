@@ -18,10 +18,24 @@ keep_client_only_if() { # keep_client_only_if PHASE...
   seen=$(client_seen)
   IFS='|' read -r phase deleted client_image client_container _ <<<"$seen"
   [[ -n $phase && ($* != *$phase* || -n $deleted) ]] || return 0
-  doing="removing the pod c1, which does not run, $timeout s"
+  remove_client 'does not run'
+}
+
+remove_client() { # remove_client WHY
+  doing="removing the pod c1, which $1, $timeout s"
   kubectl_here delete pods --selector app=cliente --field-selector metadata.name=c1 \
     --ignore-not-found "--timeout=${timeout}s" >/dev/null
   client_image='' client_container=''
+}
+
+# Kubernetes changes little more than the image of a pod. Call this after keep_client_only_if.
+keep_client_only_if_it_fits() { # keep_client_only_if_it_fits MANIFESTS
+  local refusal
+  [[ -n $client_image ]] || return 0
+  refusal=$(kubectl apply --dry-run=server --selector app=cliente -f "$1" 2>&1) && return 0
+  [[ $refusal == *'pod updates may not change fields'* ]] || return 0
+  say 'the pod c1 has other settings, so it is replaced, without its files in /tmp'
+  remove_client 'has other settings'
 }
 
 # Another image replaces the container and keeps the user's files in /tmp. The pod can stay Ready

@@ -46,8 +46,13 @@ EOF
 say() { echo "deployCluster: $*" >&2; }
 die() { say "$*"; exit 1; }
 wrong() { say "$*; see --help"; exit 2; }
-trap 'say "stopped at: $doing (see the error above)"' ERR
-doing='reading the options'
+stopped() {
+  say "stopped at: $doing (see the error above)"
+  [[ -z $is_rolling_out ]] || say "Kubernetes goes on with the rollout of what was applied. To follow it, run:
+  kubectl rollout status$in_namespace statefulset/ss"
+}
+trap stopped ERR
+doing='reading the options' is_rolling_out=''
 
 while (($#)); do
   case $1 in
@@ -337,8 +342,9 @@ keep_higher_memory_limit "$work/all.yaml" Deployment raftudp-http gateway
 [[ -z $memory_patches ]] || render_to "$work/all.yaml"
 # A pod that has not started may still start its earlier image, and be Ready with it for a moment.
 keep_client_only_if Running Unknown
+keep_client_only_if_it_fits "$work/all.yaml"
 say "applying the manifests: $replicas replicas in the namespace $namespace"
-doing='applying the manifests'
+doing='applying the manifests' is_rolling_out=yes
 kubectl apply -f "$work/all.yaml" >/dev/null
 kubectl_here delete configmap raftudp-kept --ignore-not-found >/dev/null
 

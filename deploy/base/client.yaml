@@ -41,7 +41,7 @@ spec:
         limits:
           memory: 512Mi
         requests:
-          cpu: 10m
+          cpu: 200m
           memory: 64Mi
       securityContext:
         allowPrivilegeEscalation: false

@@ -210,10 +210,10 @@ shell:
   # For its pod.
   podLabels: {}
   podAnnotations: {}
-  # As for `gateway`.
+  # As for `gateway`. With less CPU, the shell can take minutes to start on a busy node.
   resources:
     requests:
-      cpu: 10m
+      cpu: 200m
       memory: 64Mi
     limits:
       memory: auto

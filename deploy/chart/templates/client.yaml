@@ -40,7 +40,7 @@ containers:
         value: /tmp
     command: [sh, -c, "trap 'exit 0' TERM INT; sleep infinity & wait"]
     {{- end }}
-    {{- /* A single pod can't be changed, so it keeps its sizes: `kubectl apply` would fail. */}}
+    {{- /* A single pod can't be changed, so it keeps its memory limit: `kubectl apply` would fail. */}}
     {{- $fixed := dict "Values" (dict "resources" (dict "limits" (dict "memory" "512Mi"))) }}
     {{- $resources := include "raftudp.resourcesForData" (list (.Values.plainManifests | ternary $fixed .) .Values.shell.resources) }}
     {{- include "raftudp.container" (fromYaml $resources) | nindent 4 }}

@@ -419,6 +419,25 @@ def test_a_client_that_does_not_run_is_replaced(cluster: StandIns, option: str, 
     assert applied.startswith("kubectl apply")
 
 
+@pytest.mark.parametrize(
+    ("refusal", "is_replaced"),
+    [("Forbidden: pod updates may not change fields other than", True), ("timeout", False)],
+)
+def test_a_client_with_other_settings_is_replaced(
+    cluster: StandIns, refusal: str, is_replaced: bool
+) -> None:
+    """Kubernetes can't change the requests of a pod. Otherwise the user's files in it are kept."""
+    cluster.answer("kubectl --namespace default get statefulset ss", "ss/raftudp-replica|3|3||")
+    cluster.answer("kubectl --namespace default get pod c1", "Running||r/cliente|1|true")
+    cluster.answer("kubectl apply --dry-run=server", refusal, status=1)
+
+    done = cluster.run("deployCluster.sh")
+
+    assert done.returncode == 0, done.stderr
+    assert any("metadata.name=c1" in call for call in cluster.calls) is is_replaced
+    assert ("c1 has other settings" in done.stderr) is is_replaced
+
+
 @pytest.mark.parametrize("script", ["deployCluster.sh", "undeploy.sh"])
 def test_objects_of_others_are_not_changed(cluster: StandIns, script: str) -> None:
     """The names are common, so other deployments may use them."""
@@ -507,10 +526,13 @@ def test_a_deployment_stops_at_the_first_error(cluster: StandIns) -> None:
     assert "denied" in done.stderr
     assert "stopped at: pushing localhost:5001/servidor:latest" in done.stderr
     assert not cluster.called("kubectl apply")
+    assert "rollout" not in done.stderr
     cluster.answer("kubectl --namespace default wait", "timed out\n", status=1)
     waited = cluster.run("deployCluster.sh", "--no-build")
     assert waited.returncode != 0
     assert "stopped at: waiting for the creation of the cluster" in waited.stderr
+    assert "goes on with the rollout" in waited.stderr
+    assert "kubectl rollout status statefulset/ss" in waited.stderr
     assert cluster.called("kubectl --namespace default get pods")
 
 

@@ -65,7 +65,10 @@ class Cluster:
     service = "ss-service"
     """The headless Service of the replicas."""
     chart = str(ROOT / "deploy/chart")
-    values = f"image.repository={REGISTRY}/servidor,image.tag={TAG},resources.requests.cpu=30m"
+    values = (
+        f"image.repository={REGISTRY}/servidor,image.tag={TAG},"
+        "resources.requests.cpu=30m,shell.resources.requests.cpu=30m"
+    )
     """For an installation of the chart. With small requests, many pods fit on a node."""
 
     def __init__(self, namespace: str) -> None:
