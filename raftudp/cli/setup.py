@@ -3,6 +3,7 @@
 import errno
 import re
 import socket
+import sys
 import sysconfig
 import time
 from pathlib import Path
@@ -13,7 +14,7 @@ import click
 from raftudp.client.blocking_client import Client
 from raftudp.client.results import Reported
 from raftudp.common.program import examples
-from raftudp.common.user_files import read_limited
+from raftudp.common.user_files import read_limited, read_rest
 from raftudp.common.user_text import decode
 from raftudp.errors import ConfigurationError, RaftudpError, TextError
 from raftudp.gateways.etcd.etcd_settings import EtcdSettings
@@ -125,6 +126,8 @@ def setup(
         raise click.UsageError("--token-file needs --gateway or --etcd")
     if etcd_port is not None and not etcd:
         raise click.UsageError("--etcd-port needs --etcd")
+    if [key_file, token_file, restic].count("-") > 1:
+        raise click.UsageError("only one file can be standard input (`-`); name the others")
 
     try:
         options = {"name": name, "servers": servers, "http": metrics}
@@ -170,7 +173,11 @@ def _read(option: str, path: str | None) -> str | None:
     if path is None:
         return None
     try:
-        text = decode(read_limited("/dev/stdin" if path == "-" else path, KEY_FILE_BYTES_MAXIMUM))
+        if path == "-":
+            data = read_rest(sys.stdin.buffer, KEY_FILE_BYTES_MAXIMUM, path)
+        else:
+            data = read_limited(path, KEY_FILE_BYTES_MAXIMUM)
+        text = decode(data)
     except (OSError, TextError) as error:
         why = getattr(error, "strerror", None) or error
         raise ConfigurationError(f"{option} {path} can't be read ({why})") from None

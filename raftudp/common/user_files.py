@@ -84,9 +84,14 @@ def absolute_path(path: str | os.PathLike[str]) -> str:
 def read_limited(path: str | os.PathLike[str], bytes_maximum: int) -> bytes:
     """All of a file. Raises OSError, also if it has more than `bytes_maximum` bytes."""
     with open_input(path) as file:
-        data = read_at_most(file, bytes_maximum + 1)
+        return read_rest(file, bytes_maximum, str(path))
+
+
+def read_rest(file: BinaryIO, bytes_maximum: int, name: str) -> bytes:
+    """The rest of the open file `name`. Raises OSError, also if that exceeds `bytes_maximum`."""
+    data = read_at_most(file, bytes_maximum + 1)
     if len(data) > bytes_maximum:
-        raise OSError(errno.EFBIG, f"it has more than {size_text(bytes_maximum)}", str(path))
+        raise OSError(errno.EFBIG, f"it has more than {size_text(bytes_maximum)}", name)
     return data
 
 

@@ -2,6 +2,7 @@
 
 import os
 import shlex
+import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -246,3 +247,24 @@ def test_services_are_enabled_and_started(tmp_path: Path, monkeypatch: pytest.Mo
     systemctl.write_text("#!/bin/sh\necho masked >&2; exit 1")
     with pytest.raises(RaftudpError, match="`systemctl daemon-reload` failed: masked"):
         installation.start_services(wanted, files)
+
+
+def test_the_key_can_come_from_a_socket(tmp_path: Path) -> None:
+    """Node gives its children a socket as standard input, and `/dev/stdin` can't open that."""
+    key = new_key_text()
+    command = [sys.executable, "-m", "raftudp", "setup", "--name", "ss-1", "--servers", SERVERS]
+    ours, theirs = socket.socketpair()
+    with ours:
+        ours.sendall(key.encode())
+
+    with theirs:
+        subprocess.run([*command, "--root", tmp_path, "--key-file", "-"], stdin=theirs, check=True)
+
+    assert (tmp_path / KEY).read_text().strip() == key.strip()
+
+
+def test_only_one_file_can_be_standard_input(tmp_path: Path) -> None:
+    result = set_up(tmp_path, "--key-file", "-", "--restic", "-")
+
+    assert result.exit_code == 2
+    assert "only one file can be standard input" in result.output
