@@ -23,7 +23,7 @@ from raftudp.operations.local.ports import HOST, consecutive
 from raftudp.server.runtime.key_files.key_creation import new_key_text
 from raftudp.system.disk.directory_lock import prevent_cleaning, take_lock
 from raftudp.system.disk.disk_log import SET_ASIDE
-from raftudp.system.disk.durability import make_directory, sync, whole_file
+from raftudp.system.disk.durability import BrokenLink, make_directory, sync, whole_file
 
 FORMAT: Final = 1
 REPLICAS: Final = 3
@@ -84,9 +84,11 @@ class KeptDirectory:
                 os.close(self._lock)
                 raise
         except OSError as error:
+            advice = "give a directory that can be written to"
+            if isinstance(error, BrokenLink):
+                advice = error.ADVICE
             raise ConfigurationError(
-                f"--data-directory: {path} can't be used ({error.strerror}); give a directory that"
-                " can be written to"
+                f"--data-directory: {path} can't be used ({error.strerror}); {advice}"
             ) from error
         except ConfigurationError as error:
             raise ConfigurationError(f"--data-directory: {path}: {error}") from None

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from raftudp.errors import ConfigurationError
 from raftudp.system.disk.directory_lock import LOCK_FILE, prevent_cleaning, take_lock
-from raftudp.system.disk.durability import make_directory
+from raftudp.system.disk.durability import BrokenLink, make_directory
 from raftudp.system.disk.files import RealFile, RealFiles, despite_deletion
 from raftudp.system.disk.live_copies import erase_path, record_path, refuse_live_copy
 
@@ -40,6 +40,8 @@ class DataDirectory:
                     f"make the user of this process (ID {os.geteuid()}) the owner of this directory"
                     " and its files"
                 )
+            elif isinstance(error, BrokenLink):
+                advice = error.ADVICE
             raise ConfigurationError(f"it can't be used ({error.strerror}); {advice}") from error
 
         try:

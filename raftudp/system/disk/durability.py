@@ -14,6 +14,12 @@ _NO_DIRECTORY_SYNC: Final = (errno.EACCES, errno.EINVAL)
 """The errors for a directory that the user can't read, or whose file system can't sync it."""
 
 
+class BrokenLink(FileNotFoundError):
+    """A directory is a symbolic link whose target does not exist."""
+
+    ADVICE: Final = "mount its disk, or correct the link"
+
+
 def sync_descriptor(descriptor: int) -> None:
     """Wait until an open file is durable. May raise OSError.
 
@@ -109,9 +115,20 @@ def make_directory(path: Path) -> None:
     if is_new:
         if not path.parent.is_dir():
             make_directory(path.parent)
-        path.mkdir(mode=0o700, exist_ok=True)
+        try:
+            path.mkdir(mode=0o700, exist_ok=True)
+        except FileExistsError:
+            raise _in_the_way(path) from None
     try:
         sync(path.absolute().parent)
     except PermissionError:
         if is_new:
             raise
+
+
+def _in_the_way(path: Path) -> OSError:
+    """Return the error for a name that exists, but is not a directory."""
+    if path.is_symlink() and not path.exists():
+        target = path.readlink()
+        return BrokenLink(errno.ENOENT, f"{path} is a link to {target}, which does not exist")
+    return NotADirectoryError(errno.ENOTDIR, f"{path} is not a directory")
