@@ -101,6 +101,8 @@ def test_of_many_keys_some_are_offered() -> None:
         ("import dat", ["data/", "date "]),
         ("put k --file data/", ["'data/a b' "]),
         ("export --format e", ["env ", "etcd "]),
+        ("export --format p", []),
+        ("import --format p", ["properties "]),
         ("put k v --ttl ", []),
     ],
 )

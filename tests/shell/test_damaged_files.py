@@ -21,7 +21,7 @@ from tests.shell.key_files import KEYS, limit_entries, outcome, text_in
         ('{"header":{},"kvs":[],\n}', "1, column 22", "remove this comma before '}'"),
         ('{"a":"1"};', "1, column 10", "unexpected ';' after the end"),
         ('{"a":"1"}\n}', "2, column 1", "unexpected '}' after the end"),
-        ('{"a":"1"}\n// note', "2, column 1", "unexpected '/' after the end"),
+        ('{"a":"1"}\n; note', "2, column 1", "unexpected ';' after the end"),
         ('{"a":"1"},\n"b":"2"}', "1, column 10", "unexpected ',' after the end"),
         ('{"key":"a","value":""}\n"key":"b"}', "2, column 6", "unexpected ':' after the end"),
         ('[\n"key":"a","flags":0,"value":""}]', "2, column 6", "Expecting ','"),

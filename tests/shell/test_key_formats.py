@@ -1,6 +1,9 @@
 """The formats of `export` and `import`."""
 
+import bz2
+import gzip
 import json
+import lzma
 import os
 from contextlib import suppress
 from pathlib import Path
@@ -94,6 +97,11 @@ def test_files_of_other_programs(text: str, keys: dict[str, str]) -> None:
         ('<?xml version="1.0"?>', "line 1: this looks like XML"),
         ("```env\nA=1\n```", "line 1: this is a code fence"),
         ('// note\n{"a": "1"}', "line 1: this looks like JSON with comments"),
+        ('{\n  // note\n  "a": "1"}', "line 2, column 3: .*remove this comment"),
+        ('{"a": "1" /* note */}', "line 1, column 11: .*remove this comment"),
+        ('{"a": {\n# note\n"b": 1}}', "line 2, column 1: .*remove this comment"),
+        ('{"a": "1"}\n// note', "line 2, column 1: .*remove this comment"),
+        ('{"a": "//", b: 1}', "Expecting property name"),
         ('{"key": "a", "value": "1"}\n{"key": ', "line 2, column 9"),
         ('{\n "a": {"b": [1]},\n "b": null\n}', "line 3, key 'b': the value is null"),
         ('{"key": "a", "value": "1"}\n\n{"key": "b"}', "line 3, key 'b': an object with"),
@@ -129,6 +137,8 @@ def test_the_user_says_whether_a_list_has_base64(name: str, value: bytes) -> Non
         ("A=`x\nB=pa$word", {"A": "`x", "B": "pa$word"}, "'B': the value is stored as"),
         ("A=$2y$10$abcdef", {"A": "$2y$10$abcdef"}, "'A': the value is stored as"),
         ("A=C:\\temp\\\nB=1", {"A": "C:\\temp\\", "B": "1"}, "'A': the backslash at the end"),
+        ("A=#1d4e89\nB=#fff # white", {"A": "#1d4e89", "B": "#fff"}, "'A', 'B': the # is kept"),
+        ("A=https://a.org/b#main", {"A": "https://a.org/b#main"}, "'A': the # is kept"),
         ("A=1\nDEBUG\n", {"A": "1"}, "'DEBUG': left out"),
         ("A=${HOST}:80\nB='${HOST}'", {"A": "${HOST}:80", "B": "${HOST}"}, "'A': the value is"),
         ("A=1\nA=2\nB=1\nB=1", {"A": "2", "B": "1"}, "'A': the file has different values"),
@@ -158,8 +168,9 @@ def test_a_file_is_read_as_it_was_meant_or_with_a_warning(
         ("$$2y$$10$$abcdef", "$$"),
         ('"pa$$word"', "$$"),
         (r'"a\\$$"', "$$"),
-        ("pass#word", "#"),
-        ("#fff # white", "#"),
+        ("see issue#7", "#"),
+        ("#fill in", "#"),
+        (r"a\#b", "without quotes"),
         ("`hostname`", "backticks"),
         ("`x\nC=y`", "backticks"),
         (r"$'x\n'", "$'...'"),
@@ -221,7 +232,7 @@ def test_a_value_whose_spelling_shows_its_meaning_is_read(written: str, value: s
 
 def test_a_refusal_names_several_keys_and_writes_nothing(tmp_path: Path, capsys: Captured) -> None:
     file = tmp_path / "f"
-    file.write_text("HASH=$$2y$$10\nPORT=80\nPASSWORD=\"pa$$word\"\nCOLOUR=#fff\nEXACT='a$$b'\n")
+    file.write_text("HASH=$$2y$$10\nPORT=80\nPASSWORD=\"pa$$word\"\nCOLOUR=#f f\nEXACT='a$$b'\n")
     cluster = FakeCluster()
 
     assert run(cluster, f"import '{file}' --yes") == 1
@@ -292,7 +303,7 @@ def test_an_env_file_of_version_0_4_is_read_as_before() -> None:
     }
 
 
-@given(SYNTAX, st.sampled_from([None, *FORMATS]))
+@given(SYNTAX, st.sampled_from([None, *FORMATS, "properties"]))
 def test_any_text_is_read_or_refused(text: str, name: str | None) -> None:
     """No text raises another error."""
     with suppress(ValueError):
@@ -321,6 +332,47 @@ def test_a_backup_is_not_imported(tmp_path: Path, capsys: Captured) -> None:
     (tmp_path / "f").write_bytes(b'{"raftudp_backup": 1}\n\xa6')
     assert run(FakeCluster(), f"import '{tmp_path}/f'") == 1
     assert "raftudp restore" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("options", ["", "--encoding latin-1"])
+@pytest.mark.parametrize(
+    ("data", "cause"),
+    [
+        (b"REDIS0011\xfa\x09redis-ver", "it is a dump of Redis"),
+        (gzip.compress(b"a=1", mtime=0), "unpack it first with `gunzip`"),
+        (bz2.compress(b"a=1"), "unpack it first with `bunzip2`"),
+        (lzma.compress(b"a=1"), "unpack it first with `unxz`"),
+        (b"\x28\xb5\x2f\xfd\x20", "unpack it first with `unzstd`"),
+        (b"PK\x03\x04\x14\x00", "it is a ZIP archive"),
+        (bytes(16) + b"\xed\xda\x0c\xed", "snapshot of etcd; load it with `raftudp restore`"),
+    ],
+    ids=["redis", "gzip", "bzip2", "xz", "zstd", "zip", "etcd"],
+)
+def test_a_binary_format_is_named(
+    tmp_path: Path, capsys: Captured, data: bytes, cause: str, options: str
+) -> None:
+    (tmp_path / "f").write_bytes(data)
+
+    assert run(FakeCluster(), f"import '{tmp_path}/f' {options}") == 1
+
+    error = capsys.readouterr().err
+    assert cause in error
+    assert "--encoding" not in error
+
+
+@pytest.mark.parametrize(
+    ("data", "is_text"), [(b"REDIS0011=M\xfcller", True), (b"SQLite\0\0\0\0\xff", False)]
+)
+def test_an_encoding_is_advised_only_for_text(
+    tmp_path: Path, capsys: Captured, data: bytes, is_text: bool
+) -> None:
+    (tmp_path / "f").write_bytes(data)
+
+    assert run(FakeCluster(), f"import '{tmp_path}/f'") == 1
+
+    error = capsys.readouterr().err
+    assert ("--encoding cp1252" in error) == is_text
+    assert ("binary data" in error) != is_text
 
 
 @pytest.mark.parametrize("more", ["true", "false"])
@@ -389,6 +441,22 @@ def test_export_without_the_prefix(capsys: Captured) -> None:
     assert run(cluster, "export app --strip-prefix") == 0
     assert "Warning: the names begin with /. To remove it too" in capsys.readouterr().err
     assert run(cluster, "export --strip-prefix") == 2
+
+
+@pytest.mark.parametrize(
+    ("option", "advice"),
+    [("", "run `export PREFIX --strip-prefix`."), ("--strip-prefix", "or use --format json.")],
+)
+def test_the_advice_for_a_nested_key_is_not_the_given_option(
+    capsys: Captured, option: str, advice: str
+) -> None:
+    cluster = FakeCluster(values={b"app/db/HOST": (b"1", 1)})
+
+    assert run(cluster, f"export app/ --format env {option}") == 0
+
+    warnings = capsys.readouterr().err
+    assert advice in warnings
+    assert ("--strip-prefix" in warnings) == (not option)
 
 
 @pytest.mark.parametrize(

@@ -186,7 +186,6 @@ _LIST = ShellCommand(
         _DETAILS,
     ),
 )
-_FORMAT = _detail("--format", "jsonl, json, env, consul or etcd", "FORMAT")
 _FOR_MACHINE = (*_FOR_FILES, CommandOption("--raw", "print the result only, byte for byte"))
 _LEASE = Argument("ID", ArgumentKind.LEASE, "a lease, in hexadecimal, as 'lease list' shows it")
 _LEASES = (
@@ -238,7 +237,7 @@ _MORE = (
         (_PREFIX,),
         "print keys and values as a file",
         options=(
-            _FORMAT,
+            _detail("--format", "jsonl, json, env, consul or etcd", "FORMAT"),
             CommandOption("--file", "write to this file", "FILE"),
             _detail(YES, "replace FILE if it exists"),
             _detail("--strip-prefix", "write the keys without PREFIX: app/HOST becomes HOST"),
@@ -249,17 +248,13 @@ _MORE = (
     ),
     ShellCommand(
         ("import",),
-        (
-            Argument(
-                "FILE", ArgumentKind.FILE, "JSON, .env, or from Consul or etcd; - is standard input"
-            ),
-        ),
+        (Argument("FILE", ArgumentKind.FILE, "JSON, .env or .properties; - is standard input"),),
         "write the keys of a file",
         options=(
             _YES,
             _detail("--dry-run", "only show what would change"),
             _detail("--prefix", "put this before each key", "PREFIX"),
-            _FORMAT,
+            _detail("--format", "jsonl, json, env, properties, consul or etcd", "FORMAT"),
             _detail("--encoding", "of the file, if it is not Unicode: cp1252", "NAME"),
             _detail("--system", "also import records of tokens, and locks"),
             _detail("--permanent", "accept that keys lose their expiry"),

@@ -7,7 +7,7 @@ from raftudp_shell.parsing import queue_words
 from raftudp_shell.parsing.arguments import LEADER, ArgumentKind, Node, WrongUsage, locate
 from raftudp_shell.parsing.words import Word, in_double_quotes, quoted, split
 from raftudp_shell.running.commands import submit_transaction
-from raftudp_shell.running.key_files.formats import FORMATS
+from raftudp_shell.running.key_files.formats import FORMATS, IMPORT_FORMATS
 from raftudp_shell.running.value_files import paths_beginning
 
 NameLookup = Callable[[], Iterable[str]]
@@ -59,7 +59,8 @@ def next_words(
         return [name for name in position.node.children if name.startswith(typed.lower())]
     if position.pending is not None:
         if position.pending.value in ("FORMAT", "ID"):
-            choices = FORMATS if position.pending.value == "FORMAT" else leases()
+            formats = IMPORT_FORMATS if position.node.path == ("import",) else FORMATS
+            choices = formats if position.pending.value == "FORMAT" else leases()
             return [name for name in choices if name.startswith(typed)]
         return paths_beginning(typed) if position.pending.value == "FILE" else []
 

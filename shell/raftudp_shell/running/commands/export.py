@@ -236,7 +236,8 @@ class Export:
         file = self._file
         name = self._format or format_for(file, self._warnings)
         items = self._exported(found, has_marks=name == "jsonl")
-        texts = joined(lines_in(name, items, self._warnings, revision))
+        lines = lines_in(name, items, self._warnings, revision, is_stripped=self._strips_prefix)
+        texts = joined(lines)
         if self._path is None:
             json_texts = joined(lines_in("jsonl", self._exported(found, has_marks=True)))
             self._streams.show(LongResult(lambda _: texts, json_texts, is_raw=True))

@@ -4,6 +4,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from functools import partial
+from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -34,7 +35,8 @@ from raftudp_shell.printing.long_results import joined, with_items
 from raftudp_shell.printing.reserved_keys import is_protected
 from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.import_plan import ImportPlan, SomeKeys
-from raftudp_shell.running.key_files.formats import KeyFile, check_format, read_keys
+from raftudp_shell.running.key_files.formats import IMPORT_FORMATS, KeyFile, check_format, read_keys
+from raftudp_shell.running.key_files.other_formats import binary_format, looks_binary
 from raftudp_shell.running.many_changes import make_changes, summary_of_counts
 from raftudp_shell.running.value_files import STANDARD_INPUT, read_chunks
 
@@ -63,7 +65,7 @@ def run(
     """Run `import FILE [--yes] [--dry-run] ...`, which previews the changes, asks for confirmation,
     and writes the file's keys.
     """
-    check_format(format)
+    check_format(format, IMPORT_FORMATS)
     if encoding is not None and not is_encoding(encoding):
         raise WrongUsage(f"--encoding: '{encoding}' is unknown; write for example cp1252")
     source = _source(file)
@@ -196,7 +198,8 @@ def _read(
     """
     try:
         check = partial(_check_sizes, staged.prefix)
-        found = read_keys(_texts(context, file, encoding), staged, name, check, on_expiring)
+        texts = _texts(context, file, encoding)
+        found = read_keys(texts, staged, name, check, on_expiring, file=file)
     except ValueError as error:
         raise NotDone(f"nothing was imported from {_source(file)}: {error}") from None
     for warning in found.warnings:
@@ -213,8 +216,6 @@ def _chunks(context: CommandContext, file: str) -> Iterator[bytes]:
         context.release_terminal,
         context.awaiting_input,
     ):
-        if not size_bytes and chunk.startswith(FIRST_BYTES):
-            raise ValueError("it is a backup; load it with `raftudp restore`")
         size_bytes += len(chunk)
         if size_bytes > IMPORT_BYTES_MAXIMUM:
             maximum = size_text(IMPORT_BYTES_MAXIMUM)
@@ -223,12 +224,21 @@ def _chunks(context: CommandContext, file: str) -> Iterator[bytes]:
 
 
 def _texts(context: CommandContext, file: str, encoding: str | None) -> Iterator[str]:
+    chunks = _chunks(context, file)
+    start = next(chunks, b"")
+    if start.startswith(FIRST_BYTES):
+        raise ValueError("it is a backup; load it with `raftudp restore`")
+    if reason := binary_format(start):
+        raise ValueError(reason)
+
     is_empty = True
     try:
-        for text in decode_chunks(_chunks(context, file), encoding):
+        for text in decode_chunks(chain([start], chunks), encoding):
             is_empty = is_empty and (not text or text.isspace())
             yield text
     except TextError as error:
+        if looks_binary(start):
+            raise ValueError("it has binary data, not text. Convert it to JSON") from None
         raise ValueError(f"{error}; {ENCODING_ADVICE}") from None
     if is_empty:
         # In `export | import -`, this is the only sign that the first command has failed. A file

@@ -39,7 +39,7 @@ _HASH: Final = (
 _BASH_QUOTES: Final = f"bash reads $'...' as quotes, but other programs keep them. {_ADVICE}."
 _UNQUOTED_BACKSLASH: Final = (
     "without quotes, a backslash is an escape in a shell or a .properties file, but Node and"
-    f" Compose keep it. {_ADVICE}."
+    f" Compose keep it. {_ADVICE}. For a file of Java, add --format properties."
 )
 _QUOTED_BACKSLASH: Final = (
     "in double quotes, a backslash of this value is an escape for some programs, and others keep"
@@ -57,7 +57,7 @@ def without_quotes(value: str) -> str:
         return _BASH_QUOTES
     if "$$" in value:
         return _DOLLARS
-    if "#" in value:
+    if "#" in value and re.search(r"\s", value):
         return _HASH
     if _WINDOWS_PATH.match(value) or _DRIVE.search(value):
         return ""

@@ -66,6 +66,7 @@ _LAST_BACKSLASH: Final = (
     "the backslash at the end of the line is kept, and the next line is another key. To continue"
     " the value there, indent that line."
 )
+_HASH_KEPT: Final = "the # is kept, but Node cuts the value there. In quotes, Node keeps it too."
 _NOT_REPLACED: Final = "the value is stored as it is written: $NAME and $(...) are not replaced."
 
 
@@ -222,6 +223,8 @@ def _plain_value_at(text: str, start: int) -> _Value:
     value = "".join([*parts, part]).strip(" \t")
     if _VARIABLE.search(value):
         problems.append(_NOT_REPLACED)
+    if "#" in value:
+        problems.append(_HASH_KEPT)
     return _Value(value, end, problems, env_ambiguities.without_quotes(value))
 
 

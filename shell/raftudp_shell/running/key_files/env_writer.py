@@ -25,8 +25,10 @@ _CODES: Final = {r"\t": r"\x09", r"\n": r"\x0a", r"\r": r"\x0d"}
 
 _NO_NAME: Final = (
     "other programs skip or refuse a name unless it has only letters, digits and _, and begins"
-    " with no digit. If the keys have a prefix, run `export PREFIX --strip-prefix`."
+    " with no digit."
 )
+_STRIP_PREFIX: Final = "If the keys have a prefix, run `export PREFIX --strip-prefix`."
+_OTHER_NAMES: Final = "Export nested keys with a longer prefix, or use --format json."
 _ESCAPED_BYTES: Final = (
     "the value has a carriage return or binary data, which other programs may not read from a .env"
     " file. `import` reads it."
@@ -44,13 +46,14 @@ quote in the middle of this comment prevents that.
 """
 
 
-def line_of(key: bytes, value: bytes, warnings: FileWarnings) -> str:
+def line_of(key: bytes, value: bytes, warnings: FileWarnings, *, is_stripped: bool) -> str:
     """Format a key and value as a `NAME=VALUE` entry that ends with a newline. A value with line
-    breaks takes several lines.
+    breaks takes several lines. `is_stripped` means that `--strip-prefix` was given.
     """
     name = text_of(key)
     if not _VARIABLE_NAME.fullmatch(name):
-        warnings.add(_NO_NAME, name)
+        advice = _OTHER_NAMES if is_stripped else _STRIP_PREFIX
+        warnings.add(f"{_NO_NAME} {advice}", name)
     written, problem = _written(text_of(value))
     if problem:
         warnings.add(problem, name)

@@ -44,3 +44,10 @@ def shown_name(name: str) -> str:
     """A key or field for a message: in quotes, and shortened if it is long."""
     rest = "…" if len(name) > NAME_CHARACTERS_SHOWN else ""
     return f"'{visible(name[:NAME_CHARACTERS_SHOWN])}{rest}'"
+
+
+def reason_of(error: ValueError) -> str:
+    """Why an entry of a file was refused, for a message."""
+    if isinstance(error, UnicodeEncodeError):
+        return f"{error.object[error.start]!a} is only half of a character; remove it"
+    return str(error)

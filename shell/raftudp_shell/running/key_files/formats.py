@@ -1,9 +1,9 @@
-"""The file formats of `export` and `import`. Each of them can hold any bytes."""
+"""The file formats of `export` and `import`. Those of `export` can hold any bytes."""
 
 import json
 import re
 from base64 import b64encode
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain, islice
 from pathlib import PurePath
 from typing import Final, NamedTuple, Protocol
@@ -20,6 +20,7 @@ from raftudp_shell.running.key_files.other_formats import is_section
 from raftudp_shell.running.key_files.text_window import TextWindow
 
 FORMATS: Final = ("jsonl", "json", "env", "consul", "etcd")
+IMPORT_FORMATS: Final = (*FORMATS, "properties")
 _NOT_WRITTEN: Final = ("yaml", "yml", "csv", "tsv", "ini", "toml", "xml", "properties")
 """The file extensions of formats that `export` can't write. Without --format, such a file gets JSON
 lines, with a warning.
@@ -50,10 +51,10 @@ class KeyFile(NamedTuple):
     """
 
 
-def check_format(name: str | None) -> None:
-    """Raise `WrongUsage` if `name` is given and is not a valid value of `--format`."""
-    if name is not None and name not in FORMATS:
-        raise WrongUsage(f"--format is one of {', '.join(FORMATS)}, not '{name}'")
+def check_format(name: str | None, formats: Sequence[str] = FORMATS) -> None:
+    """Raise `WrongUsage` if `name`, the value of `--format`, is given and is not in `formats`."""
+    if name is not None and name not in formats:
+        raise WrongUsage(f"--format is one of {', '.join(formats)}, not '{name}'")
 
 
 def format_for(file: str, warnings: FileWarnings) -> str:
@@ -68,16 +69,25 @@ def format_for(file: str, warnings: FileWarnings) -> str:
 
 
 def lines_in(
-    name: str, items: Iterable[Item], warnings: FileWarnings | None = None, revision: int = 0
+    name: str,
+    items: Iterable[Item],
+    warnings: FileWarnings | None = None,
+    revision: int = 0,
+    *,
+    is_stripped: bool = False,
 ) -> Iterator[str]:
     """Format the items as newline-terminated lines in the format `name`. Only the format `etcd`
-    includes `revision`, and only `jsonl` marks an `ExpiringItem`.
+    includes `revision`, and only `jsonl` marks an `ExpiringItem`. `is_stripped` means that the
+    keys have lost their prefix.
     """
     dumps = json.dumps
     match name:
         case "env":
             found = warnings or FileWarnings()
-            return (env_writer.line_of(one.key, one.value, found) for one in items)
+            return (
+                env_writer.line_of(one.key, one.value, found, is_stripped=is_stripped)
+                for one in items
+            )
         case "json":
             return _enclosed("{", _json_fields(iter(items)), "}")
         case "consul":
@@ -133,9 +143,12 @@ def read_keys(
     name: str | None = None,
     check: Callable[[bytes, bytes], None] | None = None,
     on_expiring: Callable[[bytes], None] = lambda _key: None,
+    *,
+    file: str = "",
 ) -> KeyFile:
     """Parse the text in `pieces`, whose lines end with LF, and put its keys into `values`. `name`
-    is the format; if it is None, the format is detected from the beginning of the text.
+    is the format; if it is None, the format is detected from the beginning of the text and from
+    `file`, the name of its file.
 
     Raises ValueError, which names the line or the key. `check` can raise it for a key and value.
     `on_expiring` is called with each key that the file marks as expiring.
@@ -150,9 +163,18 @@ def read_keys(
             warnings.add(_TWICE, text_of(key))
         values[key] = value
 
+    is_guessed = name is None
+    if is_guessed and not _begins_as_json(window.text):
+        name = "properties" if file.lower().endswith(".properties") else "env"
+
     lacks_values = False
-    if name == "env" or (name is None and not _begins_as_json(window.text)):
+    if name == "env":
         read_env(window, add, lambda key: values.get(key) is not None, warnings)
+    elif name == "properties":
+        # Only this format needs the library that its reader loads.
+        from raftudp_shell.running.key_files.properties_reader import read_properties
+
+        read_properties(window, add, warnings, is_guessed=is_guessed)
     else:
         lacks_values = read_json(window, name, add, on_expiring, warnings)
     return KeyFile(warnings.lines(), lacks_values)

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from raftudp.client.inspection.json_fields import bytes_from_json
 from raftudp_shell.parsing.texts import bytes_of, text_of
-from raftudp_shell.running.key_files.file_warnings import FileWarnings, shown_name
+from raftudp_shell.running.key_files.file_warnings import FileWarnings, reason_of, shown_name
 from raftudp_shell.running.key_files.json_tokens import (
     Number,
     documents,
@@ -88,7 +88,7 @@ def read_json(
             except ValueError as error:
                 # A missing bracket makes an entry look wrong. The syntax after it shows the cause.
                 deque(islice(entries, _MEMBERS_READ_AHEAD), maxlen=0)
-                raise ValueError(f"{_place(line, name, entry)}: {_reason(error)}") from None
+                raise ValueError(f"{_place(line, name, entry)}: {reason_of(error)}") from None
 
             count += 1
             has_values = has_values or name != "etcd" or "value" in entry
@@ -313,12 +313,6 @@ def _warn_of_unused(name: str, entry: Any, warnings: FileWarnings) -> None:
 
 
 # -- errors ---------------------------------------------------------------------------------------
-
-
-def _reason(error: ValueError) -> str:
-    if isinstance(error, UnicodeEncodeError):
-        return f"{error.object[error.start]!a} is only half of a character; remove it"
-    return str(error)
 
 
 def _place(line: int, name: str, entry: Any) -> str:

@@ -139,5 +139,7 @@ def _last_comma(window: TextWindow, closing: str) -> ValueError:
 
 
 def _not_json(window: TextWindow, reason: str) -> ValueError:
+    if window.text.startswith(("//", "/*", "#"), window.position):
+        reason = "remove this comment"
     where = f"line {window.line()}, column {window.column()}"
     return ValueError(f"{where}: this is not JSON ({reason})")

@@ -28,6 +28,33 @@ _FORMATS: Final = (
 """Pairs of a regular expression and an error message, for formats that `import` does not read. The
 first expression that matches the unreadable line chooses the message.
 """
+_BINARY_FORMATS: Final = (
+    (rb"\x1f\x8b", "it is compressed; unpack it first with `gunzip`"),
+    (rb"BZh\d1AY&SY", "it is compressed; unpack it first with `bunzip2`"),
+    (rb"\xfd7zXZ\0", "it is compressed; unpack it first with `unxz`"),
+    (rb"\x28\xb5\x2f\xfd", "it is compressed; unpack it first with `unzstd`"),
+    (rb"PK\x03\x04", "it is a ZIP archive or a spreadsheet; unpack it, or convert it to JSON"),
+    (rb"(?:REDIS|VALKEY)\d+[\xf0-\xff]", f"it is a dump of Redis, which is not read. {_TO_JSON}"),
+    (rb"\0{8}.{8}\xed\xda\x0c\xed", "it is a snapshot of etcd; load it with `raftudp restore`"),
+)
+"""Pairs of the first bytes of a binary format and an error message."""
+
+
+def binary_format(start: bytes) -> str | None:
+    """Return an error message that names the binary format of a file that begins with `start`.
+    Returns None if no format is recognised.
+    """
+    for pattern, advice in _BINARY_FORMATS:
+        if re.match(pattern, start, re.DOTALL):
+            return advice
+    return None
+
+
+def looks_binary(start: bytes) -> bool:
+    """Whether a file that begins with `start` has more NUL bytes in a row than text has, even in
+    UTF-32.
+    """
+    return bytes(4) in start
 
 
 def other_format(line: str) -> str | None:

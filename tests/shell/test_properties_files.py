@@ -1,0 +1,146 @@
+"""`import` of Java's `.properties` files."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from raftudp_shell.running.key_files.formats import read_keys
+from tests.shell.fakes import Captured, FakeCluster, run
+from tests.shell.key_files import limit_entries, text_in
+
+SHOP = r"""digits=\\d+
+folder=C:\\shop\\data
+subject=Order #7 has left
+hosts=one,\
+    two
+!old=1
+# note=1
+mirror=https\://example.org/tool.zip
+single=\d
+city : M\u00fcnchen \ud83d\ude00
+two\ words are here
+price=5 €
+alone
+"""
+SHOP_VALUES = {
+    b"digits": rb"\d+",
+    b"folder": rb"C:\shop\data",
+    b"subject": b"Order #7 has left",
+    b"hosts": b"one,two",
+    b"mirror": b"https://example.org/tool.zip",
+    b"single": b"d",
+    b"city": "München 😀".encode(),
+    b"two words": b"are here",
+    b"price": "5 €".encode(),
+    b"alone": b"",
+}
+
+
+def check_import(
+    capsys: Captured, file: Path, expected: dict[bytes, bytes], options: str = ""
+) -> str:
+    """Assert that `import` finds exactly the expected keys and values. Returns its warnings."""
+    cluster = FakeCluster(values={key: (value, 1) for key, value in expected.items()})
+
+    assert run(cluster, f"import '{file}' --dry-run {options}") == 0
+
+    out, err = capsys.readouterr()
+    assert f"nothing to import: {file} has {len(expected)} key" in out
+    return err
+
+
+@pytest.mark.parametrize("line_end", ["\n", "\r\n"])
+@pytest.mark.parametrize(
+    ("name", "options"),
+    [("shop.properties", ""), ("SHOP.PROPERTIES", ""), ("shop.env", "--format properties")],
+)
+def test_a_file_is_read_by_javas_rules(
+    tmp_path: Path, capsys: Captured, name: str, options: str, line_end: str
+) -> None:
+    file = tmp_path / name
+    file.write_text(SHOP, newline=line_end)
+
+    assert not check_import(capsys, file, SHOP_VALUES, options)
+
+
+@pytest.mark.parametrize(
+    ("options", "value", "warns"),
+    [
+        ("", b'"fresh"', True),
+        ("--format properties", b'"fresh"', False),
+        ("--format env", b"fresh", False),
+    ],
+)
+def test_quotes_stay_with_a_warning_unless_the_format_is_given(
+    tmp_path: Path, capsys: Captured, options: str, value: bytes, warns: bool
+) -> None:
+    """The file may be from `export --format env`."""
+    file = tmp_path / "a.properties"
+    file.write_text('motto="fresh"')
+
+    warnings = check_import(capsys, file, {b"motto": value}, options)
+
+    assert ("'motto': the quotes stay" in warnings) == warns
+
+
+@pytest.mark.parametrize("name", ["jsonl", "json", "consul", "etcd"])
+def test_an_export_under_that_name_is_read_as_json(
+    tmp_path: Path, capsys: Captured, name: str
+) -> None:
+    file = tmp_path / "a.properties"
+    file.write_text(text_in(name, SHOP_VALUES))
+
+    assert not check_import(capsys, file, SHOP_VALUES)
+
+
+@pytest.mark.parametrize(
+    ("text", "error"),
+    [
+        ("a=1,\\\n 2\n\nb=C:\\users", r"line 4: \u needs four hexadecimal digits"),
+        ("# note\na=\\udcff", r"line 2, key 'a': '\udcff' is only half of a character"),
+        ("a=1\n=2", "line 2, key '': the key is empty"),
+    ],
+)
+def test_an_error_names_the_line(tmp_path: Path, capsys: Captured, text: str, error: str) -> None:
+    (tmp_path / "a.properties").write_text(text)
+    cluster = FakeCluster()
+
+    assert run(cluster, f"import '{tmp_path}/a.properties' --yes") == 1
+
+    assert error in capsys.readouterr().err
+    assert not cluster.values
+
+
+@pytest.mark.parametrize("entry", ["a=" + "x" * 300, "a=" + "x\\\n" * 100])
+def test_only_the_size_of_an_entry_is_limited(monkeypatch: pytest.MonkeyPatch, entry: str) -> None:
+    limit_entries(monkeypatch, 100)
+    values: dict[bytes, bytes] = {}
+
+    with pytest.raises(ValueError, match="line 131: this entry has more than 100 characters"):
+        read_keys(SHOP * 10 + entry, values, "properties")
+
+    assert values == SHOP_VALUES
+
+
+def test_the_env_reader_names_the_option(tmp_path: Path, capsys: Captured) -> None:
+    (tmp_path / "shop").write_text(r"mirror=https\://example.org")
+
+    assert run(FakeCluster(), f"import '{tmp_path}/shop' --yes") == 1
+    assert "add --format properties" in capsys.readouterr().err
+
+
+def test_export_does_not_write_the_format(capsys: Captured) -> None:
+    assert run(FakeCluster(), "export --format properties") == 2
+    assert "one of jsonl, json, env, consul, etcd, not" in capsys.readouterr().err
+
+
+def test_other_formats_do_not_load_the_library() -> None:
+    program = """
+import sys
+from raftudp_shell.running.commands.import_ import read_keys
+read_keys(["a=1"], {})
+assert "javaproperties" not in sys.modules
+"""
+    subprocess.run([sys.executable, "-c", program], check=True)
