@@ -173,15 +173,19 @@ def rotate(
 ) -> None:
     """Add a second token with the same rights and lifetime."""
     with _connected(servers, key_file, ("name", "token", "expires"), as_json) as client:
-        token, stored = management.rotate_token(client, name, expires)
+        token, hashes = management.rotate_token(client, name, expires)
+        stored = hashes[-1]
         _print_token(name, token, as_json, expires=stored.expires)
         if not as_json:
             # Scripts get this line too, because their token stops working at that time.
             end = f"expires at {stored.expires}" if stored.expires else "never expires"
             click.echo(f"The new token {end}.", err=True)
 
-    advice = f"When all programs use the new token:\nraftudp access remove {name} --old"
-    _remind(for_same_cluster(advice), as_json)
+    if len(hashes) == 1:
+        _remind("The old token had expired, so it was removed.", as_json)
+    else:
+        command = f"raftudp access remove {shlex.quote(name)} --old"
+        _remind(for_same_cluster(f"When all programs use the new token:\n{command}"), as_json)
 
 
 def _print_token(name: str, token: str, as_json: bool, **more: str | None) -> None:

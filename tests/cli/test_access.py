@@ -10,6 +10,7 @@ from click.testing import CliRunner
 from raftudp.cli import access
 from raftudp.common.connection import recorded
 from raftudp.errors import OutcomeUnknown, StoreFull
+from raftudp.formats.encoding.stored_tokens import TokenHash
 from raftudp.gateways.shared.access import management
 from raftudp.gateways.shared.access.management import remove_token
 from raftudp.gateways.shared.access.tokens import record_key
@@ -52,6 +53,24 @@ def test_a_record_is_emptied_if_its_mark_has_no_room() -> None:
         remove_token(client, "app")
     client.put.assert_called_once_with(record_key("app"), b"")
     client.delete.assert_not_called()
+
+
+@pytest.mark.parametrize("count", [1, 2])
+def test_a_rotation_advises_to_remove_only_a_token_that_is_there(
+    monkeypatch: pytest.MonkeyPatch, count: int
+) -> None:
+    """An expired one is gone. A shell must not expand the name."""
+    rotated = ("token", (TokenHash(b""),) * count)
+    monkeypatch.setattr(management, "rotate_token", Mock(return_value=rotated))
+    monkeypatch.setattr(management, "hosts_with_all_rights", Mock(return_value=[]))
+    monkeypatch.setattr(access, "Client", lambda *_, **__: nullcontext(Mock()))
+    monkeypatch.setattr(access, "Output", Mock())  # as at a terminal
+
+    result = CliRunner().invoke(access.access, ["rotate", "*", "--servers", "127.0.0.1:6000"])
+
+    assert result.exit_code == 0
+    assert ("raftudp access remove '*' --old" in result.stderr) == (count == 2)
+    assert ("had expired" in result.stderr) == (count == 1)
 
 
 def test_an_unanswered_change_may_still_be_made(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -486,7 +486,7 @@ def _matching(record: TokenRecord | None, matches: Callable[[bytes], bool]) -> V
             if token.has_expired(time.time()):
                 raise _refusal(
                     f"the token {record.name!r} expired at {token.expires}. The administrator can"
-                    f" make a new one: raftudp access rotate {record.name}",
+                    f" make a new one: raftudp access rotate {shlex.quote(record.name)}",
                     record.name,
                     "expired",
                 )

@@ -71,9 +71,21 @@ def test_a_rotation_has_two_tokens_and_leaves_one(client: Any, is_old: bool) -> 
         rotate_token(client, "app")
     assert hashes(client) == [old, new]
     remove_one_token(client, "app", is_old=is_old)
-    with pytest.raises(NotDone, match="only one token"):
+    with pytest.raises(NotDone, match=r"only one token.*\nraftudp access list$"):
         remove_one_token(client, "app", is_old=is_old)
     assert hashes(client) == [new if is_old else old]
+
+
+def test_the_only_token_that_works_is_not_removed_as_the_old_one(client: Any) -> None:
+    """The command that the refusal prints makes the removal possible."""
+    add_token(client, "*", RIGHTS)
+    rotate_token(client, "*", expires_s=1)
+    with pytest.raises(NotDone, match=r"has expired.*\nraftudp access rotate '\*' --expires"):
+        remove_one_token(client, "*", is_old=True)
+
+    token, _ = rotate_token(client, "*", 4_100_000_000)
+    remove_one_token(client, "*", is_old=True)
+    assert [one.sha256 for one in list_tokens(client)["*"].hashes] == [hash_of(token)]
 
 
 @pytest.mark.parametrize("days_later", [30, 100])

@@ -1,6 +1,7 @@
 """Adds, lists, rotates and removes tokens. The client needs the cluster key."""
 
 import math
+import shlex
 import time
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
@@ -86,7 +87,8 @@ def add_token(client: Client, name: str, rights: Rights, expires_s: int | None =
     if not client.compare_and_set(_checked_key(name), None, encode_record(record)):
         raise NotDone(
             f"the token {name!r} exists already. For other rights, use another name or remove it"
-            f" first. For a new token with the same rights:\nraftudp access rotate {name}"
+            " first. For a new token with the same rights:\n"
+            f"raftudp access rotate {shlex.quote(name)}"
         )
     with suppress(ClientError):  # the token must not be lost; its removal writes the mark too
         _mark(client, name)
@@ -108,31 +110,35 @@ def _mark(client: Client, name: str) -> None:
 
 def rotate_token(
     client: Client, name: str, expires_s: int | Literal["never"] | None = None
-) -> tuple[str, TokenHash]:
-    """Add a second token with the same rights, and return it with what is stored of it. The first
-    one stays valid. Without `expires_s`, the new token gets the lifetime of the latest one.
+) -> tuple[str, tuple[TokenHash, ...]]:
+    """Add a token with the same rights. An earlier one stays, unless it has expired. Without
+    `expires_s`, the new token gets the lifetime of the latest one.
+
+    Returns the new token, and what is now stored of the name's tokens, with the new one last.
     """
     token = new_token(name)
-    added = TokenHash(hash_of(token))
+    hashes: tuple[TokenHash, ...] = ()
 
     def add(value: bytes | None) -> bytes:
-        nonlocal added
+        nonlocal hashes
         record = _existing(name, value)
         valid = [one for one in record.hashes if not one.has_expired(time.time())]
         if len(valid) > 1:
             raise NotDone(
-                f"{name!r} has two tokens already. When no program uses the older one, remove"
-                f" it:\nraftudp access remove {name} --old"
+                f"{name!r} has two tokens already. If the newer one was not saved, remove it with"
+                " --new. Otherwise remove the older one, but only when no program uses it:\n"
+                f"raftudp access remove {shlex.quote(name)} --old"
             )
 
         if expires_s is None:
             added = _with_same_lifetime(token, record)
         else:
             added = _ending_at(token, None if expires_s == NEVER else expires_s)
-        return encode_record(replace(record, hashes=(*valid, added)))
+        hashes = (*valid, added)
+        return encode_record(replace(record, hashes=hashes))
 
     client.update(_checked_key(name), add)
-    return token, added
+    return token, hashes
 
 
 def _with_same_lifetime(token: str, record: TokenRecord) -> TokenHash:
@@ -145,23 +151,33 @@ def _with_same_lifetime(token: str, record: TokenRecord) -> TokenHash:
             raise NotDone(
                 f"no token was added: {record.name!r} has an expiry, but the version that wrote it"
                 " did not record its lifetime. Give the new one a lifetime, or `never`:\n"
-                f"raftudp access rotate {record.name} --expires 90d"
+                f"raftudp access rotate {shlex.quote(record.name)} --expires 90d"
             )
 
 
 def remove_one_token(client: Client, name: str, *, is_old: bool) -> None:
     """End a rotation by removing one of the two tokens of `name`: the older token if `is_old`,
-    otherwise the newer token.
+    otherwise the newer token. The older token is not removed if only that one still works.
     """
 
     def remove(value: bytes | None) -> bytes:
         record = _existing(name, value)
         if len(record.hashes) < 2:
             raise NotDone(
-                f"nothing was removed: {name!r} has only one token. To remove that:\n"
-                f"raftudp access remove {name}"
+                f"nothing was removed: {name!r} has only one token, so there is no rotation to end."
+                " To see its expiry:\nraftudp access list"
             )
-        return encode_record(replace(record, hashes=(record.hashes[-1 if is_old else 0],)))
+
+        older = record.hashes[0]
+        newer = record.hashes[-1]
+        now_s = time.time()
+        if is_old and newer.has_expired(now_s) and not older.has_expired(now_s):
+            raise NotDone(
+                f"nothing was removed: the newer token of {name!r} has expired, so only the older"
+                " one works. First replace the newer one:\n"
+                f"raftudp access rotate {shlex.quote(name)} --expires 90d"
+            )
+        return encode_record(replace(record, hashes=(newer if is_old else older,)))
 
     # With `keep_lease=False`, this is a plain compare-and-set, which a pending restore allows.
     client.update(_checked_key(name), remove, keep_lease=False)
