@@ -197,7 +197,8 @@ class Caller(KnownCaller):
 
     async def put(self, key: bytes, value: bytes, lifetime: Lifetime) -> Position:
         await self._permit(write=[key])
-        async with self.audited("put", key, size_bytes=len(key) + len(value)):
+        leases = (lifetime.lease or 0,)
+        async with self.audited("put", key, size_bytes=len(key) + len(value), leases=leases):
             return await self._keys.put(key, value, lifetime, self._rights.write.prefixes)
 
     def change_scope(self) -> ChangeScope:
@@ -212,7 +213,8 @@ class Caller(KnownCaller):
         """
         await self._permit(read=[key], write=[key])
         within = self._rights.write.prefixes
-        async with self.audited("put", key, size_bytes=len(key) + len(value)):
+        leases = (lifetime.lease or 0,)
+        async with self.audited("put", key, size_bytes=len(key) + len(value), leases=leases):
             return _met(await self._keys.put_if(key, expected, value, lifetime, within))
 
     async def delete(self, key: bytes) -> tuple[int, bool | None]:
@@ -286,8 +288,10 @@ class Caller(KnownCaller):
 
     async def grant_lease(self, ttl_s: int) -> LeaseInfo:
         await self._permit_leases()
-        async with self.audited("grant"):
-            return await self._gateway.client.grant_lease(ttl_s)
+        async with self.audited("grant") as write:
+            lease = await self._gateway.client.grant_lease(ttl_s)
+            write.leases = (lease.id,)
+        return lease
 
     async def renew_lease(self, lease: int) -> LeaseInfo:
         """Start the time to live of a lease again. This has no audit line."""
@@ -300,7 +304,7 @@ class Caller(KnownCaller):
     async def revoke_lease(self, lease: int) -> int:
         """End a lease and delete its keys. Returns the revision."""
         within = await self._permit_leases()
-        async with self.audited("revoke", b"%x" % lease):
+        async with self.audited("revoke", b"%x" % lease, leases=(lease,)):
             return await self._gateway.keyspace.revoke(lease, within=within)
 
     async def _permit_leases(self) -> Prefixes:

@@ -2,12 +2,12 @@
 
 from typing import Final
 
-from raftudp.client.inspection.json_fields import text_or_base64
 from raftudp.common.clock import boot_us
 from raftudp.gateways.shared.authentication import ValidToken
 from raftudp.gateways.shared.gateway_log import GatewayLog
 from raftudp.gateways.shared.responses import HttpError
 from raftudp.limits import KEY_BYTES_MAXIMUM
+from raftudp.server.runtime.log.key_fields import key_text
 from raftudp.server.runtime.log.telemetry import RateLimit
 
 OLD_TOKEN_INTERVAL_US: Final = 60_000_000
@@ -75,7 +75,9 @@ def denial_fields(right: str, key: bytes | None, end: bytes = b"") -> dict[str, 
     """The log fields for a right that a caller lacks for `key`, or for the range up to `end`."""
     # Rights may be checked before the length. A range can begin or end just after the longest key.
     length = KEY_BYTES_MAXIMUM + 1
-    fields: dict[str, object] = {"right": right, "key": text_or_base64(key and key[:length])}
+    fields: dict[str, object] = {"right": right, "key": None}
+    if key is not None:
+        fields["key"] = key_text(key[:length])
     if end:
-        fields["range_end"] = text_or_base64(end[:length])
+        fields["range_end"] = key_text(end[:length])
     return fields

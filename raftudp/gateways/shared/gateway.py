@@ -105,8 +105,8 @@ class Gateway:
         self._may_wait_for_log = True
 
         if settings.users_file is not None:
-            users = self.authenticator.users
-            self.watch_files("users_file", users.files, self._read_users_file)
+            load = partial(self._load_users, settings.users_file)
+            self.watch_files("users_file", self.authenticator.users.files, load)
         self.keep_running(self._monitor)
         self.keep_running(self._check_files)
         self.keep_running(self._end_log_waits)
@@ -170,9 +170,12 @@ class Gateway:
         """Call `load` now, and whenever the files change. See `WatchedFiles`."""
         self.watched.append(WatchedFiles(name, paths, load, self.log))
 
-    def _read_users_file(self) -> None:
+    def _load_users(self, path: Path) -> None:
+        """Load the users file, and log the rights that it gives. Raises ConfigurationError."""
         self.authenticator.read_users_file()
-        for name, message in warnings_about(self.authenticator.users.by_name).items():
+        users = self.authenticator.users.by_name
+        self.log.audit_users(path, {name: user.rights.fields() for name, user in users.items()})
+        for name, message in warnings_about(users).items():
             self.log.warning("user_without_rights", message=message, user=name)
 
     def reload(self) -> None:

@@ -1,12 +1,21 @@
 """The log of a gateway, with its audit lines."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from itertools import repeat
+from pathlib import Path
 from select import PIPE_BUF
 from typing import Final
 
-from raftudp.client.inspection.json_fields import text_or_base64
+from raftudp.client.inspection.json_fields import lease_text
 from raftudp.gateways.shared.log_backlog import LogBacklog
 from raftudp.limits import KIB
+from raftudp.server.runtime.log.key_fields import (
+    LISTED_BYTES_MAXIMUM,
+    LineFields,
+    key_text,
+    numbered,
+    split_lists,
+)
 from raftudp.server.runtime.log.loggers import new_logger, standard_output
 
 OTHER_BYTES_MAXIMUM: Final = 128 * KIB
@@ -15,6 +24,8 @@ lines.
 """
 URGENT_BYTES_MAXIMUM: Final = 512 * KIB
 STALLED: Final = "this gateway can't write its audit log: check the reader of its standard output"
+_SHORT_KEYS_BYTES: Final = LISTED_BYTES_MAXIMUM // 6
+"""The size up to which any keys fit into one line. A byte takes up to six characters in JSON."""
 
 
 class _OtherLines:
@@ -122,9 +133,67 @@ class GatewayLog:
         )
 
     def audit_change(
-        self, change: tuple[str, str, str, str], keys: Sequence[bytes], size_bytes: int
+        self,
+        change: tuple[str, str, str, str],
+        keys: Sequence[bytes],
+        size_bytes: int,
+        leases: Sequence[int] = (),
     ) -> None:
-        """Write the audit line of a write, with its keys and size. `change` is the tuple (token
-        name, address, operation, outcome).
+        """Write the audit lines of a write: usually one, but more for many keys or several leases.
+
+        `change` is the tuple (token name, address, operation, outcome). `leases` has the lease of
+        each key, or 0 for a key without one; it may be empty if no key has one. For a write
+        without keys, it has the lease that the write is about.
         """
-        self.audit(*change, keys=list(map(text_or_base64, keys)), bytes=size_bytes)
+        texts = list(map(key_text, keys))
+        fits = len(keys) == 1 or sum(map(len, keys)) + len(keys) <= _SHORT_KEYS_BYTES
+        if fits and not any(leases):
+            self.audit(*change, keys=texts, bytes=size_bytes)  # the usual case, and faster
+            return
+
+        token_name, address, operation, outcome = change
+        for line in numbered(_lines_by_lease(texts, leases)):
+            self.audit(token_name, address, operation, outcome, **line, bytes=size_bytes)
+            size_bytes = 0  # so that a sum over all lines is right
+
+    def audit_users(
+        self, path: Path, rights_by_user: Mapping[str, Mapping[str, list[str]]]
+    ) -> None:
+        """Write an audit line for a load of the users file, and then lines with the rights of each
+        user, which are given as by `Rights.fields`.
+        """
+        self._audit_log.info(
+            "audit",
+            message="load-users: done.",
+            operation="load-users",
+            outcome="done",
+            path=str(path),
+            users=len(rights_by_user),
+        )
+
+        for name, rights in rights_by_user.items():
+            for line in numbered(split_lists(rights)):
+                self._audit_log.info(
+                    "audit",
+                    message=f"load-user {name!r}: done.",
+                    operation="load-user",
+                    outcome="done",
+                    path=str(path),
+                    user=name,
+                    **line,
+                )
+
+
+def _lines_by_lease(keys: Sequence[str], leases: Sequence[int]) -> list[LineFields]:
+    """The fields `keys` and `lease` for each line of a write. A line's keys have the same lease."""
+    keys_by_lease: dict[int, list[str]] = {lease: [] for lease in leases or [0]}
+    for key, lease in zip(keys, leases or repeat(0), strict=False):
+        keys_by_lease[lease].append(key)
+
+    lines = []
+    for lease, own_keys in keys_by_lease.items():
+        for line in split_lists({"keys": own_keys}):
+            if lease:
+                line["lease"] = lease_text(lease)
+            lines.append(line)
+    return lines

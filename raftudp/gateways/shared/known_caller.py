@@ -1,8 +1,7 @@
 """Represents an authenticated caller: rechecks its token, and writes audit lines for its writes."""
 
 import asyncio
-from contextlib import AbstractAsyncContextManager
-from typing import Final
+from typing import Final, Self
 
 from starlette.requests import ClientDisconnect
 
@@ -39,7 +38,7 @@ class KnownCaller:
         self.address = address
         self._connection = connection
         self._confirmed_us = boot_us()
-        self._executed: tuple[tuple[bytes, ...], int] | None = None
+        self._executed: tuple[tuple[bytes, ...], int, tuple[int, ...]] | None = None
         self._log_deadline_s: float | None = None
         self.may_have_changed = False
         """Whether a write of this request has succeeded, or has ended with an unknown outcome."""
@@ -97,23 +96,36 @@ class KnownCaller:
         self._gateway.log.audit(self.identity.name, self.address, operation, outcome, **fields)
 
     def audited(
-        self, operation: str, *keys: bytes, size_bytes: int = 0, has_waited: bool = False
-    ) -> AbstractAsyncContextManager[None]:
+        self,
+        operation: str,
+        *keys: bytes,
+        size_bytes: int = 0,
+        leases: tuple[int, ...] = (),
+        has_waited: bool = False,
+    ) -> AuditedWrite:
         """A context manager around one write, which logs an audit line when it exits. `size_bytes`
-        is the size of the keys and values to be written.
+        is the size of the keys and values to be written. `leases` is as for
+        `GatewayLog.audit_change`.
 
         It first calls `wait_for_log`, unless `has_waited` says that this was just done.
         """
-        return _Change(self, operation, keys, size_bytes, has_waited=has_waited)
+        return AuditedWrite(self, operation, keys, size_bytes, leases, has_waited=has_waited)
 
-    def note_executed(self, keys: tuple[bytes, ...], size_bytes: int) -> None:
-        """Record the keys and bytes that the executed branches of a transaction wrote, for its
-        audit line. With no keys, the change is logged as not done.
+    def note_executed(
+        self, keys: tuple[bytes, ...], size_bytes: int, leases: tuple[int, ...]
+    ) -> None:
+        """Record the keys, bytes and leases that the executed branches of a transaction wrote, for
+        its audit line. With no keys, the change is logged as not done.
         """
-        self._executed = keys, size_bytes
+        self._executed = keys, size_bytes, leases
 
     def audit_change(
-        self, operation: str, keys: tuple[bytes, ...], size_bytes: int, error: BaseException | None
+        self,
+        operation: str,
+        keys: tuple[bytes, ...],
+        size_bytes: int,
+        leases: tuple[int, ...],
+        error: BaseException | None,
     ) -> None:
         """Write the audit line of a finished write, and count its bytes if it succeeded. `error` is
         the exception that ended the write, or None.
@@ -127,7 +139,7 @@ class KnownCaller:
             outcome = DONE if error is None else _outcome_after(error)
         elif executed[0]:
             outcome = DONE
-            keys, size_bytes = executed
+            keys, size_bytes, leases = executed
         else:
             outcome = NOT_DONE
 
@@ -140,13 +152,13 @@ class KnownCaller:
                     del written[dropped]
             written[name] += size_bytes
 
-        gateway.log.audit_change((name, self.address, operation, outcome), keys, size_bytes)
+        gateway.log.audit_change((name, self.address, operation, outcome), keys, size_bytes, leases)
 
 
-class _Change:
+class AuditedWrite:
     """The context manager of `KnownCaller.audited`. It writes an audit line when it exits."""
 
-    __slots__ = ("_caller", "_has_waited", "_keys", "_operation", "_size_bytes")
+    __slots__ = ("_caller", "_has_waited", "_keys", "_operation", "_size_bytes", "leases")
 
     def __init__(
         self,
@@ -154,6 +166,7 @@ class _Change:
         operation: str,
         keys: tuple[bytes, ...],
         size_bytes: int,
+        leases: tuple[int, ...],
         *,
         has_waited: bool,
     ) -> None:
@@ -162,8 +175,10 @@ class _Change:
         self._keys = keys
         self._size_bytes = size_bytes
         self._has_waited = has_waited
+        self.leases = leases
+        """The leases for the audit line. A grant sets this when it learns the ID."""
 
-    async def __aenter__(self) -> None:
+    async def __aenter__(self) -> Self:
         """Wait for the audit log if necessary, before the write begins. Raises ClientDisconnect if
         the caller has gone.
         """
@@ -177,12 +192,13 @@ class _Change:
             raise ClientDisconnect
         if not caller.finishes_changes:
             caller._connection.task_to_cancel = asyncio.current_task()
+        return self
 
     async def __aexit__(
         self, _kind: object, error: BaseException | None, _traceback: object
     ) -> None:
         self._caller._connection.task_to_cancel = None
-        self._caller.audit_change(self._operation, self._keys, self._size_bytes, error)
+        self._caller.audit_change(self._operation, self._keys, self._size_bytes, self.leases, error)
 
 
 def _outcome_after(error: BaseException) -> str:

@@ -94,7 +94,7 @@ class ProblemReports:
     def _write_log(self) -> None:
         for file, report in self._expiring.items():
             message = expiring_certificate([report]).text
-            fields = {"file": file, "path": report.path, "expires": report.expires}
+            fields = {"file": file, "path": report.path, "expires_at": report.expires}
             if report.has_expired:
                 self._gateway.log.error("certificate_expired", message=message, **fields)
             else:

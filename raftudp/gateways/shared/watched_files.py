@@ -8,6 +8,7 @@ from typing import Final
 from raftudp.errors import ConfigurationError
 from raftudp.gateways.shared.gateway_log import GatewayLog
 from raftudp.limits import MIB
+from raftudp.server.runtime.log.key_fields import numbered, split_lists
 
 CHECK_INTERVAL_S: Final = 0.4
 """Interval between checks of the files. A change is used at the second check that sees it, so
@@ -91,8 +92,8 @@ class WatchedFiles:
             return False
 
         if self._seen != self._used or self.error:
-            files = list(map(str, self._paths))
-            self._log.info(f"{self.name}_changed", message=f"The new {what} is used.", files=files)
+            for line in numbered(split_lists({"files": list(map(str, self._paths))})):
+                self._log.info(f"{self.name}_changed", message=f"The new {what} is used.", **line)
         self._used = self._seen
         self.error = ""
         return True

@@ -64,7 +64,7 @@ class RequestReport(NamedTuple):
     """The key of the gateway token that the write changes, in a report for the audit log
     (`token_audit`). Empty in other reports.
     """
-    granted: dict[str, object] | None = None
+    granted: dict[str, list[str]] | None = None
     """The rights and expiry that the write gives that token, as fields of the log line."""
 
 

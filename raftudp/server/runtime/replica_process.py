@@ -569,7 +569,7 @@ def _log_started(
         listen=str(configuration.listen),
         listen_address=address,
         http=str(configuration.http) if configuration.http else None,
-        servers=dict(configuration.servers),
+        server_addresses=dict(configuration.servers),
         encrypted=keys.ring is not None,
         keys=keys.ring.key_ids_hex() if keys.ring else [],
         durability=storage.durability,

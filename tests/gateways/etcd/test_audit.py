@@ -1,4 +1,4 @@
-"""The audit line of a conditional change says what was executed."""
+"""The audit line of a conditional change says what was executed, and with which leases."""
 
 from typing import Any
 
@@ -37,6 +37,45 @@ def test_only_the_executed_branch_is_done(
         assert error(client, call) is None
     assert lines(world) == [(outcome, [key]) for *_, outcome, key in cases]
     assert served.gateway.written_bytes.total() == 6
+
+
+@pytest.mark.parametrize("comparisons", [1, 20], ids=["small", "large"])
+def test_each_lease_of_a_transaction_has_a_line(
+    world: GatewayWorld, client: RawClient, comparisons: int
+) -> None:
+    """The lease of a branch that was not executed has none."""
+    for lease in (1, 2):
+        world.store.write(GrantLease(lease, 60_000))
+    leases = {b"a": 1, b"b": 2, b"c": 1, b"d": 0}
+    puts = [{"request_put": {"key": key, "lease": lease}} for key, lease in leases.items()]
+    delete = {"request_delete_range": {"key": b"x", "range_end": b"y"}}
+    unused = [{"request_put": {"key": b"a", "lease": 3}}]
+
+    call = begin(client, "Txn", compare=TRUE * comparisons, success=[delete, *puts], failure=unused)
+
+    assert error(client, call) is None
+    assert [(line["keys"], line.get("lease")) for line in world.lines("audit")] == [
+        (["x", "y", "d"], None),
+        (["a", "c"], f"{1:016x}"),
+        (["b"], f"{2:016x}"),
+    ]
+
+
+def test_each_call_with_a_lease_logs_it(world: GatewayWorld, client: RawClient) -> None:
+    """Also a grant, whose ID is only in its answer."""
+    client.response(begin(client, "LeaseGrant", TTL=60))
+    text = world.lines("audit")[0]["lease"]
+    lease = int(text, 16)
+    leader = {"key": b"n/1", "rev": 1, "lease": lease}
+
+    client.response(begin(client, "Put", key=b"a", lease=lease))
+    client.response(begin(client, "Lock", name=b"l", lease=lease))
+    client.response(begin(client, "Campaign", name=b"e", lease=lease))
+    client.response(begin(client, "Proclaim", leader=leader))
+    client.response(begin(client, "Resign", leader=leader))
+    assert error(client, begin(client, "LeaseRevoke", ID=lease)) is None
+
+    assert [line["lease"] for line in world.lines("audit")] == [text] * 7
 
 
 def test_only_the_leader_proclaims_and_resigns(world: GatewayWorld, client: RawClient) -> None:

@@ -38,12 +38,37 @@ def test_a_user_logs_in_and_has_its_rights(world: GatewayWorld, users: Path) -> 
         assert error_of_put(served, forged) == INVALID
     for name, password in (("app", "hunter3"), ("hunter2", "app"), ("peer", ""), ("app", login)):
         assert log_in(served, name, password) == WRONG
-    assert [line["token_name"] for line in world.lines("audit")] == ["app", "app"]
+    names = [line.get("token_name") for line in world.lines("audit")]
+    assert names == [None, None, None, "app", "app"]  # the first lines are about the users file
     assert "app" in [line.get("user") for line in world.lines("http_refused")]
     assert "hunter" not in world.log_file.read_text() and login not in world.log_file.read_text()
     assert call(served, "auth/status", {})["enabled"]
     assert "--users-file" in call(served, "auth/user/add", {})["error"]
     assert log_in(served, "administrator", ADMINISTRATOR_TOKEN) == ADMINISTRATOR_TOKEN
+
+
+def test_each_load_logs_the_rights_of_all_users(world: GatewayWorld, users: Path) -> None:
+    """An invalid file is not loaded. Many prefixes take several lines."""
+    users.write_text('[users.app]\nread = ["a"]\nwrite = ["b"]\nallow = ["why"]')
+    serve(world, users_file=users)
+    change(world, users, "[", "users_file_invalid")
+    change(world, users, "[users]")
+
+    first, app, second = world.lines("audit")
+    assert (first["operation"], first["users"], second["users"]) == ("load-users", 1, 0)
+    assert [app[name] for name in ("user", "read", "write", "rights")] == [
+        "app",
+        ["a"],
+        ["b"],
+        ["why"],
+    ]
+
+    prefixes = [f"{number:0500}" for number in range(64)]
+    change(world, users, f"[users.wide]\nwrite = {prefixes}")
+
+    lines = world.lines("audit")[4:]
+    assert [prefix for line in lines for prefix in line["write"]] == prefixes
+    assert max(len(json.dumps(line)) for line in lines) < 4_096
 
 
 def test_a_login_in_json_over_http2(world: GatewayWorld, users: Path) -> None:

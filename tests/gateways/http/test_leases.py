@@ -36,6 +36,14 @@ def test_grant_use_show_and_revoke(http: Served, world: GatewayWorld, lease: str
     listed = http("GET /v1/keys")
     assert (listed["items"], listed["revision"]) == ([], revision)
     assert [line["operation"] for line in world.lines("audit")] == ["grant", "put", "put", "revoke"]
+    assert [line["lease"] for line in world.lines("audit")] == [lease] * 4
+
+
+def test_a_conditional_put_logs_its_lease(http: Served, world: GatewayWorld, lease: str) -> None:
+    http(f"PUT /v1/keys/a?lease={lease}", b"1", headers={"If-None-Match": "*"})
+    http("PUT /v1/keys/b", b"1")
+
+    assert [line.get("lease") for line in world.lines("audit")] == [lease, lease, None]
 
 
 def test_a_lease_ends_unless_it_is_renewed(http: Served, world: GatewayWorld, lease: str) -> None:

@@ -150,6 +150,8 @@ def test_warnings_before_and_after_the_expiry(world: GatewayWorld, http: Served)
     assert after(DAY_S + LOG_INTERVAL_S) == (2, 0, [False])
     assert after(2 * DAY_S + 1, 2 * DAY_S + 2) == (2, 1, [True])
     assert after(2 * DAY_S + 3, end_s=9 * DAY_S) == (2, 1, [])
+    # `expires` is a list in audit lines, and a field has one type.
+    assert world.lines("certificate_expired")[0]["expires_at"] == "1970-01-03T00:00:00Z"
 
 
 def test_reports_of_other_versions() -> None:

@@ -2,12 +2,16 @@
 
 import json
 import re
+from itertools import product
 from pathlib import Path
 
+import pytest
 from prometheus_client import CollectorRegistry, Counter, Histogram, generate_latest
 
+from raftudp.gateways.shared.access_log import denial_fields
 from raftudp.gateways.shared.gateway_log import GatewayLog
 from raftudp.gateways.shared.probes import Answers
+from raftudp.server.runtime.log.key_fields import key_text
 
 KEYS = (b"", b'a"\\\n\0\x7f', "é\u2028𝄞".encode(), b"\xff\xfe")
 
@@ -28,9 +32,41 @@ def test_the_audit_line_of_a_change(tmp_path: Path) -> None:
         ("address", address),
         ("operation", "put"),
         ("outcome", "not done"),
-        ("keys", ["", 'a"\\\n\0\x7f', "é\u2028𝄞", {"base64": "//4="}]),
+        ("keys", ["", 'a"\\\n\0\x7f', "é\u2028𝄞", r"\xff\xfe"]),
         ("bytes", 7),
     ]
+
+
+def test_different_keys_have_different_texts() -> None:
+    """A backslash in a usual key stays as it is."""
+    pieces = (b"\\", b"x", b"ff", b"5c", b"\xff", b"\xc3", b"\xa9")
+    keys = {b"".join(each) for count in range(6) for each in product(pieces, repeat=count)}
+
+    assert len(set(map(key_text, keys))) == len(keys)
+    assert key_text(rb"C:\temp") == r"C:\temp"
+
+
+def test_a_denied_key_is_text() -> None:
+    fields = denial_fields("read", b"\xfe", b"\xff")
+
+    assert fields == {"right": "read", "key": r"\xfe", "range_end": r"\xff"}
+
+
+@pytest.mark.parametrize("filler", [b"a", b"\0", b"\xff", "é".encode()])
+@pytest.mark.parametrize("count", [128, 1_000])
+def test_many_keys_are_spread_over_whole_lines(tmp_path: Path, filler: bytes, count: int) -> None:
+    """Their size in JSON counts, and the size of the write is logged once."""
+    keys = [b"%d" % number + filler * 25 for number in range(count)]
+    with (tmp_path / "log").open("w") as file:
+        log = GatewayLog("json", "info", file.fileno())
+        log.audit_change(("app", "::1", "transaction", "done"), keys, 7)
+
+    texts = (tmp_path / "log").read_bytes().splitlines()
+    lines = list(map(json.loads, texts))
+    assert 3_000 < max(map(len, texts)) < 4_096
+    assert [key for line in lines for key in line["keys"]] == list(map(key_text, keys))
+    assert [line["part"] for line in lines] == list(range(1, lines[0]["parts"] + 1))
+    assert sum(line["bytes"] for line in lines) == 7
 
 
 def test_answers_are_counted_as_the_library_counts() -> None:

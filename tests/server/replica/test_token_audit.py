@@ -1,5 +1,7 @@
 """The leader writes an audit line for each change of a token."""
 
+from typing import Any
+
 import pytest
 from structlog.testing import capture_logs
 
@@ -34,6 +36,17 @@ def audit_lines(cluster: InMemoryCluster) -> list[dict[str, object]]:
             while node.watcher.reports:
                 telemetry.handle_request(node.watcher.reports.pop(0), 0)
     return [line for line in lines if line["event"] == "audit"]
+
+
+def test_many_prefixes_take_several_lines(cluster: InMemoryCluster, client: InMemoryClient) -> None:
+    """Each has the token's key and expiry, by which the manual's search finds it."""
+    prefixes = [f"{number:0500}" for number in range(16)]
+    client.execute(Put(KEY, RECORD._replace(read=prefixes).encode()))
+
+    lines: list[dict[str, Any]] = audit_lines(cluster)
+    assert [prefix for line in lines for prefix in line["read"]] == prefixes
+    assert all(line["keys"] == [KEY.decode()] and line["expires"] for line in lines)
+    assert max(len(repr(line)) for line in lines) < 4_096
 
 
 def test_each_change_has_one_line(cluster: InMemoryCluster, client: InMemoryClient) -> None:

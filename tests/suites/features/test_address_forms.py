@@ -155,6 +155,7 @@ def test_a_replica_logs_the_address_of_its_name(tmp_path: Path) -> None:
         (started,) = cluster.lines("ss-0", "started")
         address = started["listen_address"]
         assert started["listen"] == cluster.addresses["ss-0"]
+        assert list(started["server_addresses"]) == ["ss-0"]  # `servers` is a list in audit lines
         assert listening([address]) == {address: True} and address in started["message"]
 
 

@@ -13,16 +13,20 @@ def change_of(operation: str, parts: Iterable[Compare | Step]) -> AuditedChange 
     by its start and its end.
     """
     keys = []
+    leases = []
     size_bytes = 0
     for part in parts:
         if isinstance(part, PutKey):
             keys.append(part.key)
+            leases.append(part.lease)
             size_bytes += len(part.key) + len(part.value)
         elif isinstance(part, DeleteRange):
             keys.append(part.key)
+            leases.append(0)
             if part.end:
                 keys.append(part.end[:KEY_BYTES_MAXIMUM])
-    return (operation, tuple(keys), size_bytes) if keys else None
+                leases.append(0)
+    return (operation, tuple(keys), size_bytes, tuple(leases)) if keys else None
 
 
 def note_outcomes(caller: EtcdCaller, txn: Txn, outcomes: Iterable[bool]) -> None:
@@ -30,5 +34,6 @@ def note_outcomes(caller: EtcdCaller, txn: Txn, outcomes: Iterable[bool]) -> Non
     of `txn` that were executed.
     """
     remaining = iter(outcomes)
-    _, keys, size_bytes = change_of("", txn.steps(lambda _: next(remaining))) or ("", (), 0)
-    caller.known.note_executed(keys, size_bytes)
+    executed = change_of("", txn.steps(lambda _: next(remaining)))
+    _, keys, size_bytes, leases = executed or ("", (), 0, ())
+    caller.known.note_executed(keys, size_bytes, leases)

@@ -38,4 +38,4 @@ async def create_key_if_absent(caller: EtcdCaller) -> None:
     """Create `compact_rev_key` if it is absent, and write an audit line only in that case."""
     await caller.known.wait_for_log()
     if (await caller.space.txn(CREATE_IF_ABSENT)).outcomes[0]:
-        caller.known.audit_change("put", (KEY,), len(KEY) + 1, None)
+        caller.known.audit_change("put", (KEY,), len(KEY) + 1, (), None)

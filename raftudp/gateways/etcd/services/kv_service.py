@@ -114,8 +114,9 @@ def put(caller: EtcdCaller, request: Proto) -> Plan:
     """KV.Put: check the caller's rights, and plan the write of one key."""
     key = key_of(request)
     value = request.value
-    change = "put", (key,), len(key) + len(value)
-    has_options = request.lease or request.prev_kv or request.ignore_value or request.ignore_lease
+    lease = request.lease
+    change = "put", (key,), len(key) + len(value), (lease,)
+    has_options = lease or request.prev_kv or request.ignore_value or request.ignore_lease
     if has_options or not USER_KEYS.shows(key):
         steps = _put(request)
         return _plan(caller, Txn((), steps), request, _permit(caller, steps), change)
@@ -216,8 +217,8 @@ async def _transact_in_steps(caller: EtcdCaller, request: Proto, step_work: int)
 
     if kubernetes_compactor.needs_key(txn):
         await kubernetes_compactor.create_key_if_absent(caller)
-    operation, keys, size_bytes = change
-    async with caller.audited(operation, *keys, size_bytes=size_bytes):
+    operation, keys, size_bytes, leases = change
+    async with caller.audited(operation, *keys, size_bytes=size_bytes, leases=leases):
         return await execute(caller, txn, request, within)
 
 

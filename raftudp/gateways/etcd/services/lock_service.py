@@ -112,9 +112,11 @@ async def resign(caller: EtcdCaller, request: Proto) -> Proto:
     is_leader = _leader_test(caller, request)
     txn = Txn((is_leader,), (DeleteRange(is_leader.key),))
     space = caller.shared.writes.keyspace_of(caller.share)
-    async with caller.audited("resign", is_leader.key):
+    leases = (request.leader.lease,)
+    async with caller.audited("resign", is_leader.key, leases=leases):
         result = await space.txn(txn)
-        note_outcomes(caller, txn, result.outcomes)
+        deleted = (is_leader.key,) if result.outcomes[0] else ()
+        caller.known.note_executed(deleted, 0, leases)
     return caller.response(pb.ResignResponse, result.revision)
 
 
@@ -294,7 +296,7 @@ async def _leave(caller: EtcdCaller, prefix: bytes, entering: asyncio.Task[_Entr
         else:
             if result.steps:
                 change = (caller.token.name, caller.origin.address, "delete", DONE)
-                gateway.log.audit_change(change, [key], 0)
+                gateway.log.audit_change(change, [key], 0, [entry.item.lease])
             return
 
 
@@ -345,7 +347,7 @@ def _leader_test(caller: EtcdCaller, request: Proto) -> Compare:
 
 
 async def _grant(caller: EtcdCaller, lease: int) -> int:
-    async with caller.audited("grant"):
+    async with caller.audited("grant", leases=(lease,)):
         return (await caller.space.grant(DEFAULT_TTL_S, lease)).id
 
 
@@ -356,7 +358,9 @@ async def _write(caller: EtcdCaller, operation: str, put: PutKey, txn: Txn) -> T
     size_bytes = len(put.key) + len(put.value)
     space = caller.shared.writes.keyspace_of(caller.share)
     try:
-        async with caller.audited(operation, put.key, size_bytes=size_bytes, has_waited=True):
+        async with caller.audited(
+            operation, put.key, size_bytes=size_bytes, leases=(put.lease,), has_waited=True
+        ):
             result = await space.txn(txn, within=caller.lease_prefixes())
             note_outcomes(caller, txn, result.outcomes)
             return result

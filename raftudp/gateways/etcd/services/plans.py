@@ -10,9 +10,9 @@ from raftudp.client.requests import ClientOperation
 from raftudp.client.results import Value
 from raftudp.gateways.etcd.protocol.messages import Proto
 
-type AuditedChange = tuple[str, tuple[bytes, ...], int]
-"""A write as the audit log records it: the operation's name, its keys, and the size in bytes of the
-keys and values that it puts.
+type AuditedChange = tuple[str, tuple[bytes, ...], int, tuple[int, ...]]
+"""A write as the audit log records it: the operation's name, its keys, the size in bytes of the
+keys and values that it puts, and the lease of each key (0 for none).
 """
 
 

@@ -99,7 +99,7 @@ def _written_value(operation: Operation, key: bytes) -> bytes:
     return getattr(operation, "value", b"")
 
 
-def _granted(value: bytes) -> dict[str, object] | None:
+def _granted(value: bytes) -> dict[str, list[str]] | None:
     """The log fields for the value of a token's record, without its hashes. None if the value is
     not a valid record.
     """

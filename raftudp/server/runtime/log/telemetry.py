@@ -20,6 +20,7 @@ from raftudp.limits import CLIENT_ID_BYTES_SHOWN, DATAGRAM_BYTES_MINIMUM, IDENTI
 from raftudp.server.replica.guards.data_limit import DataLimit
 from raftudp.server.replica.received import FormatFault, RequestReport
 from raftudp.server.runtime.log.data_warnings import DataWarnings, Fullness
+from raftudp.server.runtime.log.key_fields import key_text, numbered, split_lists
 from raftudp.server.runtime.log.log_messages import (
     message_of,
     refusals_message,
@@ -471,20 +472,26 @@ class Telemetry:
         """Log a restore, or a change of a gateway token. Audit lines are not rate-limited; only
         clients with the cluster key can cause them.
         """
-        key = report.audited_key.decode(errors="backslashreplace")
+        key = key_text(report.audited_key)
         _, _, name = key.rpartition("/")
         action = f"{report.kind} {name!r}" if name else report.kind
-        self.log_event(
-            logging.INFO,
-            "audit",
-            message=f"{action}: {report.outcome}.",
-            address=report.origin.address[0].removeprefix("::ffff:"),
-            operation=report.kind,
-            keys=[key],
-            **(report.granted or {}),
-            outcome=report.outcome,
-            request_id=request_id(report),
-        )
+
+        granted = dict(report.granted or {})
+        # Each line has the expiry, because searches for a token's rights select lines by it.
+        expiry = {"expires": granted.pop("expires")} if granted else {}
+        for line in numbered(split_lists(granted)):
+            self.log_event(
+                logging.INFO,
+                "audit",
+                message=f"{action}: {report.outcome}.",
+                address=report.origin.address[0].removeprefix("::ffff:"),
+                operation=report.kind,
+                keys=[key],
+                **line,
+                **expiry,
+                outcome=report.outcome,
+                request_id=request_id(report),
+            )
 
     def handle_old_sender(self, sender: OldSender) -> None:
         """Log that datagrams of a client or replica are dropped because its version is too old."""
