@@ -128,7 +128,7 @@ def story(events: Sequence[Event], end_us: int) -> Story:
             _tell_gap(found, gap, records, leadership.leader)
 
         if following is not None:
-            text = _election_text(leadership, following, is_handover=is_handover)
+            text = _election_text(leadership, following, records, is_handover=is_handover)
             found.sentences.append(Sentence(following.from_us, following.from_us, "good", text))
 
     found.sentences.sort(key=lambda sentence: sentence.from_us)
@@ -198,18 +198,34 @@ def _successor(leadership: Leadership) -> str:
     return ""
 
 
-def _election_text(old: Leadership, new: Leadership, *, is_handover: bool) -> str:
+def _election_text(
+    old: Leadership, new: Leadership, records: Mapping[str, Record], *, is_handover: bool
+) -> str:
     if is_handover:
         return f"{old.leader} handed over to {new.leader}, the leader of term {new.term}"
     if new.events[0].name != "become_leader":
         return f"{new.leader} leads term {new.term}"
 
+    voters = _voters(old, new, records)
+    by = f" by {listed([*sorted(voters), 'itself'])}" if voters else ""
+    return f"{new.leader} was elected for term {new.term}{by}"
+
+
+def _voters(old: Leadership, new: Leadership, records: Mapping[str, Record]) -> list[str]:
+    """The other servers whose votes elected the new leader: the first that make a majority.
+
+    Other servers may vote later, as one does that was paused. The winner has not waited for them.
+    """
     # With differing clocks, a vote may be dated after the election.
     near = [one for one in old.events + new.events if abs(one.at_us - new.from_us) < SILENT_US]
     vote = ("grant_vote", new.leader, new.term)
-    voters = {one.server for one in near if (one.name, one.other, one.term) == vote} - {new.leader}
-    by = f" by {listed([*sorted(voters), 'itself'])}" if voters else ""
-    return f"{new.leader} was elected for term {new.term}{by}"
+    votes = [one for one in near if (one.name, one.other, one.term) == vote]
+    voters = dict.fromkeys(one.server for one in votes if one.server != new.leader)
+
+    statuses = {server: record.at(new.from_us) for server, record in records.items()}
+    awake = [server for server in voters if not statuses[server].absence("paused")]
+    members = [status for status in statuses.values() if not status.is_removed]
+    return awake[: len(members) // 2]
 
 
 def _gaps(

@@ -86,3 +86,22 @@ def test_the_outage_of_a_member_ends_with_its_removal() -> None:
     happened = events(f"{A_LEADS}; 5 b stopped; 6 c stopped; 9 a remove 2 b")
     outages = {one for one in story(happened, 20_000_000).outages if one[0]}
     assert outages == {Outage("b", 5_000_000, 9_000_000), Outage("c", 6_000_000, 20_000_000)}
+
+
+@pytest.mark.parametrize(
+    ("votes", "expected"),
+    [
+        ("5.9 c grant_vote 3 b; 6 b become_leader 3; 7 a grant_vote 3 b", " by c and itself"),
+        ("5.8 c grant_vote 3 b; 5.9 a grant_vote 3 b; 6 b become_leader 3", " by c and itself"),
+        ("6 b become_leader 3; 6.1 c grant_vote 3 b; 7 a grant_vote 3 b", " by c and itself"),
+        ("5 a paused; 6 b become_leader 3; 7 a resumed; 7 a grant_vote 3 b", ""),
+    ],
+)
+def test_only_the_votes_that_won_are_named(votes: str, expected: str) -> None:
+    """A paused server votes when it resumes, and the winner does not wait for a surplus vote."""
+    assert f"b was elected for term 3{expected}" in sentences(votes)
+
+
+def test_five_servers_need_two_other_votes() -> None:
+    votes = "5.1 e grant_vote 3 b; 5.2 c grant_vote 3 b; 5.3 d grant_vote 3 b; 6 b become_leader 3"
+    assert sentences(votes)[-1] == "b was elected for term 3 by c, e and itself"
