@@ -6,6 +6,7 @@ from typing import Final
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.common.sentences import Names
 from raftudp.diagnosis.advice import WORKS
+from raftudp.diagnosis.cluster_rules.local_processes import add_process_problems
 from raftudp.diagnosis.cluster_rules.order import diagnose_cluster
 from raftudp.diagnosis.commands import INIT
 from raftudp.diagnosis.evidence import Evidence
@@ -36,14 +37,29 @@ def cluster_view(evidence: Evidence, faults: Faults | None, ended: Collection[st
         has_faults = faults is not None and any(faults)
         severity = "warning" if has_faults or finding.cause != WORKS.cause else "good"
 
+    paused = () if faults is None else faults.paused
+    starting = [name for name in evidence.silent if name in ended and evidence.runs(name)]
+    if awaited := [name for name in starting if name not in paused]:
+        finding = _while_starting(Names(awaited), evidence, works=severity != "error")
+
     return {
         "cluster": cluster and {"id": cluster.cluster_id.hex(), "epoch": cluster.epoch},
         "leader": leader and {"name": leader.name, "term": leader.term},
         "severity": severity,
         "why": _why(finding) | ({} if faults is None else _button(finding, faults)),
-        "servers": [_server(evidence, name, ended) for name in evidence.addresses],
+        "servers": [_server(evidence, name, starting) for name in evidence.addresses],
         "faults": faults and faults._asdict(),
     }
+
+
+def _while_starting(names: Names, evidence: Evidence, *, works: bool) -> Finding:
+    """The finding while new processes do not answer yet. The diagnosis would take their silence for
+    a fault, so its advice must wait for their answers.
+    """
+    problem = f"{names} {names:is|are} starting."
+    if works:
+        problem = f"The cluster works, and {problem}"
+    return add_process_problems(Finding("catching-up", problem), evidence)
 
 
 def _why(finding: Finding) -> JsonObject:
@@ -94,12 +110,12 @@ def _button(finding: Finding, faults: Faults) -> JsonObject:
     return {"step": finding.step.strip(), "command": None, "button": button}
 
 
-def _server(evidence: Evidence, name: str, ended: Collection[str]) -> JsonObject:
+def _server(evidence: Evidence, name: str, starting: Collection[str]) -> JsonObject:
     address = evidence.addresses[name]
     answer = evidence.answers.get(name)
     if answer is None:
         role = "not running" if evidence.runs(name) is False else "no answer"
-        if name in ended and evidence.runs(name):
+        if name in starting:
             role = STARTING
         if evidence.is_open and evidence.processes is None and name not in evidence.members:
             role = "not a member"  # for example after the cluster was scaled down
