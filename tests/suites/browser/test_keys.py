@@ -229,6 +229,80 @@ def test_a_missing_right_is_named(
         confirm(page)
 
 
+def test_hidden_locks_and_keys_are_not_denied_to_exist(
+    page: Page, cluster: LocalCluster, gateway: LocalGateway, client: Client
+) -> None:
+    client.put("narrow/a", "1")
+    with client.lock("hidden", ttl=120):
+        sign_in(page, gateway.url, access(cluster, "add", "narrow", "--read", "narrow/"))
+        expect(page.locator("#locks-state")).to_contain_text("is held")
+        assert page.inner_text("#locks-state") == "No lock that you may see is held."
+
+    expect(page.locator("#keys button")).to_have_text(["narrow/"])
+    page.goto(f"{gateway.url}/#keys/forbidden/")
+    expect(page.locator("#keys-state")).to_contain_text("the right 'read'")
+    expect(page.locator("#keys button")).to_have_count(0)
+
+
+def lose_the_answer(page: Page, label: str) -> None:
+    """Press a button of the editor. Its request is executed, but the page gets no answer."""
+
+    def lose(route: Route) -> None:
+        route.fetch()
+        route.abort()
+
+    page.route(re.compile(r"/v1/keys\?key="), lose, times=1)
+    press(page, label)
+    if label == "Delete":
+        confirm(page)
+    expect(page.locator("#editor-error")).to_contain_text("may or may not")
+
+
+def test_a_lost_answer_is_no_conflict(page: Page, gateway: LocalGateway, client: Client) -> None:
+    error = page.locator("#editor-error")
+    notice = page.locator("#notice")
+    client.put("lost/a", "old")
+    open_folder(page, gateway, "lost/")
+    press(page, "Allow changes")
+    press(page, "a")
+    page.fill("#editor-value", "né\nw")
+    lose_the_answer(page, "Save")
+    press(page, "Save")
+    expect(notice).to_contain_text("lost/a already has this text")
+
+    press(page, "New key")
+    page.fill("#editor-key", "lost/b")
+    page.fill("#editor-value", "first")
+    lose_the_answer(page, "Save")
+    page.fill("#editor-value", "second")
+    press(page, "Save")
+    expect(error).to_contain_text("Your earlier save was made")
+    press(page, "Save")
+    expect(notice).to_contain_text("lost/b is saved")
+    assert client.get("lost/b").value == b"second"
+
+    press(page, "a")
+    lose_the_answer(page, "Delete")
+    press(page, "Delete")
+    confirm(page)
+    expect(notice).to_contain_text("lost/a is already deleted")
+
+
+@pytest.mark.parametrize("has_lease", [False, True])
+def test_a_deleted_key_is_named(
+    page: Page, gateway: LocalGateway, client: Client, has_lease: bool
+) -> None:
+    client.put("gone/a", "old", lease=client.grant_lease(600) if has_lease else None)
+    open_folder(page, gateway, "gone/")
+    press(page, "Allow changes")
+    press(page, "a")
+    page.fill("#editor-value", "new")
+    client.delete("gone/a")
+    press(page, "Save")
+    expect(page.locator("#editor-error")).to_contain_text("was deleted or has expired")
+    assert client.get("gone/a") is None
+
+
 def test_the_text_outlives_the_session(page: Page, gateway: LocalGateway, client: Client) -> None:
     """The editor and its question make room for the sign-in, and the text can be saved after it."""
     client.put("session/a", "old")

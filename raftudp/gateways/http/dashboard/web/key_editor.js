@@ -10,7 +10,8 @@ function timeLeft(seconds) {
 
 class KeyEditor {
   /**
-   * The key in the editor, or null: {key, lease, condition, lineEnd, canSave, canDelete, original, isSending}.
+   * The key in the editor, or null: {key, lease, condition, lineEnd, canSave, canDelete, original, isSending, unanswered}.
+   * `unanswered` has the saves that may have been made, each as {key, body}.
    * `key` is null for a new one. A request keeps its own object, because the user may open another key before the answer comes.
    */
   #edit = null;
@@ -30,11 +31,11 @@ class KeyEditor {
     $("editor-form").addEventListener("input", () => this.#updateFields());
     $("editor-form").addEventListener("submit", (event) => {
       event.preventDefault();
-      if (this.#edit.canSave) this.#send(this.#edit, "PUT", $("editor-value").value.replaceAll("\n", this.#edit.lineEnd), "saved");
+      if (this.#edit.canSave) this.#send(this.#edit, "PUT", $("editor-value").value.replaceAll("\n", this.#edit.lineEnd));
     });
     $("editor-delete").addEventListener("click", async () => {
       const edit = this.#edit;
-      if (await confirmed("Delete the key", `${readable(edit.key)} can't be restored without a backup.`)) this.#send(edit, "DELETE", null, "deleted");
+      if (await confirmed("Delete the key", `${readable(edit.key)} can't be restored without a backup.`)) this.#send(edit, "DELETE", null);
     });
   }
 
@@ -140,7 +141,7 @@ class KeyEditor {
     $("editor-value").value = value;
     setText($("editor-hint"), hint);
     setText($("editor-error"), "");
-    this.#edit = { ...edit, original: this.#typed(), isSending: false };
+    this.#edit = { ...edit, original: this.#typed(), isSending: false, unanswered: [] };
     this.#updateFields();
     $("editor").showModal();
   }
@@ -154,25 +155,53 @@ class KeyEditor {
     Object.assign($("editor-delete"), { hidden: !canDelete, disabled: isSending });
   }
 
-  async #send(edit, method, body, outcome) {
+  async #send(edit, method, body) {
     const key = edit.key ?? bytesOf($("editor-key").value);
-    const conflict = edit.key === null
-      ? "This key exists already. Choose another name."
-      : "Someone else has changed this key, so your change was not made. Copy your text, and open the key again.";
     edit.isSending = true;
     this.#updateFields();
     try {
       if (key.startsWith(SYSTEM_PREFIX)) throw new Error(`Keys that begin with ${SYSTEM_PREFIX} belong to raftudp. Choose another name.`);
-      const lifetime = method === "PUT" ? await KeyEditor.#lifetimeParameter(edit) : "";
-      await request(method, `v1/keys?key=${inAddress(key)}${lifetime}`, { body, headers: edit.condition });
+      const result = await KeyEditor.#change(edit, method, key, body);
       if (edit === this.#edit) this.#end();
-      notify(`The key ${readable(key)} is ${outcome}.`);
+      notify(`The key ${readable(key)} ${result}.`);
     } catch (error) {
-      const message = error.status === 412 ? conflict : error.message;
-      if (edit === this.#edit) setText($("editor-error"), message);
-      else notify(`${readable(key)}: ${message}`, "error");
+      if (edit === this.#edit) setText($("editor-error"), error.message);
+      else notify(`${readable(key)}: ${error.message}`, "error");
     }
     edit.isSending = false;
     if (edit === this.#edit) this.#updateFields();
+  }
+
+  /** Resolves to the words for the result. `body` is null for a deletion. */
+  static async #change(edit, method, key, body) {
+    const lifetime = method === "PUT" ? await KeyEditor.#lifetimeParameter(edit) : "";
+    try {
+      await request(method, `v1/keys?key=${inAddress(key)}${lifetime}`, { body, headers: edit.condition });
+      return method === "PUT" ? "is saved" : "is deleted";
+    } catch (error) {
+      if ([404, 412].includes(error.status)) return KeyEditor.#explainConflict(edit, key, body);
+      if (!error.status || error.status >= 500) edit.unanswered.push({ key, body });
+      throw error;
+    }
+  }
+
+  /** The key is not as it was opened. Resolves if it is as the user wants it, and else throws the reason. */
+  static async #explainConflict(edit, key, body) {
+    const response = await request("GET", `v1/keys?key=${inAddress(key)}`).catch((error) => {
+      if (error.status !== 404) throw new Error(`The key has changed, so this change was not made. ${error.message}`);
+    });
+    if (!response && body === null) return "is already deleted";
+    if (!response) throw new Error("This key was deleted or has expired, so your change was not made. Copy your text, and create the key again.");
+
+    const text = textOf(fromBuffer(await response.arrayBuffer()));
+    const holds = (change) => change.key === key && change.body !== null && change.body === text;
+    if (holds({ key, body })) return "already has this text";
+    if (edit.unanswered.some(holds)) {
+      const { headers } = response;
+      Object.assign(edit, { key, lease: headers.get("Raftudp-Lease"), condition: { "If-Match": headers.get("ETag") }, original: null });
+      throw new Error("Your earlier save was made, but this change was not. To make it, press the button again.");
+    }
+    if (edit.key === null) throw new Error("This key exists already. Choose another name.");
+    throw new Error("Someone else has changed this key, so your change was not made. Copy your text, and open the key again.");
   }
 }

@@ -107,7 +107,7 @@ class Keys {
     this.#drawPath();
     this.#setState(this.#state || "Reading…");
     this.listing = new Listing(prefix, $("search").value);
-    const failed = ({ data }) => this.#restart(data ? errorText(JSON.parse(data).error) : "The keys can't be read. This page keeps trying.", 2000);
+    const failed = ({ data }) => (data ? this.#restart(errorText(JSON.parse(data).error), 2000) : this.#explainFailure());
     this.watch = new Watch(prefix, {
       error: failed, unavailable: failed, refused: failed,
       lost: () => this.#restart("Some changes were missed. Reading the keys again…", 1000),
@@ -134,6 +134,21 @@ class Keys {
     this.stop();
     this.#setState(state);
     this.timer = setTimeout(() => this.start(), delayMs);
+  }
+
+  /** A browser does not tell why a watch was refused, so an ordinary read asks for the reason. */
+  async #explainFailure() {
+    const { listing } = this;
+    this.watch.close();
+    this.#setState(this.#state || "Reading…");
+    const error = await getJson(`v1/keys?prefix=${inAddress(listing.prefix)}&limit=1`, { timeoutMs: 2000 }).then(() => null, (error) => error);
+    if (listing.isClosed) return;
+    if (error?.status === 403) {
+      this.clear();
+      this.#setState(error.message);
+    } else {
+      this.#restart("The keys can't be read. This page keeps trying.", 2000);
+    }
   }
 
   async #readMore() {

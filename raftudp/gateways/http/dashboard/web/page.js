@@ -40,7 +40,7 @@ class LivePage {
     this.#showTab();
     this.editor.resume(session);
     if (this.seesCluster) this.#repeat(() => this.#updateCluster(), CLUSTER_INTERVAL_MS);
-    this.#repeat(() => $("keys-tab").hidden || updateLocks(), LOCKS_INTERVAL_MS);
+    this.#repeat(() => $("keys-tab").hidden || updateLocks(session), LOCKS_INTERVAL_MS);
   }
 
   #end() {
