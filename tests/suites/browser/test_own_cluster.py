@@ -1,6 +1,7 @@
 """The live page of a cluster that a program uses and changes meanwhile."""
 
 import os
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -15,7 +16,7 @@ from tests.suites.browser.live_page import (
     press,
     server,
 )
-from tests.suites.browser.screens import DESKTOP, PHONE
+from tests.suites.browser.screens import DESKTOP, PHONE, check_screens
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -57,6 +58,7 @@ def test_a_slow_start(
     try:
         expect(card.get_by_role("button", name="Kill")).to_be_visible()
         assert "starting" in card.inner_text()
+        assert f"{cluster.names[0]} is starting." in page.inner_text("#problem")
     finally:
         gate.touch()
 
@@ -76,3 +78,48 @@ def test_revisions_after_a_recovery_are_whole(page: Page, cluster: LocalCluster)
     for screen in (DESKTOP, PHONE):
         page.set_viewport_size(screen)
         assert cell.evaluate("cell => cell.scrollWidth - cell.clientWidth") == 0
+
+
+def test_the_keyboard_stays_on_the_main_button(page: Page, cluster: LocalCluster) -> None:
+    main = page.locator("#lesson-next")
+    lesson = page.locator("#lesson-list button").first
+    page.keyboard.press("Tab")
+    lesson.press("Enter")
+    for label, key in (("Kill", "Enter"), ("Next", "Space"), ("Start", "Enter"), ("Fin", "Enter")):
+        expect(main).to_contain_text(label)
+        expect(main).to_be_enabled()
+        assert page.evaluate("document.activeElement.id") == "lesson-next"
+        page.keyboard.press(key)
+
+    expect(lesson).to_be_focused()
+
+
+def test_a_double_click_is_one_step(page: Page, cluster: LocalCluster) -> None:
+    main = page.locator("#lesson-next")
+    page.get_by_text("An election", exact=True).click()
+    main.click()
+    expect(page.locator("#lesson-text")).to_contain_text("had no leader")
+    actions: list[str] = []
+    page.on("request", lambda request: request.method == "POST" and actions.append(request.url))
+
+    main.dblclick()
+    expect(page.locator("#lesson-title")).to_contain_text("3 of 4")
+    assert not actions
+
+
+def test_the_dashed_entry_stays_in_view(page: Page, cluster: LocalCluster) -> None:
+    """The majority commits more entries than the page has columns."""
+    text = page.locator("#lesson-text")
+    page.get_by_text("A minority can't commit", exact=True).click()
+    press(page.locator("#lesson"), "Write")
+    page.click("#lesson-next:has-text('Cut off')")
+    expect(text).to_contain_text("The majority elected")
+    if "stays dashed" not in text.inner_text():
+        pytest.skip("on a busy machine, the write comes after the leader has stepped down")
+
+    client = cluster.client(timeout=60)
+    for _ in range(30):
+        client.put("renewed", "1")
+    expect(page.locator("#indexes span").last).to_have_text(re.compile(r"^[3-9]\d$"))
+    assert page.locator(".server:has(.absent) + .log .uncommitted").count() > 0
+    check_screens(page, "dashed-entry")

@@ -9,6 +9,8 @@ const ENTRY_KINDS = { command: "request of a client", command_part: "part of a r
 class Lanes {
   #range = RANGES["1 min"];
   #rows = new Map();
+  #servers = [];
+  #pinnedIndex;
 
   constructor(controls) {
     this.controls = controls;
@@ -54,7 +56,14 @@ class Lanes {
     classList.toggle("low", isLower && height < 4.375);
   }
 
+  /** Keeps the entries with this index in view while the logs grow. Undefined ends this. */
+  pin(index) {
+    this.#pinnedIndex = index;
+    this.#updateLogs(this.#servers);
+  }
+
   update(view) {
+    this.#servers = view.servers;
     const names = view.servers.map((server) => server.name);
     if (String(names) !== String([...this.#rows.keys()])) {
       this.#rows = new Map(names.map((name) => [name, this.#newRow(name)]));
@@ -110,15 +119,18 @@ class Lanes {
   /** All logs show the same indexes, so that differences stand in one column. */
   #updateLogs(servers) {
     const count = Number(getComputedStyle($("lanes")).getPropertyValue("--entries"));
-    const state = JSON.stringify([count, servers]);
+    const state = JSON.stringify([count, servers, this.#pinnedIndex]);
     if (state === this.shownLogs) return; // new elements would close a tooltip
     this.shownLogs = state;
     const lastOf = (log) => (log ? log.first + log.entries.length - 1 : 0);
     const last = Math.max(count, ...servers.map(({ log }) => lastOf(log)));
     const indexes = Array.from({ length: count }, (_, place) => last - count + 1 + place);
+    const pinned = this.#pinnedIndex, hasGap = pinned < indexes[0] && servers.some(({ log }) => log?.entries[pinned - log.first]);
+    if (hasGap) indexes.splice(0, 2, pinned, null);
     // A long number needs the room of its neighbours, so only some columns have one.
     const step = Math.ceil(last.toLocaleString("en").length / 3);
-    $("indexes").replaceChildren(...indexes.map((index) => html("span", {}, (last - index) % step ? "" : index.toLocaleString("en"))));
+    const hasNumber = (index, place) => (hasGap && place <= step ? place === 0 : (last - index) % step === 0);
+    $("indexes").replaceChildren(...indexes.map((index, place) => html("span", {}, hasNumber(index, place) ? index.toLocaleString("en") : "")));
     for (const { name, log } of servers) {
       const isInView = log?.entries.length && lastOf(log) >= indexes[0];
       const text = !log ? "log unknown" : lastOf(log) > 0 ? `ends at index ${lastOf(log).toLocaleString("en")}` : "no entries";
@@ -126,7 +138,9 @@ class Lanes {
     }
   }
 
+  /** The index null stands for the columns that are left out. */
   static #entry(log, index) {
+    if (index === null) return html("span", { class: "hint" }, "…");
     if (!log.entries[index - log.first]) return html("span", { class: index < log.first ? "" : "vacant" });
     const [term, kind] = log.entries[index - log.first], entry = logEntry(term);
     entry.classList.toggle("uncommitted", index > log.commit);

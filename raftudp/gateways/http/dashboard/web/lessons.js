@@ -156,6 +156,8 @@ class Lessons {
   /** The step on the screen. It is before the current one while the user looks back. */
   #number = 0;
   #start = null;
+  /** Whether the latest single click has opened a lesson or pressed its main button. */
+  #wasClicked = false;
 
   constructor(controls, lanes) {
     this.controls = controls;
@@ -166,14 +168,25 @@ class Lessons {
     $("lesson-back").addEventListener("click", () => this.#back());
     $("lesson-next").addEventListener("click", () => this.#next());
     document.addEventListener("keydown", (event) => this.#handleKey(event));
+    for (const name of ["mousedown", "click"]) document.addEventListener(name, (event) => this.#ignoreSecondClick(event), { capture: true });
+  }
+
+  /** After the first click of a double click, another action or another button is under the mouse. */
+  #ignoreSecondClick(event) {
+    if (event.detail === 1) this.#wasClicked = event.target.closest("#lesson-list, #lesson-next, #lesson-close") !== null;
+    if (event.detail < 2 || !this.#wasClicked) return;
+    event.preventDefault();
+    event.stopPropagation();
   }
 
   #open(lesson) {
+    const button = lesson ? $("lesson-next") : $("lesson-list").children[LESSONS.indexOf(this.#lesson)];
     this.#lesson = lesson;
     this.#start = null;
     this.#goTo(0);
     this.update(this.view);
     window.scrollTo(0, 0);
+    button.focus({ preventScroll: true });
   }
 
   /** Makes a step the current one. */
@@ -195,6 +208,7 @@ class Lessons {
     if (isOpen) this.#follow({ ...view, ownWrites: this.controls.committedWrites });
     if (isOpen) this.#draw();
     this.lanes.fit(isOpen);
+    this.lanes.pin(isOpen ? this.#start?.stranded : undefined);
   }
 
   #follow(view) {
@@ -228,7 +242,9 @@ class Lessons {
     setText($("lesson-title"), `${title} · ${this.#number + 1} of ${steps.length}`);
     setText($("lesson-text"), isWaiting ? waiting : text ?? "The servers were past this step before it could be shown.");
     setText($("lesson-next"), this.#isLookingBack || isWaiting ? "Next" : label);
-    $("lesson-next").disabled = isWaiting || (!this.#isLookingBack && (this.controls.isBusy || Boolean(writes && this.controls.isWriting)));
+    // A button with the attribute `disabled` would lose the focus.
+    $("lesson-next").ariaDisabled = isWaiting || (!this.#isLookingBack && (this.controls.isBusy || Boolean(writes && this.controls.isWriting)));
+    if (this.#number === 0 && document.activeElement === $("lesson-back")) $("lesson-next").focus({ preventScroll: true });
     $("lesson-back").disabled = this.#number === 0;
   }
 
@@ -243,6 +259,7 @@ class Lessons {
   }
 
   #next() {
+    if ($("lesson-next").ariaDisabled === "true") return;
     const { action, servers, writes } = this.#shown[this.#number] ?? {};
     if (this.#isLookingBack) {
       this.#look(this.#number + 1);
@@ -259,6 +276,7 @@ class Lessons {
   }
 
   #handleKey(event) {
+    if (event.repeat && event.key === "Enter" && event.target === $("lesson-next")) event.preventDefault();
     const direction = stepDirection(event);
     if (!direction || !$("lesson").checkVisibility() || $("editor").open || ($("question").open && event.key === " ")) return;
     event.preventDefault();
@@ -266,7 +284,7 @@ class Lessons {
     if ($("question").open) {
       answerByRemote(direction);
     } else {
-      if (event.key === " ") document.activeElement.blur(); // or Space presses that button too
+      $("lesson-next").focus({ preventScroll: true });
       $(direction > 0 ? "lesson-next" : "lesson-back").click();
     }
   }
