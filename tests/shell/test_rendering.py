@@ -41,6 +41,15 @@ def test_status_in_80_columns(capsys: Captured) -> None:
     """)
 
 
+def test_status_shows_the_versions_while_they_differ(capsys: Captured) -> None:
+    versions = {"ss-0": "0.13.0", "ss-1": "0.11.13+native", "ss-2": "0.13.0"}
+    cluster = FakeCluster(answers={name: {"version": one} for name, one in versions.items()})
+
+    lines = printed(capsys, cluster, "status").splitlines()
+
+    assert [line.split()[-1] for line in lines] == ["VERSION", "0.13.0", "0.11.13", "0.13.0"]
+
+
 @pytest.mark.parametrize(("leader", "deposed"), [("ss-0", "ss-1"), ("ss-1", "ss-0")])
 def test_the_lag_comes_from_the_leader_with_the_higher_term(
     capsys: Captured, leader: str, deposed: str

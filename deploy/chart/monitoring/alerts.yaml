@@ -4,10 +4,39 @@
 groups:
   - name: raftudp
     rules:
-      # The range keeps it firing for a day if no replica is left to report anything.
+      # No alert resolves because things got worse. A worse fault takes away the metrics of a lesser one.
+      # So the rules below keep a firing alert while it is in this list, which has the alerts of:
+      # 1. a cluster without a leader, or a job without a ready gateway. A new leader counts after a
+      #    minute, because it does not know yet how long a member has been silent;
+      # 2. a process that does not answer Prometheus;
+      # 3. a member that does not answer the leader.
+      - record: alert:raftudp_unconfirmed:firing
+        expr: |
+          ALERTS{job=~".+", alertname=~"Raftudp.+", alertstate="firing"}
+          and on (namespace, job) (
+            (
+              group by (namespace, job) (last_over_time(raftudp_term{job=~".+"}[1d]))
+              or group by (namespace, job) (last_over_time(raftudp_http_ready{job=~".+"}[1d]))
+              or group by (namespace, job) (up{job=~".+"} == 0)
+            )
+            unless on (namespace, job) (
+              raftudp_term{job=~".+"} == raftudp_term offset 1m
+              and ignoring (role) raftudp_role{role="leader"} == 1
+            )
+            unless on (namespace, job) (raftudp_http_ready{job=~".+"} == 1)
+          )
+          or ALERTS{job=~".+", alertname=~"Raftudp.+", alertstate="firing"}
+          and on (namespace, job, instance) (up{job=~".+"} == 0)
+          or ALERTS{job=~".+", alertname=~"Raftudp.+", alertstate="firing"}
+          and on (namespace, job, peer) (raftudp_peer_last_contact_seconds{job=~".+"} > 10)
+
+      # The range makes it fire if no replica is left to report anything.
       - alert: RaftudpNoLeader
         expr: |
-          group by (namespace, job) (last_over_time(raftudp_term{job=~".+"}[1d]))
+          (
+            group by (namespace, job) (last_over_time(raftudp_term{job=~".+"}[1d]))
+            or group by (namespace, job) (alert:raftudp_unconfirmed:firing{job=~".+", alertname="RaftudpNoLeader"})
+          )
           unless on (namespace, job) (raftudp_role{job=~".+", role="leader"} == 1)
         for: 1m
         labels:
@@ -23,6 +52,7 @@ groups:
             raftudp_restore_interrupted{job=~".+"} == 1
             and ignoring (role) raftudp_role{role="leader"} == 1
           )
+          or group by (namespace, job) (alert:raftudp_unconfirmed:firing{job=~".+", alertname="RaftudpRestoreInterrupted"})
         for: 1m
         labels:
           severity: critical
@@ -33,9 +63,14 @@ groups:
       - alert: RaftudpRestoreStuck
         expr: |
           group by (namespace, job) (
-            raftudp_restore_running{job=~".+"} == 1
+            (
+              raftudp_restore_running{job=~".+"} == 1
+              or raftudp_restore_interrupted{job=~".+"} == 1
+              and on (namespace, job) ALERTS{alertname="RaftudpRestoreStuck", alertstate="firing"}
+            )
             and ignoring (role) raftudp_role{role="leader"} == 1
           )
+          or group by (namespace, job) (alert:raftudp_unconfirmed:firing{job=~".+", alertname="RaftudpRestoreStuck"})
         for: 15m
         labels:
           severity: critical
@@ -43,8 +78,29 @@ groups:
           summary: "{{ $labels.job }} has refused writes for 15 minutes, because a restore is running."
           description: Run `raftudp why` to see its progress, and `raftudp locks` to see where the command runs. `raftudp restore --cancel` gives it up. See raftudp/docs/guides/operate/back-up.md#if-a-restore-is-interrupted.
 
+      # Only the leader's limit counts. Large values are refused before the last percent is used.
+      - alert: RaftudpStoreFull
+        expr: |
+          group by (namespace, job) (
+            (
+              raftudp_data_memory_bytes{job=~".+"} / raftudp_data_bytes_maximum >= 0.99
+              or raftudp_data_memory_bytes{job=~".+"} / raftudp_data_bytes_maximum >= 0.9
+              and increase(raftudp_writes_refused_store_full_total{job=~".+"}[5m]) > 0
+            )
+            and ignoring (role) raftudp_role{role="leader"} == 1
+          )
+          or group by (namespace, job) (alert:raftudp_unconfirmed:firing{job=~".+", alertname="RaftudpStoreFull"})
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.job }} is full, and refuses writes that add data, also new locks."
+          description: Delete keys that are not needed, or give all replicas more memory. `raftudp du` shows the largest prefixes. See raftudp/docs/guides/operate/troubleshoot.md#writes-are-refused.
+
       - alert: RaftudpNoFailureTolerated
-        expr: max by (namespace, job) (raftudp_failures_tolerated{job=~".+"}) == 0
+        expr: |
+          max by (namespace, job) (raftudp_failures_tolerated{job=~".+"}) == 0
+          or group by (namespace, job) (alert:raftudp_unconfirmed:firing{job=~".+", alertname="RaftudpNoFailureTolerated"})
         for: 5m
         labels:
           severity: critical
@@ -53,7 +109,9 @@ groups:
           description: Do not restart or drain anything. Run `raftudp why`, and start the members that it names. A cluster needs three members to tolerate a failure. See raftudp/docs/guides/operate/troubleshoot.md#a-member-is-down.
 
       - alert: RaftudpMemberDown
-        expr: max by (namespace, job, peer) (raftudp_peer_last_contact_seconds{job=~".+"}) > 10
+        expr: |
+          max by (namespace, job, peer) (raftudp_peer_last_contact_seconds{job=~".+"}) > 10
+          or group by (namespace, job, peer) (alert:raftudp_unconfirmed:firing{job=~".+", alertname="RaftudpMemberDown"})
         for: 2m
         labels:
           severity: warning
@@ -61,8 +119,29 @@ groups:
           summary: "{{ $labels.peer }} of {{ $labels.job }} does not answer the leader."
           description: Start {{ $labels.peer }}, or repair its network. If its machine is lost, start it empty under the same name. See raftudp/docs/guides/operate/troubleshoot.md#a-member-is-down.
 
+      # Counts the ends of a long silence, and restarts, which may be too quick to cause one.
+      # A rolling update restarts each member once.
+      - alert: RaftudpMemberFlapping
+        expr: |
+          group by (namespace, job, peer) (
+            resets(
+              clamp_min(max by (namespace, job, peer) (raftudp_peer_last_contact_seconds{job=~".+"}), 10)[15m:15s]
+            ) > 3
+            or label_replace(last_over_time(raftudp_info{job=~".+"}[15m]), "peer", "$1", "name", "(.+)")
+            and on (namespace, job, instance) changes(process_start_time_seconds{job=~".+"}[15m]) > 3
+          )
+          or group by (namespace, job, peer) (alert:raftudp_unconfirmed:firing{job=~".+", alertname="RaftudpMemberFlapping"})
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.peer }} of {{ $labels.job }} failed and came back more than 3 times in 15 minutes."
+          description: Read the log of {{ $labels.peer }}. Look for crashes, too little memory, or a network that fails. See raftudp/docs/guides/operate/troubleshoot.md#a-member-is-down.
+
       - alert: RaftudpMemberOutdated
-        expr: max by (namespace, job, peer) (raftudp_peer_outdated{job=~".+"}) == 1
+        expr: |
+          max by (namespace, job, peer) (raftudp_peer_outdated{job=~".+"}) == 1
+          or group by (namespace, job, peer) (alert:raftudp_unconfirmed:firing{job=~".+", alertname="RaftudpMemberOutdated"})
         for: 1m
         labels:
           severity: warning
@@ -72,7 +151,9 @@ groups:
 
       # A rolling update of seven members can change the leader seven times.
       - alert: RaftudpFrequentElections
-        expr: max by (namespace, job) (increase(raftudp_leader_changes_total{job=~".+"}[15m])) > 8
+        expr: |
+          max by (namespace, job) (increase(raftudp_leader_changes_total{job=~".+"}[15m])) > 8
+          or group by (namespace, job) (alert:raftudp_unconfirmed:firing{job=~".+", alertname="RaftudpFrequentElections"})
         for: 1m
         labels:
           severity: warning
@@ -81,7 +162,9 @@ groups:
           description: Look for restarts, a CPU limit, swapping or lost datagrams. If the network stalls, raise the election timeout. See raftudp/docs/guides/operate/troubleshoot.md#the-leader-changes-often.
 
       - alert: RaftudpSlowDisk
-        expr: histogram_quantile(0.99, rate(raftudp_disk_sync_duration_seconds_bucket{job=~".+"}[5m])) > 0.1
+        expr: |
+          histogram_quantile(0.99, rate(raftudp_disk_sync_duration_seconds_bucket{job=~".+"}[5m])) > 0.1
+          or group without (alertname, alertstate, severity) (alert:raftudp_unconfirmed:firing{job=~".+", alertname="RaftudpSlowDisk"})
         for: 10m
         labels:
           severity: warning
@@ -95,6 +178,7 @@ groups:
             raftudp_request_wait_longest_seconds{job=~".+"} > 0.5
             or rate(raftudp_requests_dropped_total{job=~".+"}[3m]) > 0
           )
+          or group by (namespace, job, instance, pod) (alert:raftudp_unconfirmed:firing{job=~".+", alertname="RaftudpOverloaded"})
         for: 5m
         labels:
           severity: warning
@@ -112,6 +196,7 @@ groups:
               and predict_linear(raftudp_data_memory_bytes[1h], 4 * 3600) > raftudp_data_bytes_maximum
             )
           )
+          or group by (namespace, job) (alert:raftudp_unconfirmed:firing{job=~".+", alertname="RaftudpStoreFilling"})
         for: 5m
         labels:
           severity: warning
@@ -119,13 +204,14 @@ groups:
           summary: "{{ $labels.job }} is nearly full, or fills quickly. A full store refuses writes that add data."
           description: Delete keys that are not needed, or give all replicas more memory. `raftudp du` shows the largest prefixes. See raftudp/docs/guides/operate/troubleshoot.md#writes-are-refused.
 
-      # A member that is down lags too, but has an alert of its own.
+      # A member that is down lags too, but starts an alert of its own.
       - alert: RaftudpMemberLagging
         expr: |
           max by (namespace, job, peer) (
             (raftudp_peer_lag_entries{job=~".+"} > 1000 or raftudp_peer_lag_bytes{job=~".+"} > 8 * 1024 * 1024)
             and raftudp_peer_last_contact_seconds <= 10
           )
+          or group by (namespace, job, peer) (alert:raftudp_unconfirmed:firing{job=~".+", alertname="RaftudpMemberLagging"})
         for: 5m
         labels:
           severity: warning
@@ -141,6 +227,7 @@ groups:
           unless on (namespace, job) (
             time() - max_over_time(raftudp_last_backup_timestamp_seconds{job=~".+"}[26h]) < 26 * 3600
           )
+          or group by (namespace, job) (alert:raftudp_unconfirmed:firing{job=~".+", alertname="RaftudpBackupTooOld"})
         for: 5m
         labels:
           severity: warning
@@ -153,6 +240,7 @@ groups:
           group by (namespace, job, instance, pod, file) (
             raftudp_file_refused{job=~".+"} == 1 or raftudp_http_file_refused{job=~".+"} == 1
           )
+          or group by (namespace, job, instance, pod, file) (alert:raftudp_unconfirmed:firing{job=~".+", alertname="RaftudpFileRefused"})
         for: 2m
         labels:
           severity: warning
@@ -163,7 +251,10 @@ groups:
       # The rest is about gateways.
       - alert: RaftudpNoServerReady
         expr: |
-          group by (namespace, job) (last_over_time(raftudp_http_ready{job=~".+"}[1d]))
+          (
+            group by (namespace, job) (last_over_time(raftudp_http_ready{job=~".+"}[1d]))
+            or group by (namespace, job) (alert:raftudp_unconfirmed:firing{job=~".+", alertname="RaftudpNoServerReady"})
+          )
           unless on (namespace, job) (raftudp_http_ready{job=~".+"} == 1)
         for: 2m
         labels:
@@ -178,6 +269,7 @@ groups:
             (up{job=~".+"} == 0 or raftudp_http_ready{job=~".+"} == 0)
             and on (namespace, job) (raftudp_http_ready{job=~".+"} == 1)
           )
+          or group by (namespace, job, instance, pod) (alert:raftudp_unconfirmed:firing{job=~".+", alertname="RaftudpServerDown"})
         for: 5m
         labels:
           severity: warning
@@ -191,6 +283,7 @@ groups:
           sum by (namespace, job) (rate(raftudp_http_requests_total{job=~".+", route!~"/livez|/readyz|/metrics", status=~"429|500|503|504|507"}[5m]))
           / sum by (namespace, job) (rate(raftudp_http_requests_total{job=~".+", route!~"/livez|/readyz|/metrics"}[5m]))
           > 0.05
+          or group by (namespace, job) (alert:raftudp_unconfirmed:firing{job=~".+", alertname="RaftudpRequestsFailing"})
         for: 10m
         labels:
           severity: warning
@@ -205,6 +298,7 @@ groups:
             raftudp_http_waiting_for_memory{job=~".+"} > 0
             or (rate(process_cpu_seconds_total{job=~".+"}[5m]) > 0.9 and raftudp_http_ready)
           )
+          or group by (namespace, job, instance, pod) (alert:raftudp_unconfirmed:firing{job=~".+", alertname="RaftudpServerOverloaded"})
         for: 10m
         labels:
           severity: warning
@@ -213,8 +307,11 @@ groups:
           description: Run more gateways. If large answers wait, give the gateways more memory, or read in pages. See raftudp/docs/reference/gateways.md#large-answers.
 
       # Gateways report the files that they use. So this also fires if a renewal has not reached one.
+      # The range keeps the value of a dead gateway until RaftudpServerDown fires.
       - alert: RaftudpCertificateExpiresSoon
-        expr: min by (namespace, job, file) (raftudp_http_certificate_expiry_timestamp_seconds{job=~".+"}) - time() < 14 * 86400
+        expr: |
+          min by (namespace, job, file) (last_over_time(raftudp_http_certificate_expiry_timestamp_seconds{job=~".+"}[10m])) - time() < 14 * 86400
+          or group by (namespace, job, file) (alert:raftudp_unconfirmed:firing{job=~".+", alertname="RaftudpCertificateExpiresSoon"})
         for: 15m
         labels:
           severity: warning
@@ -224,10 +321,24 @@ groups:
 
       # A certificate for one day is usually renewed eight hours before its end.
       - alert: RaftudpCertificateExpiresNow
-        expr: min by (namespace, job, file) (raftudp_http_certificate_expiry_timestamp_seconds{job=~".+"}) - time() < 6 * 3600
+        expr: |
+          min by (namespace, job, file) (last_over_time(raftudp_http_certificate_expiry_timestamp_seconds{job=~".+"}[10m])) - time() < 6 * 3600
+          or group by (namespace, job, file) (alert:raftudp_unconfirmed:firing{job=~".+", alertname="RaftudpCertificateExpiresNow"})
         for: 1m
         labels:
           severity: critical
         annotations:
           summary: "The {{ $labels.file }} of {{ $labels.job }} expires within 6 hours, or has expired. Callers can't connect then."
           description: Renew it now. The gateways use new files by themselves. If they don't, look for `certificate_invalid` in their logs. See raftudp/docs/guides/secure/certificates.md#renew-a-certificate.
+
+      # The range remembers a use across the restart of a gateway, and between the runs of an hourly job.
+      - alert: RaftudpTokenExpiresSoon
+        expr: |
+          min by (namespace, job) (min_over_time(raftudp_http_token_expiry_timestamp_seconds{job=~".+"}[1h])) - time() < 7 * 86400
+          or group by (namespace, job) (alert:raftudp_unconfirmed:firing{job=~".+", alertname="RaftudpTokenExpiresSoon"})
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A token that is in use at {{ $labels.job }} expires within 7 days, or has expired."
+          description: Find it with `raftudp access list`, and replace it. The alert ends about an hour after its last use. See raftudp/docs/guides/secure/tokens.md#replace-a-token-without-a-gap.

@@ -29,6 +29,7 @@ from raftudp.gateways.shared.login_records import LoginRecords, StartTask
 from raftudp.gateways.shared.password_checks import AttemptSource
 from raftudp.gateways.shared.responses import HttpError
 from raftudp.gateways.shared.settings import GatewaySettings
+from raftudp.gateways.shared.used_tokens import UsedTokens
 from raftudp.gateways.shared.users import LoginKeys, Users, name_in_login
 
 RECORD_AGE_US_MAXIMUM: Final = 500_000
@@ -127,6 +128,7 @@ class Authenticator:
         self.has_users_file: Final = settings.users_file is not None
         self.takes_certificates: Final = settings.tls_client_ca_file is not None
 
+        self.used_tokens: Final = UsedTokens()
         self.limited: Final = LimitedNames(client)
         self.login_records: Final = LoginRecords(client, start_task)
         key_file = settings.key_file if self.has_users_file else None
@@ -171,7 +173,7 @@ class Authenticator:
             return await self._find_login(user, token)
 
         matches = _equal_to(sha256)
-        if administrator := _matching(self._administrator, matches):
+        if administrator := self._matching(self._administrator, matches):
             return administrator
 
         name = name_in(token) or ADMINISTRATOR
@@ -393,18 +395,39 @@ class Authenticator:
         no quorum.
         """
         read = self._latest.get(name)
-        return (read and _matching(read.record, matches)) or await self.find(name, matches)
+        return (read and self._matching(read.record, matches)) or await self.find(name, matches)
 
     async def _find_token(self, name: str, matches: Callable[[bytes], bool]) -> ValidToken | None:
         if name == ADMINISTRATOR:
-            return _matching(self._administrator, matches)
+            return self._matching(self._administrator, matches)
         began_us = boot_us()
         # The limit must not move with the clock: no slow read could ever meet it.
         read = await self._recent(name, began_us - RECORD_AGE_US_MAXIMUM)
-        identity = _matching(read.record, matches)
+        identity = self._matching(read.record, matches)
         if identity is None and read.asked_us < began_us:  # the token may be newer
-            identity = _matching((await self._recent(name, began_us)).record, matches)
+            identity = self._matching((await self._recent(name, began_us)).record, matches)
         return identity
+
+    def _matching(
+        self, record: TokenRecord | None, matches: Callable[[bytes], bool]
+    ) -> ValidToken | None:
+        """Return the token in `record` whose hash is accepted by `matches`, or None. Raises
+        HttpError if that token has expired.
+        """
+        if record is None:
+            return None
+        for token in record.hashes:
+            if matches(token.sha256):
+                self.used_tokens.note_use(token)
+                if token.has_expired(time.time()):
+                    raise _refusal(
+                        f"the token {record.name!r} expired at {token.expires}. The administrator"
+                        f" can make a new one: raftudp access rotate {shlex.quote(record.name)}",
+                        record.name,
+                        "expired",
+                    )
+                return _identity(record, token)
+        return None
 
     async def _recent(self, name: str, since_us: int) -> _Read:
         """Return the token record of `name` from a read that began at or after `since_us`, using
@@ -473,25 +496,6 @@ def name_conflict(name: str) -> str:
 
 def _equal_to(sha256: bytes) -> Callable[[bytes], bool]:
     return lambda other: hmac.compare_digest(sha256, other)
-
-
-def _matching(record: TokenRecord | None, matches: Callable[[bytes], bool]) -> ValidToken | None:
-    """Return the token in `record` whose hash is accepted by `matches`, or None. Raises HttpError
-    if that token has expired.
-    """
-    if record is None:
-        return None
-    for token in record.hashes:
-        if matches(token.sha256):
-            if token.has_expired(time.time()):
-                raise _refusal(
-                    f"the token {record.name!r} expired at {token.expires}. The administrator can"
-                    f" make a new one: raftudp access rotate {shlex.quote(record.name)}",
-                    record.name,
-                    "expired",
-                )
-            return _identity(record, token)
-    return None
 
 
 def _identity(record: TokenRecord, token: TokenHash) -> ValidToken:

@@ -28,6 +28,7 @@ from raftudp.gateways.shared.gateway import CLUSTER_TOO_OLD, Gateway
 from raftudp.gateways.shared.gateway_log import STALLED
 from raftudp.gateways.shared.quota import Memory
 from raftudp.gateways.shared.routes import open_route
+from raftudp.version import __version__
 
 METRICS_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 """The content type of `/metrics`. Every collector accepts this version of Prometheus' text format,
@@ -150,9 +151,14 @@ class Probes:
         self.answers = Answers()
         registry.register(self.answers)
         registry.register(gateway.closed_connections)
+        registry.register(gateway.authenticator.used_tokens)
         registry.register(_Refusals(gateway))
         if gateway.certificate is not None:
             registry.register(_Expiries(gateway.certificate))
+
+        text = "Always 1. It names the version of raftudp."
+        build = Gauge("raftudp_http_build_info", text, ["version"], registry=registry)
+        build.labels(__version__).set(1)
 
         pools = [gateway.body_memory, *gauges.answer_memories]
         for name, text, read in (

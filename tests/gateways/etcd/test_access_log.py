@@ -1,4 +1,7 @@
-"""Both gateways log which key was denied, which token was refused, and who uses an old token."""
+"""Both gateways log which key was denied, which token was refused, and who uses an old token.
+
+Their metrics tell when a token in use expires.
+"""
 
 from base64 import b64encode
 from pathlib import Path
@@ -6,6 +9,7 @@ from typing import Any
 from unittest.mock import Mock
 
 import pytest
+from prometheus_client.parser import text_string_to_metric_families
 
 from raftudp.core.store.commands import Delete, Put
 from raftudp.formats.encoding.stored_tokens import TokenHash
@@ -19,8 +23,10 @@ from raftudp.gateways.shared.access.tokens import (
     record_key,
 )
 from raftudp.gateways.shared.access_log import OLD_TOKEN_ADDRESSES_MAXIMUM, AccessLog
+from raftudp.gateways.shared.used_tokens import IN_USE_US
 from raftudp.limits import KEY_BYTES_MAXIMUM, TOKEN_MARK_PREFIX
 from raftudp.server.runtime.log.telemetry import LINES_PER_SECOND
+from raftudp.version import __version__
 from tests.gateways.etcd.logins import call, log_in
 from tests.gateways.etcd.raw_http2 import RawClient, grpc_fields, message, serve
 from tests.gateways.etcd.watch_stream import Watches
@@ -198,3 +204,48 @@ def test_many_addresses_do_not_hide_another_old_token() -> None:
 
     fields = log.warning.call_args.kwargs
     assert (fields["token_name"], fields["address"]) == (other.name, None)
+
+
+def metrics(door: Door) -> str:
+    return door.served("GET /metrics").body.decode()
+
+
+def expiry(door: Door) -> float | None:
+    for family in text_string_to_metric_families(metrics(door)):
+        if family.name == "raftudp_http_token_expiry_timestamp_seconds":
+            (sample,) = family.samples
+            assert not sample.labels
+            return sample.value
+    return None
+
+
+@pytest.mark.parametrize("expires_s", [1_000, 2**33], ids=["expired", "valid"])
+def test_a_token_counts_while_it_is_sent(world: GatewayWorld, door: Door, expires_s: int) -> None:
+    token = new_token("app")
+    store(world, token, expires_s=expires_s)
+    door.read(new_token("app"))
+    assert expiry(door) is None
+
+    door.read(token)
+    assert expiry(door) == expires_s
+
+    successor = new_token("app")
+    store(world, successor, expires_s=expires_s + 86_400)
+    door.read(successor)
+    assert expiry(door) == expires_s
+
+    world.pause(IN_USE_US / 1e6)
+    door.read(successor)
+    assert expiry(door) == expires_s + 86_400
+
+
+def test_a_token_without_an_expiry_does_not_count(world: GatewayWorld, door: Door) -> None:
+    token = new_token("app")
+    store(world, token)
+    door.read(token)
+
+    assert expiry(door) is None
+
+
+def test_a_gateway_reports_its_version(door: Door) -> None:
+    assert f'raftudp_http_build_info{{version="{__version__}"}} 1.0' in metrics(door)

@@ -17,6 +17,7 @@ from raftudp.server.runtime.status.health import (
 )
 from raftudp.server.runtime.status.health_server import REQUESTS_AT_A_TIME_MAXIMUM, serve_health
 from raftudp.system.network.addresses import HostPort
+from raftudp.version import __version__
 from tests.machine import has_ipv6
 
 PICTURE = StatusSnapshot(
@@ -121,6 +122,7 @@ def test_metrics_have_all_published_values(served: Served) -> None:
     for line in (
         'raftudp_role{role="leader"} 1.0',
         'raftudp_role{role="follower"} 0.0',
+        f'raftudp_build_info{{version="{__version__}"}} 1.0',
         "raftudp_ready 1.0",
         "raftudp_term 3.0",
         "raftudp_kernel_drops_total 2.0",

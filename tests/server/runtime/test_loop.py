@@ -27,6 +27,7 @@ from raftudp.core.consensus.vocabulary import (
     Membership,
     ServerId,
 )
+from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer, DiagnosisRequest, OpenCluster, Stop
 from raftudp.formats.wire.client_messages import (
     Hello,
@@ -148,6 +149,8 @@ def test_a_status_is_published(running: Running) -> None:
     assert running.health.is_live(snapshot.iteration_us)
     assert running.began_us <= snapshot.iteration_us <= monotonic_us()
     assert running.kept_house.is_set()
+    assert snapshot.gauges["feature_level"] == 0
+    assert snapshot.gauges["feature_level_supported"] == LEVEL_SUPPORTED
     assert snapshot.gauges["longest_turn_us"] >= 0
     assert snapshot.gauges["longest_turn_processor_us"] >= 0
 

@@ -10,19 +10,20 @@ import pytest
 import yaml
 
 from tests.suites.deployment.chart import templated
-from tests.suites.deployment.manifests import DEPLOY, ROOT, find, run
+from tests.suites.deployment.manifests import ROOT, find
+from tests.suites.deployment.promtool import GROUP, MONITORING, check_with_promtool, needs_promtool
 
-MONITORING = DEPLOY / "chart" / "monitoring"
-(GROUP,) = yaml.safe_load((MONITORING / "alerts.yaml").read_text())["groups"]
+ALERTS = [rule for rule in GROUP["rules"] if "alert" in rule]
 PANELS = json.loads((MONITORING / "dashboard.json").read_text())["panels"]
 QUERIES = [target["expr"] for panel in PANELS for target in panel["targets"]]
-needs_promtool = pytest.mark.skipif(
-    not shutil.which("promtool"), reason="promtool is not installed"
-)
 
 SYNCS = "disk_sync_duration_seconds_bucket"
 HEALTHY = {
     "term": "2x2000",
+    'info{name="ss-0"}': "1x2000",
+    "restore_running": "0x2000",
+    "restore_interrupted": "0x2000",
+    "writes_refused_store_full_total": "0x2000",
     'role{role="leader"}': "1x2000",
     "failures_tolerated": "1x2000",
     'peer_last_contact_seconds{peer="ss-1"}': "0.05x2000",
@@ -65,6 +66,22 @@ CASES: dict[str, tuple[str, dict[str, str], list[str]]] = {
     "long restore": ("30m", {"restore_running": "1x40"}, ["RestoreStuck"]),
     "interrupted restore": ("30m", {"restore_interrupted": "0x25 1x15"}, ["RestoreInterrupted"]),
     "nearly full": ("30m", {"data_memory_bytes": "810x40"}, ["StoreFilling"]),
+    "full": ("30m", {"data_memory_bytes": "995x40"}, ["StoreFilling", "StoreFull"]),
+    "full for large values": (
+        "30m",
+        {"data_memory_bytes": "940x40", "writes_refused_store_full_total": "0+1x40"},
+        ["StoreFilling", "StoreFull"],
+    ),
+    "room again": (
+        "30m",
+        {"data_memory_bytes": "995x29 400x10", "writes_refused_store_full_total": "0+1x29 29x10"},
+        [],
+    ),
+    "comes and goes": (
+        "30m",
+        {'peer_last_contact_seconds{peer="ss-1"}': "0 60 " * 20},
+        ["MemberFlapping"],
+    ),
     "fills quickly": ("30m", {"data_memory_bytes": "500+5x40"}, ["StoreFilling"]),
     "left behind": ("30m", {'peer_outdated{peer="ss-1"}': "0x25 1x15"}, ["MemberOutdated"]),
     "lag": ("30m", {'peer_lag_entries{peer="ss-1"}': "5000x40"}, ["MemberLagging"]),
@@ -82,6 +99,7 @@ CASES: dict[str, tuple[str, dict[str, str], list[str]]] = {
 """The time, the samples that differ from `HEALTHY`, and all alerts that fire then."""
 
 EXPIRY = "raftudp_http_certificate_expiry_timestamp_seconds"
+TOKEN = 'raftudp_http_token_expiry_timestamp_seconds{instance="a"}'
 DAY_S = 86400
 SERVERS = {
     'up{instance="a"}': "1x40",
@@ -129,6 +147,9 @@ SERVER_CASES: dict[str, tuple[dict[str, str], list[str]]] = {
         ["CertificateExpiresSoon"],
     ),
     "renewed": ({EXPIRY + '{instance="b",file="certificate"}': f"60x25 {90 * DAY_S}x15"}, []),
+    "a token has time": ({TOKEN: f"{8 * DAY_S}x40"}, []),
+    "a token of a rare job expires": ({TOKEN: f"{6 * DAY_S}x4 stale"}, ["TokenExpiresSoon"]),
+    "a token has expired": ({TOKEN: "60x40"}, ["TokenExpiresSoon"]),
     "the authority has expired": (
         {EXPIRY + '{instance="a",file="authority"}': "60x40"},
         ["CertificateExpiresSoon", "CertificateExpiresNow"],
@@ -166,29 +187,99 @@ def case_of(
     return {"name": name, "interval": "1m", "input_series": series, "promql_expr_test": [test]}
 
 
-def check_with_promtool(
-    directory: Path, rules: object, cases: list[dict[str, Any]], interval: str = "1m"
-) -> None:
-    (directory / "rules.yaml").write_text(yaml.safe_dump(rules))
-    tests = {"rule_files": ["rules.yaml"], "evaluation_interval": interval, "tests": cases}
-    (directory / "tests.yaml").write_text(yaml.safe_dump(tests))
-    done = run("promtool", "test", "rules", str(directory / "tests.yaml"))
-    assert done.returncode == 0, done.stdout + done.stderr
-
-
 @pytest.mark.thorough
 @needs_promtool
 def test_each_alert_fires_for_its_cause_and_for_no_other(tmp_path: Path) -> None:
     """The replicas of a cluster without Kubernetes have no namespace."""
     all_cases = (*CASES.values(), *SERVER_CASES.values())
     tested = {f"Raftudp{alert}" for case in all_cases for alert in case[-1]}
-    assert tested == {rule["alert"] for rule in GROUP["rules"]}
+    assert tested == {rule["alert"] for rule in ALERTS}
     for unit, interval in (("m", "1m"), ("h", "30m")):  # many hours take long minute by minute
         names = [name for name, (time, _, _) in CASES.items() if time.endswith(unit)]
         cases = [promtool_case(name, 'job="store",instance="a:1"') for name in names]
         check_with_promtool(tmp_path, {"groups": [GROUP]}, cases, interval)
     cases = [server_case(name, 'job="gateway"') for name in SERVER_CASES]
     check_with_promtool(tmp_path, {"groups": [GROUP]}, cases)
+
+
+def until_half_an_hour(values: str) -> list[str]:
+    """The samples of minutes 0 to 30, from the notation of `promtool`."""
+    samples: list[str] = []
+    for word in values.split():
+        if match := re.fullmatch(r"([\d.]+)(?:\+(\d+))?x(\d+)", word):
+            steps = range(int(match[3]) + 1)
+            samples += [str(float(match[1]) + int(match[2] or 0) * step) for step in steps]
+        elif word.startswith("_x"):
+            samples += ["_"] * int(word.removeprefix("_x"))
+        else:
+            samples.append(word)
+    return (samples + ["_"] * 31)[:31]
+
+
+def then_all_die(case: dict[str, Any]) -> dict[str, Any]:
+    """The case goes on: all processes die. Its alerts must fire in each of the next minutes."""
+    for series in case["input_series"]:
+        end = "0x20" if series["series"].startswith("up{") else "stale"
+        series["values"] = " ".join([*until_half_an_hour(series["values"]), end])
+
+    (test,) = case["promql_expr_test"]
+    test["expr"] = test["expr"].replace("{", '{alertname!~"RaftudpNo(Leader|ServerReady)",')
+    case["promql_expr_test"] = [test | {"eval_time": f"{minute}m"} for minute in range(30, 50)]
+    return case
+
+
+@needs_promtool
+def test_no_alert_resolves_when_all_processes_die(tmp_path: Path) -> None:
+    cases = [
+        promtool_case(name, 'job="store",instance="a:1"')
+        for name, (time, _, alerts) in CASES.items()
+        if time == "30m" and alerts not in ([], ["NoLeader"])
+    ]
+    cases += [
+        server_case(name, 'job="gateway"')
+        for name, (_, alerts) in SERVER_CASES.items()
+        if alerts not in ([], ["NoServerReady"])
+    ]
+    check_with_promtool(tmp_path, {"groups": [GROUP]}, [then_all_die(case) for case in cases])
+
+
+@needs_promtool
+def test_alerts_of_a_dead_cluster_last_while_it_is_a_target(tmp_path: Path) -> None:
+    """The second cluster is removed from the targets. Ten minutes stand for the day."""
+    rules = yaml.safe_load(yaml.safe_dump(GROUP).replace("[1d]", "[10m]"))
+
+    cases = []
+    for up, alerts in (("0x30", ["NoLeader"]), ("stale", [])):
+        metrics = {"raftudp_term": "2x5 stale", "up": f"1x5 {up}"}
+        cases.append(case_of(up, 'job="store",instance="a:1"', "30m", metrics, alerts))
+    check_with_promtool(tmp_path, {"groups": [rules]}, cases)
+
+
+@needs_promtool
+def test_the_dashboard_says_when_writes_are_refused(tmp_path: Path) -> None:
+    (panel,) = (panel for panel in PANELS if panel["title"] == "Does it work?")
+    query = panel["targets"][0]["expr"].replace("$namespace", ".*").replace("$job", "store")
+    options = panel["fieldConfig"]["defaults"]["mappings"][0]["options"]
+    values = {option["text"]: int(value) for value, option in options.items()}
+
+    cases = []
+    for name, text in {
+        "nearly full": "Yes",
+        "room again": "Yes",
+        "one of three dead": "Yes, at risk",
+        "no leader": "No",
+        "full": "No, the store is full",
+        "full for large values": "No, the store is full",
+        "long restore": "No, a restore blocks writes",
+        "interrupted restore": "No, a restore blocks writes",
+    }.items():
+        case = promtool_case(name, 'job="store",instance="a:1"')
+        ready = {"series": 'raftudp_ready{job="store",instance="a:1"}', "values": "1x40"}
+        case["input_series"].append(ready)
+        samples = [{"labels": "{}", "value": values[text]}]
+        case["promql_expr_test"] = [{"expr": query, "eval_time": "30m", "exp_samples": samples}]
+        cases.append(case)
+    check_with_promtool(tmp_path, {"groups": []}, cases)
 
 
 @needs_promtool
@@ -229,7 +320,7 @@ def test_only_metrics_of_the_manual_are_used() -> None:
     pages = ("raftudp/docs/reference/metrics.md", "raftudp/docs/reference/gateways.md")
     manual = "".join((ROOT / page).read_text() for page in pages)
     text = " ".join([*QUERIES, *(rule["expr"] for rule in GROUP["rules"])])
-    used = {name.removesuffix("_bucket") for name in re.findall(r"raftudp_\w+", text)}
+    used = {name.removesuffix("_bucket") for name in re.findall(r"(?<!:)raftudp_\w+", text)}
     assert not [name for name in used if f"`{name}`" not in manual]
 
 
@@ -238,5 +329,5 @@ def test_the_manual_has_each_alert() -> None:
     manual = (ROOT / "raftudp/docs/reference/alerts.md").read_text()
     rows = re.findall(r"(?m)^\| `(Raftudp\w+)` \| (\w+) \| [^|]+ \| (\w+) min \|", manual)
     assert [(name, severity, f"{minutes}m") for name, severity, minutes in rows] == [
-        (rule["alert"], rule["labels"]["severity"], rule["for"]) for rule in GROUP["rules"]
+        (rule["alert"], rule["labels"]["severity"], rule["for"]) for rule in ALERTS
     ]

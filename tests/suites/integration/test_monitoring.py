@@ -5,6 +5,7 @@ import re
 import shutil
 import socket
 import subprocess
+import urllib.error
 import urllib.parse
 import urllib.request
 from collections.abc import Iterator
@@ -16,10 +17,12 @@ import pytest
 from raftudp.client.steps import AdminSteps
 from raftudp.diagnosis.backup_reports import report_key
 from raftudp.errors import BackupError
+from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.operations.administration.backup import back_up
 from raftudp.operations.administration.backup_places import InMemory
 from raftudp.operations.administration.regular_backups import update_report
+from raftudp.version import __version__
 from tests.suites.integration.replicas import (
     ROOT,
     STABLE_LEADER,
@@ -176,7 +179,10 @@ def test_alerts_and_dashboard_follow_a_failover(tmp_path: Path) -> None:
 
         def is_up() -> bool:
             with suppress(OSError):
-                return shown(api, "Processor").keys() == set(three.names)
+                try:
+                    return shown(api, "Processor").keys() == set(three.names)
+                except urllib.error.HTTPError as error:  # Prometheus is starting
+                    error.close()
             return False
 
         writes = 30
@@ -187,6 +193,8 @@ def test_alerts_and_dashboard_follow_a_failover(tmp_path: Path) -> None:
         wait_until(lambda: shown(api, "Does it work?") == {"": 2})
         assert shown(api, "Leader").keys() == {dead}
         assert 0 < shown(api, "Store used")[""] < 1
+        assert shown(api, "Versions").keys() == {f"{name}: {__version__}" for name in three.names}
+        assert list(shown(api, "Feature level").values()) == [LEVEL_SUPPORTED] * 2
         check_all_panels()
 
         three.kill(dead)
@@ -204,5 +212,7 @@ def test_alerts_and_dashboard_follow_a_failover(tmp_path: Path) -> None:
 
         three.kill(leader)
         wait_until(lambda: shown(api, "Does it work?") == {"": 0})
+        wait_until(lambda: "RaftudpNoLeader" in firing(api))
+        assert firing(api).items() >= expected.items()
         assert not shown(api, "Leader")
         check_all_panels()

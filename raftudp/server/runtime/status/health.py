@@ -67,6 +67,8 @@ GAUGES: Final = {
     "restore_running": "1 while a restore of a backup is running",
     "restore_interrupted": "1 while an interrupted or blocked restore is not finished or cancelled",
     "epoch": "recovery epoch of the cluster; 0 while the replica is empty",
+    "feature_level": "feature level of the log; 0 while the replica is empty",
+    "feature_level_supported": "highest feature level that this version supports",
     "members": "members of the cluster",
     "members_vacant": "members that lost their data and do not vote again yet",
     "failures_tolerated": "how many more members can fail; only the leader reports it",

@@ -34,6 +34,7 @@ from raftudp.server.runtime.status.health import (
 )
 from raftudp.system.network.addresses import HostPort
 from raftudp.system.network.binding import bind
+from raftudp.version import __version__
 
 REQUEST_TIMEOUT_S: Final = 5.0
 REQUESTS_AT_A_TIME_MAXIMUM: Final = 16
@@ -61,6 +62,11 @@ class StatusCollector(Collector):
         info = GaugeMetricFamily("raftudp_info", "always 1; it names the replica", labels=["name"])
         info.add_metric([snapshot.name], 1)
         yield info
+
+        text = "always 1; it names the version of raftudp"
+        build = GaugeMetricFamily("raftudp_build_info", text, labels=["version"])
+        build.add_metric([__version__], 1)
+        yield build
 
         ready = int(snapshot.state == "ready")
         yield GaugeMetricFamily("raftudp_ready", "1 when ready to serve", value=ready)

@@ -22,6 +22,7 @@ from raftudp.diagnosis.wait_figures import (
     WAIT_US_MINIMUM,
     followers_figure,
 )
+from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.formats.wire import replica_states
 from raftudp.formats.wire.recent_figures import TIME_OF_DAY
 from raftudp.formats.wire.replica_states import ReplicaState
@@ -339,6 +340,8 @@ class StatusPublisher:
             "restore_running": int(restore is not None and not restore.is_interrupted),
             "restore_interrupted": int(restore is not None and restore.is_interrupted),
             "epoch": status.cluster.epoch if status.cluster else 0,
+            "feature_level": status.level,
+            "feature_level_supported": LEVEL_SUPPORTED,
             "members": len(status.membership.members),
             "members_vacant": len(status.membership.members) - len(status.membership.identities()),
             "lives": replica.instances_started,

@@ -196,12 +196,15 @@ def _overview(evidence: Evidence, found: Finding, width: int) -> RenderableType:
 def _narrow_table(evidence: Evidence) -> Table:
     table = new_table("NAME", "ROLE")
     table.add_column("STATE", overflow="fold")
+    if _versions_differ(evidence):
+        table.add_column("VERSION", overflow="fold")
 
     for report in evidence.reports:
-        if report.answer is None:
+        answer = report.answer
+        if answer is None:
             table.add_row(_name(report), _role(report))
         else:
-            table.add_row(_name(report), _role(report), report.answer.state)
+            table.add_row(_name(report), _role(report), answer.state, *_version(answer, evidence))
     return table
 
 
@@ -211,6 +214,8 @@ def _wide_table(evidence: Evidence) -> Table:
         table.add_column(column, justify="right", no_wrap=True)
     for column in ("LEADER", "STATE", "UP"):
         table.add_column(column, overflow="fold")
+    if _versions_differ(evidence):
+        table.add_column("VERSION", overflow="fold")
 
     for report in evidence.reports:
         answer = report.answer
@@ -229,8 +234,20 @@ def _wide_table(evidence: Evidence) -> Table:
             visible(answer.leader.name) or "-",
             answer.state,
             duration_text(answer.uptime_s),
+            *_version(answer, evidence),
         )
     return table
+
+
+def _versions_differ(evidence: Evidence) -> bool:
+    return len({plain_version(answer.version) for answer in evidence.answers.values()}) > 1
+
+
+def _version(answer: StatusAnswer, evidence: Evidence) -> list[str]:
+    """Return the cell of the column `VERSION`, or no cell if all servers run the same version."""
+    if not _versions_differ(evidence):
+        return []
+    return [visible(plain_version(answer.version))]
 
 
 def _name(report: ServerReport) -> str:
