@@ -144,9 +144,15 @@ def prometheus(cluster: RealCluster, rules: str) -> Iterator[str]:
 
 def firing(api: str) -> dict[str, str]:
     """The summaries of the alerts that fire."""
-    alerts = []
-    with suppress(OSError), urllib.request.urlopen(f"{api}/alerts", timeout=TIMEOUT_S) as page:
-        alerts = [one for one in json.load(page)["data"]["alerts"] if one["state"] == "firing"]
+    try:
+        with urllib.request.urlopen(f"{api}/alerts", timeout=TIMEOUT_S) as page:
+            alerts = [one for one in json.load(page)["data"]["alerts"] if one["state"] == "firing"]
+    except urllib.error.HTTPError as error:  # Prometheus is starting
+        error.close()
+        return {}
+    except OSError:
+        return {}
+
     return {one["labels"]["alertname"]: one["annotations"]["summary"] for one in alerts}
 
 
