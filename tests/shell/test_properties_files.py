@@ -85,6 +85,28 @@ def test_quotes_stay_with_a_warning_unless_the_format_is_given(
     assert ("'motto': the quotes stay" in warnings) == warns
 
 
+@pytest.mark.parametrize(
+    ("text", "values"), [("export A=1", {b"export": b"A=1"}), ("[shop]", {b"[shop]": b""})]
+)
+def test_the_syntax_of_other_formats_gets_a_warning(
+    tmp_path: Path, capsys: Captured, text: str, values: dict[bytes, bytes]
+) -> None:
+    file = tmp_path / "a.properties"
+    file.write_text(text)
+
+    assert "this is a key, as in Java" in check_import(capsys, file, values)
+    assert not check_import(capsys, file, values, "--format properties")
+
+
+def test_xml_is_refused(tmp_path: Path, capsys: Captured) -> None:
+    file = tmp_path / "a.properties"
+    file.write_text('<?xml version="1.0"?>\n<properties><entry key="a">1</entry></properties>')
+
+    assert run(FakeCluster(), f"import '{file}' --dry-run") != 0
+
+    assert "looks like XML" in capsys.readouterr().err
+
+
 @pytest.mark.parametrize("name", ["jsonl", "json", "consul", "etcd"])
 def test_an_export_under_that_name_is_read_as_json(
     tmp_path: Path, capsys: Captured, name: str

@@ -105,3 +105,10 @@ def test_only_the_votes_that_won_are_named(votes: str, expected: str) -> None:
 def test_five_servers_need_two_other_votes() -> None:
     votes = "5.1 e grant_vote 3 b; 5.2 c grant_vote 3 b; 5.3 d grant_vote 3 b; 6 b become_leader 3"
     assert sentences(votes)[-1] == "b was elected for term 3 by c, e and itself"
+
+
+def test_removed_members_do_not_raise_the_majority() -> None:
+    removals = "2 d started; 2 e started; 3 a remove 2 d; 4 a remove 2 e"
+    votes = "5.1 c grant_vote 3 b; 5.2 a grant_vote 3 b; 6 b become_leader 3"
+
+    assert "b was elected for term 3 by c and itself" in sentences(f"{removals}; {votes}")

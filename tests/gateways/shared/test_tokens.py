@@ -3,11 +3,13 @@
 import json
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
 from raftudp.errors import ConfigurationError, NotDone
 from raftudp.formats.encoding.stored_tokens import TokenHash
+from raftudp.gateways.shared.access import management
 from raftudp.gateways.shared.access.management import (
     add_token,
     list_tokens,
@@ -74,6 +76,23 @@ def test_a_rotation_has_two_tokens_and_leaves_one(client: Any, is_old: bool) -> 
     with pytest.raises(NotDone, match=r"only one token.*\nraftudp access list$"):
         remove_one_token(client, "app", is_old=is_old)
     assert hashes(client) == [new if is_old else old]
+
+
+@pytest.mark.parametrize("is_old", [False, True])
+@pytest.mark.parametrize("is_other_expired", [False, True])
+def test_an_expired_older_token(client: Any, is_old: bool, is_other_expired: bool) -> None:
+    """The newer one is kept only while it works."""
+    add_token(client, "app", RIGHTS, 4_000_000_000)
+    rotate_token(client, "app", 4_050_000_000 if is_other_expired else 4_200_000_000)
+
+    with patch.object(management.time, "time", return_value=4_100_000_000):
+        if is_old or is_other_expired:
+            remove_one_token(client, "app", is_old=is_old)
+        else:
+            with pytest.raises(NotDone, match=r"only the newer.*\nraftudp access rotate app$"):
+                remove_one_token(client, "app", is_old=is_old)
+
+    assert len(list_tokens(client)["app"].hashes) == (1 if is_old or is_other_expired else 2)
 
 
 def test_the_only_token_that_works_is_not_removed_as_the_old_one(client: Any) -> None:

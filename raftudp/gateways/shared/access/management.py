@@ -157,7 +157,7 @@ def _with_same_lifetime(token: str, record: TokenRecord) -> TokenHash:
 
 def remove_one_token(client: Client, name: str, *, is_old: bool) -> None:
     """End a rotation by removing one of the two tokens of `name`: the older token if `is_old`,
-    otherwise the newer token. The older token is not removed if only that one still works.
+    otherwise the newer token. A token is not removed if only that one still works.
     """
 
     def remove(value: bytes | None) -> bytes:
@@ -176,6 +176,11 @@ def remove_one_token(client: Client, name: str, *, is_old: bool) -> None:
                 f"nothing was removed: the newer token of {name!r} has expired, so only the older"
                 " one works. First replace the newer one:\n"
                 f"raftudp access rotate {shlex.quote(name)} --expires 90d"
+            )
+        if not is_old and older.has_expired(now_s) and not newer.has_expired(now_s):
+            raise NotDone(
+                f"nothing was removed: the older token of {name!r} has expired, so only the newer"
+                f" one works. To replace it, first run:\nraftudp access rotate {shlex.quote(name)}"
             )
         return encode_record(replace(record, hashes=(newer if is_old else older,)))
 

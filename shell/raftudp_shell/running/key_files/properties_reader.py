@@ -15,6 +15,14 @@ _QUOTES_STAY: Final = (
     "the quotes stay in the value, as in Java. If the file is in the format of .env, add"
     " --format env."
 )
+_OTHER_SYNTAX = re.compile(r"export|\[.*]")
+_IS_A_KEY: Final = (
+    "this is a key, as in Java. If the file is in the format of .env, add --format env. The"
+    " [section] lines of INI are not read."
+)
+_XML: Final = (
+    'this looks like XML, which is not read. Convert it to JSON, such as {"NAME": "VALUE"}'
+)
 _INVALID_CODE: Final = "\\u needs four hexadecimal digits. Write \\\\ for a backslash"
 
 
@@ -53,6 +61,9 @@ def read_properties(
     """Parse a `.properties` file, and call `add` with each key and value. `is_guessed` means that
     only the file's name gave the format. Raises ValueError, with the line number.
     """
+    if is_guessed and window.text.lstrip().startswith("<"):
+        raise ValueError(_XML)
+
     for line, key, value in _entries(window):
         try:
             add(key.encode(), value.encode())
@@ -61,6 +72,8 @@ def read_properties(
 
         if is_guessed and _QUOTED.fullmatch(value):
             warnings.add(_QUOTES_STAY, key)
+        if is_guessed and _OTHER_SYNTAX.fullmatch(key):
+            warnings.add(_IS_A_KEY, key)
 
 
 def _entries(window: TextWindow) -> Iterator[tuple[int, str, str]]:
