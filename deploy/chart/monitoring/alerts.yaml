@@ -8,8 +8,9 @@ groups:
       # So the rules below keep a firing alert while it is in this list, which has the alerts of:
       # 1. a cluster without a leader, or a job without a ready gateway. A new leader counts after a
       #    minute, because it does not know yet how long a member has been silent;
-      # 2. a process that does not answer Prometheus;
-      # 3. a member that does not answer the leader.
+      # 2. a process that does not answer Prometheus, until 5 minutes after it has left the targets;
+      # 3. a member that does not answer the leader;
+      # 4. the process of such a member.
       - record: alert:raftudp_unconfirmed:firing
         expr: |
           ALERTS{job=~".+", alertname=~"Raftudp.+", alertstate="firing"}
@@ -26,9 +27,14 @@ groups:
             unless on (namespace, job) (raftudp_http_ready{job=~".+"} == 1)
           )
           or ALERTS{job=~".+", alertname=~"Raftudp.+", alertstate="firing"}
-          and on (namespace, job, instance) (up{job=~".+"} == 0)
+          and on (namespace, job, instance) (last_over_time(up{job=~".+"}[5m]) unless up{job=~".+"} == 1)
           or ALERTS{job=~".+", alertname=~"Raftudp.+", alertstate="firing"}
           and on (namespace, job, peer) (raftudp_peer_last_contact_seconds{job=~".+"} > 10)
+          or ALERTS{job=~".+", alertname=~"Raftudp.+", alertstate="firing"}
+          and on (namespace, job, instance, pod) (
+            label_replace(last_over_time(raftudp_info{job=~".+"}[1d]), "peer", "$1", "name", "(.+)")
+            and on (namespace, job, peer) (raftudp_peer_last_contact_seconds{job=~".+"} > 10)
+          )
 
       # The range makes it fire if no replica is left to report anything.
       - alert: RaftudpNoLeader
@@ -120,12 +126,16 @@ groups:
           description: Start {{ $labels.peer }}, or repair its network. If its machine is lost, start it empty under the same name. See raftudp/docs/guides/operate/troubleshoot.md#a-member-is-down.
 
       # Counts the ends of a long silence, and restarts, which may be too quick to cause one.
+      # A silence ends only within a term, because each new leader counts it from 0.
       # A rolling update restarts each member once.
       - alert: RaftudpMemberFlapping
         expr: |
           group by (namespace, job, peer) (
-            resets(
-              clamp_min(max by (namespace, job, peer) (raftudp_peer_last_contact_seconds{job=~".+"}), 10)[15m:15s]
+            count_over_time(
+              group by (namespace, job, peer) (
+                raftudp_peer_last_contact_seconds{job=~".+"} < (raftudp_peer_last_contact_seconds offset 15s > 10)
+                and ignoring (peer) raftudp_term == raftudp_term offset 15s
+              )[15m:15s]
             ) > 3
             or label_replace(last_over_time(raftudp_info{job=~".+"}[15m]), "peer", "$1", "name", "(.+)")
             and on (namespace, job, instance) changes(process_start_time_seconds{job=~".+"}[15m]) > 3

@@ -149,3 +149,72 @@ def test_a_stuck_restore_is_reported_after_its_interruption(tmp_path: Path) -> N
         (1_500, END_S): [],
     }
     check(tmp_path, samples, expected)
+
+
+def slow_syncs(until_s: int) -> Samples:
+    """The disk of ss-4 takes over 100 ms for each sync. No sync ends after `until_s`."""
+    bucket = 'raftudp_disk_sync_duration_seconds_bucket{{job="store",instance="4",le="{}"}}'
+    count: dict[int, float] = {now_s: min(now_s, until_s) for now_s in range(END_S + 1)}
+    return {
+        bucket.format("0.1"): between(0, END_S + 1, 0),
+        bucket.format("1.0"): count,
+        bucket.format("+Inf"): count,
+    }
+
+
+def test_a_slow_disk_is_reported_while_it_hangs(tmp_path: Path) -> None:
+    """The replica still answers Prometheus, but not the leader."""
+    samples = scrape(lambda _member, _now_s: False, members=5) | slow_syncs(until_s=900)
+    silence = samples['raftudp_peer_last_contact_seconds{job="store",instance="0",peer="ss-4"}']
+    silence |= {now_s: now_s - 900 for now_s in range(900, END_S + 1)}
+
+    expected = {(630, 1_020): ["SlowDisk"], (1_035, END_S): ["SlowDisk", "MemberDown"]}
+    check(tmp_path, samples, expected)
+
+
+def test_the_alert_of_an_idle_disk_ends_although_another_member_is_down(tmp_path: Path) -> None:
+    samples = scrape(lambda member, _now_s: member == 3, members=5) | slow_syncs(until_s=900)
+
+    expected = {(630, 900): ["SlowDisk", "MemberDown"], (1_200, END_S): ["MemberDown"]}
+    check(tmp_path, samples, expected)
+
+
+def test_a_replica_that_is_no_target_keeps_its_alerts_while_it_is_a_member(tmp_path: Path) -> None:
+    """Its pod is deleted at second 900, and the member is removed at second 1,500."""
+    samples = scrape(lambda member, now_s: member == 4 and now_s >= 900, members=5)
+    own = 'job="store",instance="4"'
+    samples[f"up{{{own}}}"] = between(0, 900, 1)
+    samples[f'raftudp_file_refused{{{own},file="key_file"}}'] = between(0, 900, 1)
+    samples[f"raftudp_request_wait_longest_seconds{{{own}}}"] = between(0, 900, 1)
+    for name, values in slow_syncs(until_s=900).items():
+        samples[name] = {now_s: values[now_s] for now_s in range(900)}
+    silence = samples['raftudp_peer_last_contact_seconds{job="store",instance="0",peer="ss-4"}']
+    for now_s in range(1_500, END_S + 1):
+        del silence[now_s]
+
+    alerts = ["FileRefused", "Overloaded", "SlowDisk"]
+    expected = {(630, 1_020): alerts, (1_035, 1_485): [*alerts, "MemberDown"], (1_500, END_S): []}
+    check(tmp_path, samples, expected)
+
+
+def test_a_gateway_that_is_no_target_keeps_its_alerts_for_five_minutes(tmp_path: Path) -> None:
+    samples: Samples = {}
+    for instance, last_s in (("stays", END_S + 1), ("leaves", 600)):
+        own = f'job="gateway",instance="{instance}"'
+        samples[f"up{{{own}}}"] = between(0, last_s, 1)
+        samples[f"raftudp_http_ready{{{own}}}"] = between(0, last_s, 1)
+    refused = 'raftudp_http_file_refused{job="gateway",instance="leaves",file="users_file"}'
+    samples[refused] = between(0, 600, 1)
+
+    check(tmp_path, samples, {(120, 870): ["FileRefused"], (900, END_S): []})
+
+
+def test_a_dead_member_does_not_flap_with_its_leader(tmp_path: Path) -> None:
+    """Only ss-0 flaps. Each time that it is elected, it counts the silence of ss-2 from 0."""
+
+    def is_dead(member: int, now_s: int) -> bool:
+        is_restarting = member == 0 and now_s >= 360 and now_s % 120 < 10
+        return member == 2 or is_restarting
+
+    expected = {(900, END_S): ["MemberDown", "MemberFlapping", "NoFailureTolerated"]}
+    check(tmp_path, scrape(is_dead), expected)

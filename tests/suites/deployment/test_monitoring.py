@@ -283,6 +283,33 @@ def test_the_dashboard_says_when_writes_are_refused(tmp_path: Path) -> None:
 
 
 @needs_promtool
+def test_the_manual_finds_only_clusters_that_can_raise_their_level(tmp_path: Path) -> None:
+    """Two of three members are upgraded. The cases differ in the metrics of the third."""
+    manual = (ROOT / "raftudp/docs/guides/operate/monitor.md").read_text()
+    (query,) = re.findall(r"```text\n([^`]*raftudp_feature_level[^`]*)```", manual)
+    old = {"up": 1, "raftudp_term": 2, "raftudp_members": 3, "raftudp_feature_level": 9}
+    new = old | {"raftudp_feature_level_supported": 10}
+
+    cases = []
+    for name, third, is_listed in (
+        ("upgraded", new, True),
+        ("not upgraded", old | {"raftudp_feature_level_supported": 9}, False),
+        ("too old to report its level", old, False),
+        ("down", {"up": 0}, False),
+        ("no target", {}, False),
+    ):
+        series = [
+            {"series": f'{metric}{{job="store",instance="{instance}"}}', "values": str(value)}
+            for instance, metrics in enumerate((new, new, third))
+            for metric, value in metrics.items()
+        ]
+        samples = [{"labels": '{job="store"}', "value": 9}] if is_listed else []
+        test = {"expr": query, "eval_time": "0m", "exp_samples": samples}
+        cases.append({"name": name, "input_series": series, "promql_expr_test": [test]})
+    check_with_promtool(tmp_path, {"groups": []}, cases)
+
+
+@needs_promtool
 @pytest.mark.skipif(not shutil.which("helm"), reason="helm is not installed")
 def test_a_release_has_the_alerts_for_its_own_pods(tmp_path: Path) -> None:
     """It has none for backups or a gateway that it does not have."""
