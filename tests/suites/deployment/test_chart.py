@@ -375,8 +375,9 @@ def test_the_values_of_the_released_chart_are_enough(tmp_path: Path) -> None:
     shutil.copy(Path(__file__).with_name("values-0.4.0.yaml"), tmp_path / "values.yaml")
     values = "backup.enabled=true,serviceMonitor.enabled=true,prometheusRule.enabled=true"
     values += ",etcd.enabled=true"
-    # These were the defaults. The chart can't tell them from limits that a user has set.
+    # These were the defaults. The chart can't tell them from values that a user has set.
     limits = [f"{part}.resources.limits.memory=512Mi" for part in ("gateway", "shell")]
+    limits.append("shell.resources.requests.cpu=10m")
     for chosen in (values, f"{values},backup.restic.existingSecret=restic"):
         assert templated(chosen, chart=tmp_path) == templated(chosen, *limits)
 
