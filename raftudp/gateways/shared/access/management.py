@@ -180,7 +180,8 @@ def remove_one_token(client: Client, name: str, *, is_old: bool) -> None:
         if not is_old and older.has_expired(now_s) and not newer.has_expired(now_s):
             raise NotDone(
                 f"nothing was removed: the older token of {name!r} has expired, so only the newer"
-                f" one works. To replace it, first run:\nraftudp access rotate {shlex.quote(name)}"
+                " one works. To replace it, add a token with this command, and then remove the"
+                f" present one with --old:\nraftudp access rotate {shlex.quote(name)}"
             )
         return encode_record(replace(record, hashes=(newer if is_old else older,)))
 

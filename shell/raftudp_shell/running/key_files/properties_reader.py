@@ -15,7 +15,7 @@ _QUOTES_STAY: Final = (
     "the quotes stay in the value, as in Java. If the file is in the format of .env, add"
     " --format env."
 )
-_OTHER_SYNTAX = re.compile(r"export|\[.*]")
+_OTHER_SYNTAX = re.compile(r"export|\[.*")
 _IS_A_KEY: Final = (
     "this is a key, as in Java. If the file is in the format of .env, add --format env. The"
     " [section] lines of INI are not read."
