@@ -305,7 +305,11 @@ async def update(
             raise KeyNotFound(f"{calls.absent(key)}. To create it, pass ttl in place of keep_lease")
         # After the function, a key that has expired meanwhile would look like a permanent one.
         if is_for_permanent_keys and item is not None:
-            expires = await _expires(client, key, item, left)
+            # What the read has shown still holds at the write only if that compares the revision.
+            if compares_revision and item.expires is False:
+                expires = False
+            else:
+                expires = await _expires(client, key, item, left)
             has_lease = bool(item.lease)
 
         before = None if item is None else item.value
@@ -373,10 +377,10 @@ def _expiry_options(ttl: float | timedelta | None, keep_lease: bool | None) -> d
 
 
 async def _expires(client: ClientBase, key: str | bytes, item: Item, left: ContendedCall) -> bool:
-    """Whether `key`, which was read as `item`, expires. An item shows only a lease, so the leader
-    is asked for a time to live.
+    """Whether `key`, which was read as `item`, expires. Unless the item shows an expiry, the
+    leader is asked.
     """
-    if item.lease:
+    if item.lease or item.expires:
         return True
 
     # A subclass may change keys. Its own `lifetime` changes them too, and ours needs the result.

@@ -2,14 +2,18 @@
 
 import asyncio
 from collections.abc import Iterator
+from contextlib import nullcontext
 from datetime import timedelta
+from functools import partial
 from typing import Any
 
 import pytest
 
 from raftudp import DELETE, InvalidRequest, InvalidValue, KeyNotFound
 from raftudp.client import calls
+from raftudp.client.requests import Get
 from raftudp.core.store.commands import CompareAndSet, Delete, Transaction
+from raftudp.server.replica.response_batcher import ResponseBatcher
 from tests.in_memory_async_client import InMemoryAsyncClient, no_fault
 from tests.in_memory_cluster import one_replica
 
@@ -217,20 +221,110 @@ def test_keep_lease_names_ttl_for_an_absent_key(client: Any, run: Any) -> None:
 
 @pytest.mark.parametrize(
     ("options", "count"),
-    [({}, 3), ({"keep_lease": True}, 2), ({"keep_lease": False}, 2), ({"ttl": 5}, 2)],
+    [({}, 2), ({"keep_lease": True}, 2), ({"keep_lease": False}, 2), ({"ttl": 5}, 2)],
 )
 def test_the_number_of_requests(client: Any, run: Any, options: Any, count: int) -> None:
+    run(client.put("a", "1"))
+    requests = requests_of(client)
+
+    run(client.update("a", lambda _: "2", **options))
+
+    assert len(requests) == count
+
+
+def requests_of(client: Any) -> list[object]:
+    """A list that gets the client's requests from now on."""
     requests = []
 
     async def record(operation: object) -> None:
         requests.append(operation)
 
-    run(client.put("a", "1"))
     client.before = record
+    return requests
 
-    run(client.update("a", lambda _: "2", **options))
 
-    assert len(requests) == count
+@pytest.mark.parametrize("size", [1, 100_000])
+@pytest.mark.parametrize("writes", [1, 2])
+@pytest.mark.parametrize("ttl", [None, 600])
+def test_the_read_tells_whether_the_key_expires(
+    client: Any, run: Any, size: int, writes: int, ttl: int | None
+) -> None:
+    run(client.put("other", "1", ttl=600))
+    for _ in range(writes):
+        run(client.put("a", bytes(size), ttl=ttl))
+    requests = requests_of(client)
+
+    with pytest.raises(InvalidRequest, match="expires") if ttl else nullcontext():
+        run(client.update("a", lambda _: "2"))
+
+    assert len(requests) == (1 if ttl else 2)
+
+
+def test_keys_that_are_read_together_each_get_their_own_expiry(client: Any, run: Any) -> None:
+    async def read_all() -> list[Any]:
+        return await asyncio.gather(*map(client.get, "abac"))
+
+    run(client.put("a", "1"))
+    run(client.put("b", "1", ttl=600))
+    run(client.put("c", "1", lease=run(client.grant_lease(600))))
+
+    assert [item.expires for item in run(read_all())] == [False, True, False, True]
+
+
+def test_a_replica_that_does_not_tell_the_expiry_is_asked(
+    client: Any, run: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def without_expiry(batcher: Any, origin: Any, index: int, result: Any, _: object) -> None:
+        add_value(batcher, origin, index, result)
+
+    add_value = ResponseBatcher.add_value
+    monkeypatch.setattr(ResponseBatcher, "add_value", without_expiry)
+    run(client.put("permanent", "1"))
+    run(client.put("timed", "1", ttl=600))
+    requests = requests_of(client)
+
+    run(client.update("permanent", lambda _: "2"))
+    assert len(requests) == 3
+    with pytest.raises(InvalidRequest, match="keep_lease"):
+        run(client.update("timed", lambda _: "2"))
+
+
+@pytest.mark.parametrize("has_override", [False, True])
+def test_a_key_that_expires_just_after_the_read_does_not_become_permanent(
+    client: Any, run: Any, has_override: bool
+) -> None:
+    async def expire(operation: object) -> None:
+        if isinstance(operation, Get):
+            client.replicas.run(2_000_000)
+
+    run(client.put("a", "1", ttl=1))
+    client.after = expire
+    if has_override:
+        client.get = partial(client.get)
+
+    with pytest.raises(InvalidRequest, match="keep_lease"):
+        run(client.update("a", lambda _: "2"))
+
+    assert client.replicas.value(b"a") is None
+
+
+def test_an_expiry_that_is_set_just_after_the_read_of_a_subclass_stays(run: Any) -> None:
+    """Its write compares the value, and so would not notice the expiry."""
+
+    class Racing(InMemoryAsyncClient):
+        async def get(self, *arguments: Any, **options: Any) -> Any:
+            item = await super().get(*arguments, **options)
+            self.replicas.write(calls.put("a", "1", 600))
+            return item
+
+    client = Racing(one_replica(), 60)
+    run(client.put("a", "1"))
+
+    with pytest.raises(InvalidRequest, match="keep_lease"):
+        run(client.update("a", lambda _: "2"))
+
+    assert client.replicas.ttl_s(b"a") == 600
+    run(client.close())
 
 
 @pytest.mark.parametrize("has_lifetime", [True, False])

@@ -318,11 +318,13 @@ class Session:
                 self._writes_of(calls[0].client_id).receive_calls(source, calls)
             case WriteRefused():
                 pass  # it was processed before the epoch
-            case ReadAnswer(applied_index, results):
+            case ReadAnswer(applied_index, results, has_ttl):
                 for place, result in enumerate(results):
                     get = self._requests.by_number.get(result.request)
                     if type(get) is PendingGet:
-                        get.receive_value(server, result, applied_index, is_first=place == 0)
+                        get.receive_value(
+                            server, result, applied_index, has_ttl, is_first=place == 0
+                        )
             case RequestRefused():
                 self._receive_refusal(source, answer, now_us)
             case _:

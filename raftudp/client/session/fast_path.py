@@ -278,7 +278,7 @@ class FastPathSession(Session):
             if result.request != request.number:
                 return False
             revision = answer.applied_index
-            value = found(operation.key, result, revision)
+            value = found(operation.key, result, revision, answer.has_ttl)
         else:
             if type(answer) is messages.WriteAnswer:
                 value = _written(answer, path.writes, operation, request.number)

@@ -326,6 +326,7 @@ class PendingGet(PendingQuestion):
         server: KnownServer | None,
         result: GetResult | LongGetResult,
         applied_index: int,
+        has_ttl: bool | None,
         *,
         is_first: bool,
     ) -> None:
@@ -340,14 +341,23 @@ class PendingGet(PendingQuestion):
         if is_first and len(result.value or b"") < BODY_BYTES_MINIMUM:
             if (timer := self.response_timer) is not None and timer.server is server:
                 self.requests.response_timers.answered(timer.server, self.asked_us)
-        self.finish(found(self.key, result, applied_index))
+        self.finish(found(self.key, result, applied_index, has_ttl))
 
 
-def found(key: bytes, result: GetResult | LongGetResult, applied_index: int) -> Found:
+def found(
+    key: bytes, result: GetResult | LongGetResult, applied_index: int, has_ttl: bool | None
+) -> Found:
     """The result of a get."""
-    item = None if result.value is None else Item(key, result.value, result.revision)
-    if type(result) is LongGetResult and item is not None:
-        item.with_numbers(NUMBERS.unpack(result.numbers))
+    if result.value is None:
+        return Found(None, applied_index)
+
+    item = Item(key, result.value, result.revision)
+    item.expires = has_ttl
+    if type(result) is LongGetResult:
+        created, version, lease = NUMBERS.unpack(result.numbers)
+        item.with_numbers((created, version, lease))
+        if lease:
+            item.expires = True
     return Found(item, applied_index)
 
 

@@ -215,7 +215,11 @@ ANSWERS: dict[int, DecoderRow[wire.Answer]] = {
         leader=_leader_hint,
         sequences=_numbers,
     ),
-    43: row(wire.ReadAnswer, results=array_of(_get_result, COMMANDS_PER_REQUEST_MAXIMUM)),
+    43: row(
+        wire.ReadAnswer,
+        results=array_of(_get_result, COMMANDS_PER_REQUEST_MAXIMUM),
+        has_ttl=or_none(BOOLEAN),
+    ),
     45: row(
         wire.RequestRefused,
         requests=_numbers,

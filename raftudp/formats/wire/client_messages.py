@@ -303,7 +303,10 @@ class Read(NamedTuple):
 
 
 class GetResult(NamedTuple):
-    """The result of a `GetRequest`. `value` is None if the key is absent."""
+    """The result of a `GetRequest`. `value` is None if the key is absent.
+
+    It can get no further field, because clients would take it for a `LongGetResult`.
+    """
 
     request: int
     value: bytes | None
@@ -328,6 +331,10 @@ class ReadAnswer(NamedTuple):
 
     applied_index: int
     results: tuple[GetResult | LongGetResult, ...]
+    has_ttl: bool | None = None
+    """Whether each of these keys has a time to live of its own, or none of them has. None if the
+    replica does not say, as in release 0.12.0.
+    """
 
 
 class Backup(NamedTuple):

@@ -29,11 +29,17 @@ from raftudp.formats.wire.client_messages import (
     WriteAnswer,
 )
 
-_END_WITH_RECORDS: Final = frozenset(
-    {AppendEntries, Read, WriteAnswer, ReadAnswer, CalledBatch, EventsAnswer, PartsArrived}
-)
-"""The frequent messages whose last field is an array of named tuples. They are converted to plain
-tuples, because cbor2 tests each named tuple against several abstract classes.
+_RECORDS_AT: Final[dict[type, int]] = {
+    AppendEntries: -1,
+    Read: -1,
+    WriteAnswer: -1,
+    ReadAnswer: -2,
+    CalledBatch: -1,
+    EventsAnswer: -1,
+    PartsArrived: -1,
+}
+"""The frequent messages that have an array of named tuples, with that field's place from the end.
+They become plain tuples, because cbor2 tests each named tuple against several abstract classes.
 """
 
 
@@ -44,8 +50,9 @@ def encode_message(message: Message | Request | Answer) -> bytes:
         raise EncodeError(f"{kind.__name__} has no type code")
 
     fields: list[Any] = [CODES[kind], *message]
-    if kind in _END_WITH_RECORDS:
-        fields[-1] = list(map(tuple, fields[-1]))
+    if kind in _RECORDS_AT:
+        place = _RECORDS_AT[kind]
+        fields[place] = list(map(tuple, fields[place]))
     elif type(message) is Admin:
         fields[-1] = action_fields(message.action)
     return cbor.encode(fields)

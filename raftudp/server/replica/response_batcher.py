@@ -67,7 +67,9 @@ class ResponseBatcher:
         self._write_results: dict[tuple[Origin, bytes], list[WriteResult]] = {}
         self._calls: dict[tuple[Origin, bytes], list[Called]] = {}
         self._write_refused: dict[tuple[Origin, bytes, int, RefusalReason], list[int]] = {}
-        self._read_results: dict[tuple[Origin, int], list[GetResult | LongGetResult]] = {}
+        self._read_results: dict[
+            tuple[Origin, int, bool | None], list[GetResult | LongGetResult]
+        ] = {}
         self._refused: dict[tuple[Origin, RefusalReason], list[int]] = {}
         self._later: Final[deque[Stepwise[None]]] = deque()
         """The jobs from `add_later` that still have answers to add."""
@@ -117,13 +119,17 @@ class ResponseBatcher:
         self._write_refused.setdefault(key, []).append(sequence)
 
     def add_value(
-        self, origin: Origin, applied_index: int, result: GetResult | LongGetResult
+        self,
+        origin: Origin,
+        applied_index: int,
+        result: GetResult | LongGetResult,
+        has_ttl: bool | None = None,
     ) -> None:
-        """Add the value of a key at `applied_index`."""
+        """Add the value of a key at `applied_index`. For `has_ttl`, see `ReadAnswer`."""
         self.is_empty = False
         if result.value is not None and len(result.value) > _SURELY_SMALL_BYTES:
             self.has_large = True
-        self._read_results.setdefault((origin, applied_index), []).append(result)
+        self._read_results.setdefault((origin, applied_index, has_ttl), []).append(result)
 
     def add_refused(self, origin: Origin, reason: RefusalReason, request: int) -> None:
         """Add the refusal of a read or an administrative request."""
@@ -182,7 +188,7 @@ class ResponseBatcher:
         self._write_results.clear()
 
     def _take_read_results(self, taken: list[AnswerTo]) -> None:
-        for (origin, applied_index), results in self._read_results.items():
+        for (origin, applied_index, has_ttl), results in self._read_results.items():
             groups: Iterable[tuple[GetResult | LongGetResult, ...]]
             if len(results) == 1:
                 groups = (tuple(results),)
@@ -190,7 +196,7 @@ class ResponseBatcher:
                 room = self._body_bytes(origin) - ANSWER_OVERHEAD_BYTES
                 groups = _group_values(results, room)
             for group in groups:
-                answer = make(ReadAnswer, (applied_index, group))
+                answer = make(ReadAnswer, (applied_index, group, has_ttl))
                 taken.append(make(AnswerTo, (origin, answer)))
         self._read_results.clear()
 

@@ -396,6 +396,7 @@ answers = st.one_of(
                 w.LongGetResult, integers, values, integers, st.binary(min_size=24, max_size=24)
             )
         ),
+        st.none() | st.booleans(),
     ),
     parts_arrived,
     st.builds(w.BackupBlock, integers, integers, integers, integers, values),

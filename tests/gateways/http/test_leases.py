@@ -7,7 +7,7 @@ import pytest
 from raftudp.client.client_base import keyspace_of
 from raftudp.client.requests import Question
 from raftudp.core.store.keys.commands import RevokeLease, Txn
-from raftudp.errors import OutcomeUnknown
+from raftudp.errors import NotDone, OutcomeUnknown
 from raftudp.limits import LIST_ITEMS_MAXIMUM
 from tests.gateways.http.paging import pages_of
 from tests.gateways.http.world import GatewayWorld, Served
@@ -235,3 +235,10 @@ def test_a_read_tells_the_time_of_a_counter(http: Served, world: GatewayWorld) -
     world.run(http.client.increment("n", ttl=60))
     assert 59 < float(http("GET /v1/keys/n?lifetime").headers["raftudp-lifetime"]) < 61
     assert "leave out" in http("GET /v1/keys/n?lifetime&stale")["error"]
+
+
+def test_the_time_of_a_permanent_key_needs_no_second_request(http: Served) -> None:
+    http("PUT /v1/keys/a", b"1")
+    http.client.before = failing(NotDone("asked"), lambda each: isinstance(each, Question))
+
+    assert http("GET /v1/keys/a?lifetime").status == 200

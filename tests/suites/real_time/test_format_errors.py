@@ -42,7 +42,7 @@ class Scene(NamedTuple):
         self.patch.setattr(
             ResponseBatcher,
             "add_value",
-            lambda one, origin, _, result: add(one, origin, revision, result),
+            lambda one, origin, _, *rest: add(one, origin, revision, *rest),
         )
 
 

@@ -56,6 +56,11 @@ class _ItemFields(NamedTuple):
 class Item(KeyNumbers, _ItemFields):
     """A key with its value. It unpacks into key, value and revision. Only these are compared."""
 
+    expires: bool | None = None
+    """Whether the key had a lease or a time to live when `get` read it. None if that is not known,
+    as for the items of a list.
+    """
+
 
 def item_of(key: bytes, record: bytes, revision: int) -> Item:
     """Decode a key's stored record into an `Item` with the given revision."""

@@ -48,7 +48,8 @@ async def _get(request: Request, caller: Caller) -> Response:
         raise HttpError(404, f"there is no key {quoted(key)}. GET /v1/keys lists the keys")
 
     headers = _headers_of(found)
-    if with_lifetime and (left_s := await caller.lifetime(key)) is not None:
+    may_expire = with_lifetime and found.item.expires is not False
+    if may_expire and (left_s := await caller.lifetime(key)) is not None:
         headers.append((b"raftudp-lifetime", b"%.3f" % left_s))
 
     if conditions := conditions_of(request):

@@ -396,6 +396,7 @@ class Reads:
         """
         due = self._due
         records = self._state_machine.store.records
+        ttls = self._state_machine.store.ttls.records
         work = 0
         revision = self._state_machine.revision
         is_restoring = self._state_machine.restore is not None
@@ -411,7 +412,8 @@ class Reads:
             elif type(one) is not GetRequest:
                 work += self._begin(origin, one, now_us)
             elif (record := records.get(one.key)) is None or len(record) <= SMALL_VALUE_BYTES:
-                work += self._answer_get(origin, one.request, record, revision)
+                has_ttl = ttls.key_count > 0 and ttls.get(one.key) is not None
+                work += self._answer_get(origin, one.request, record, revision, has_ttl)
             else:
                 work += self._add_turn(origin, one, self._large_get(origin, one), now_us)
         return work
@@ -548,13 +550,21 @@ class Reads:
         self._responses.add(origin, answer)
         return CHECK_WORK + encoding_work(answer)
 
-    def _answer_get(self, origin: Origin, request: int, record: bytes | None, revision: int) -> int:
+    def _answer_get(
+        self,
+        origin: Origin,
+        request: int,
+        record: bytes | None,
+        revision: int,
+        has_ttl: bool | None = None,
+    ) -> int:
         """Answer the read of one key. `revision` is the store's current revision. Returns the units
         of work used.
         """
         self.served += 1
         if record is None:
-            self._responses.add_value(origin, revision, GetResult(request, value=None, revision=0))
+            absent = GetResult(request, value=None, revision=0)
+            self._responses.add_value(origin, revision, absent, has_ttl)
             return GET_WORK
 
         modified = self._state_machine.store.revisions.of_record(record)
@@ -566,7 +576,7 @@ class Reads:
             numbers = record[NUMBERS_AT:LONG_HEAD_BYTES]
             result = make(LongGetResult, (request, value, modified, numbers))
 
-        self._responses.add_value(origin, revision, result)
+        self._responses.add_value(origin, revision, result, has_ttl)
         return GET_WORK + len(record) // BYTES_PER_KEY
 
     def _begin(self, origin: Origin, one: ReadItem, now_us: int) -> int:
@@ -624,7 +634,8 @@ class Reads:
         yield work_of(1, len(machine.store.records.get(one.key) or b""))
         record = machine.store.records.get(one.key)
         if self._large_messages.accepts(origin, one.request, self._turns.now_us):
-            return self._answer_get(origin, one.request, record, machine.revision)
+            has_ttl = machine.ttls.get(one.key) is not None
+            return self._answer_get(origin, one.request, record, machine.revision, has_ttl)
         return 0
 
     def _read(

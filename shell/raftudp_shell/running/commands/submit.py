@@ -60,7 +60,8 @@ def read(
         lease = f"lease {fields['lease']}" if item.lease else "no lease"
         numbers += f", create revision {item.create_revision}, version {item.version}, {lease}"
     notes = f"  ({numbers})"
-    if ttl and (left_s := context.client.lifetime(item.key)) is not None:
+    may_expire = ttl and item.expires is not False
+    if may_expire and (left_s := context.client.lifetime(item.key)) is not None:
         fields["left_s"] = round(left_s, 3)
         notes += f"  ({expiry_text(context, item, left_s)})"
 
