@@ -124,3 +124,16 @@ NEEDED = [
         Bounds(spares="C", twins=True, terms=1, entries=1, recovers=True),
     ),
 ]
+
+CONFIRMING = Bounds(restarts=False, confirmed_reads=True)
+NEEDED_BY_CONFIRMED_READS = {
+    "ANSWER_AFTER_COMMIT": CONFIRMING,
+    "AWAIT_CONFIRMERS": CONFIRMING,
+    "CONFIRM_AFTER_BEGIN": CONFIRMING,
+    "CONFIRM_TERM": CONFIRMING,
+    "CONFIRM_EPOCH": CONFIRMING._replace(terms=3, entries=1, losses=1, recovers=True),
+    "CONFIRM_INSTANCE": CONFIRMING._replace(spares="C", losses=1),
+    "CONFIRM_LATEST_MEMBERS": CONFIRMING._replace(members=1, new_names=2, entries=3),
+    "CONFIRM_CHECKED_DISK": CONFIRMING._replace(losses=1),
+}
+"""Their counterexamples are not replayed, because the scripted cluster has no clients."""

@@ -29,7 +29,7 @@ int steps = RANDOM;
 /* NOTES: what a search has reached, each event once. A hidden variable is not part of the state. */
 #if NOTES
 mtype = { VACATE, FILL, ADD, REMOVE, NEW_EPOCH, ADD_IN_NEW_EPOCH, CHANGE_UNDONE, ELECTION_AFTER_CHANGE,
-          EARLY_CHANGE, LEARNER, READ, LOSS_IN_RESTART }
+          EARLY_CHANGE, LEARNER, READ, CONFIRMED_READ, LOSS_IN_RESTART }
 hidden byte is_noted[64];
 
 #define note(event, has_happened) \

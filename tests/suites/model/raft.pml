@@ -357,4 +357,7 @@ inline adopt_epoch() {
   start_election()
 }
 
+#if CONFIRMED_READS
+#include "confirmed_reads.pml"
+#endif
 #include "steps.pml"

@@ -4,6 +4,8 @@ from tests.suites.model.spin import Edits
 
 _RESTARTED = "  truncate_after(durable_index);\n"
 _WON = "is_quorum(membership, my.votes_granted)"
+_BEGUN = "the_read.term = my.current_term;"
+_CONFIRMED = "is_quorum(the_read.answered_members, the_read.confirming)"
 
 WITHOUT: dict[str, Edits] = {
     # ---- elections
@@ -76,6 +78,25 @@ WITHOUT: dict[str, Edits] = {
     # ---- reads
     "READ_AFTER_COMMIT": [("when (has_committed_in_term && ", "when (")],
     "READ_CONFIRMED": [(" && is_quorum(membership, answering)", "")],
+    # ---- confirmed reads
+    "ANSWER_AFTER_COMMIT": [("the_read.term && has_committed_in_term", "the_read.term")],
+    "AWAIT_CONFIRMERS": [(f" && {_CONFIRMED}", "")],
+    "CONFIRM_AFTER_BEGIN": [
+        (_BEGUN, f"{_BEGUN} the_read.confirming = as_leader.followers;"),
+    ],
+    "CONFIRM_TERM": [(" && is_in_term_of_read)", " && my.role != EMPTY)")],
+    "CONFIRM_EPOCH": [(" && my.epoch == the_read.epoch && is_in", " && is_in")],
+    "CONFIRM_INSTANCE": [
+        (
+            _CONFIRMED,
+            """size(names(the_read.answered_members) & names_of(the_read.confirming)) >
+            size(names(the_read.answered_members)) / 2""",
+        )
+    ],
+    "CONFIRM_LATEST_MEMBERS": [
+        ("the_read.answered_members = membership", "the_read.answered_members = my.log.at[0]")
+    ],
+    "CONFIRM_CHECKED_DISK": [("!is_checking_disk && ", "")],
     # ---- membership changes
     "BY_INSTANCE": [("(instances(e) & (set))", "(names(e) & names_of(set))")],
     "VACANT_COUNTS": [("size(names(e)) / 2", "size(instances(e)) / 2")],

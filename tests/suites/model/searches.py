@@ -45,6 +45,25 @@ SEARCHES: dict[str, tuple[Bounds, set[str]]] = {
         ),
         {"VACATE", "NEW_EPOCH", "EARLY_CHANGE", "LEARNER"},
     ),
+    "confirmers": (
+        Bounds(spares="C", losses=1, confirmed_reads=True),
+        {"CONFIRMED_READ", "VACATE", "FILL"},
+    ),
+    "changing-confirmers": (
+        Bounds(
+            members=1,
+            new_names=2,
+            entries=3,
+            removable="ABC",
+            restarts=False,
+            confirmed_reads=True,
+        ),
+        {"CONFIRMED_READ", "ADD", "REMOVE"},
+    ),
+    "recovered-confirmers": (
+        Bounds(terms=3, entries=1, losses=1, recovers=True, restarts=False, confirmed_reads=True),
+        {"NEW_EPOCH"},
+    ),
 }
 """With what each one must reach."""
 

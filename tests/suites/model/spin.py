@@ -38,6 +38,8 @@ class Bounds(NamedTuple):
     """A leader sends a command before it is durable."""
     followers_commit: bool = False
     """Followers learn the commit index."""
+    confirmed_reads: bool = False
+    """A client reads, and confirms the leader itself."""
     tries_all: bool = False
     """Also the steps that should change nothing, such as a message of an old term."""
 

@@ -102,6 +102,11 @@ active [INSTANCES] proctype Server() {
        step("append", on_append_entries(chosen_slot, chosen_index, chosen_commit))
     :: any(uncommitted_index); step("commit", on_acknowledgements(chosen_index))
     :: my.role == LEADER && seldom(7) -> step("read-index", read_index())
+#if CONFIRMED_READS
+    :: my.role == LEADER && !the_read.needed_index -> step("begin-read", begin_read())
+    :: the_read.needed_index && !the_read.answered_members -> step("answer-read", answer_read())
+    :: the_read.needed_index && !has(the_read.confirming, me) -> step("confirm-read", confirm_read())
+#endif
     :: any(waiting_newcomer); step("newcomer", change_for_newcomer(chosen_server))
     :: any(removable_name); step("remove-member", remove_member(chosen_name))
     :: RESTARTS && my.current_term && seldom(53) -> step("restart", restart())

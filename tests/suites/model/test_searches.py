@@ -3,7 +3,7 @@
 import pytest
 
 from tests.suites.model import spin
-from tests.suites.model.needed_rules import NEEDED
+from tests.suites.model.needed_rules import NEEDED, NEEDED_BY_CONFIRMED_READS
 from tests.suites.model.rules import WITHOUT
 from tests.suites.model.searches import RECOVERY, SEARCHES
 from tests.suites.model.spin import Bounds, SearchError, search
@@ -32,8 +32,20 @@ def test_the_properties_hold_without_a_rule_that_has_another_purpose(rule: str) 
     print(f"{search(NOT_NEEDED[rule], WITHOUT[rule]).states:,} states")
 
 
+@pytest.mark.release
+@pytest.mark.parametrize("rule", NEEDED_BY_CONFIRMED_READS)
+def test_a_confirmed_read_is_stale_without_a_part_of_its_rule(rule: str) -> None:
+    with pytest.raises(SearchError, match=r"^The model violates READS_ARE_CURRENT\.") as caught:
+        search(NEEDED_BY_CONFIRMED_READS[rule], WITHOUT[rule])
+    print(caught.value)
+
+
 def test_each_rule_is_left_out_and_described() -> None:
-    assert set(WITHOUT) == {*NOT_NEEDED, *(rule.name for rule in NEEDED)}
+    assert set(WITHOUT) == {
+        *NOT_NEEDED,
+        *NEEDED_BY_CONFIRMED_READS,
+        *(rule.name for rule in NEEDED),
+    }
     readme = (spin.FOLDER / "README.md").read_text()
     assert not [rule for rule in WITHOUT if f"| `{rule}` " not in readme]
 
@@ -48,7 +60,9 @@ def includes(large: Bounds, small: Bounds) -> bool:
 def test_each_counterexample_is_within_a_complete_search() -> None:
     """Otherwise the searches could pass only because they are too small to need the rule."""
     searched = [bounds for bounds, _ in SEARCHES.values()]
-    assert not [r.name for r in NEEDED if not any(includes(one, r.bounds) for one in searched)]
+    needed = {rule.name: rule.bounds for rule in NEEDED} | NEEDED_BY_CONFIRMED_READS
+    for name, bounds in needed.items():
+        assert any(includes(one, bounds) for one in searched), name
 
 
 @pytest.mark.release
