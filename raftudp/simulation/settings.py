@@ -31,6 +31,7 @@ FAULTS: Final = (
     "jobs",
     "large-commands",
     "late-upgrade",
+    "lone-reader",
     "long-round-trips",
     "loss",
     "partitions",
@@ -79,6 +80,8 @@ FAULTS: Final = (
 - large-commands: many values need several datagrams. Most of them have the same size.
 - late-upgrade: the log begins at a feature level below `FLOOR`, with the entries and snapshots of
   that old level. A leader raises the level while the other faults occur.
+- lone-reader: a client makes one small read after another, and so confirms the leader itself. The
+  leader is cut off from the majority, and clients reach both sides.
 - long-round-trips: for some seconds, round trips to some servers or to all take up to 1 s.
 - loss: messages are lost.
 - partitions: links are cut in both directions or one. This isolates one server, or splits the
@@ -103,10 +106,10 @@ HARMLESS: Final = ("crowds", "long-round-trips", "slow-syncs")
 which the leader must stay. Faults such as crashes and partitions begin later.
 """
 OF_PIECES: Final = ("bursts", "datagram-sizes", "interrupted-entries", "large-commands")
-_SLOW_TO_RUN: Final = (*OF_PIECES, "restores", "jobs", "bad-leader-disk")
+_SLOW_TO_RUN: Final = (*OF_PIECES, "restores", "jobs", "bad-leader-disk", "lone-reader")
 BASIC_FAULTS: Final = tuple(fault for fault in FAULTS if fault not in _SLOW_TO_RUN)
 RARE: Final = {"disaster": 0.3, "disks": 0.3, "distance": 0.2, "full-stores": 0.2}
-RARE["slow-processors"] = 0.3
+RARE["slow-processors"] = RARE["lone-reader"] = 0.3
 RARE["late-upgrade"] = RARE["restores"] = RARE["jobs"] = RARE["bad-leader-disk"] = 0.25
 RARE.update(dict.fromkeys(("datagram-sizes", "interrupted-entries", "large-commands"), 0.3))
 RARE.update(dict.fromkeys(HARMLESS, 0.15))

@@ -87,6 +87,7 @@ from raftudp.simulation.users.keyspace_users import (
     Observations,
 )
 from raftudp.simulation.users.lockers import Locker, Resource
+from raftudp.simulation.users.lone_reader import LoneReader
 from raftudp.simulation.users.operators import (
     Interruptions,
     Operator,
@@ -266,6 +267,7 @@ class World:
         self._watchers: list[Watcher] = []
         self._lockers: list[Locker] = []
         self._keyspace_users: list[KeyspaceUser] = []
+        self._lone_reader: LoneReader | None = None
         self.crowds: list[Crowd] = []
         # A recovery may lose an `AdvanceRevision`. The simulated time of day is too early to lift
         # the revisions of the new epoch above the lost ones.
@@ -504,7 +506,6 @@ class World:
             SimulatedClient(
                 f"client-{i}",
                 self._new_environment(names),
-                checks=self.checks,
                 interval_us=interval_us,
                 large_share=self.drawn_faults.large_share,
                 machine=self._machine,
@@ -530,11 +531,18 @@ class World:
 
         if self.seed % 4 == 3:
             self._callers["reader"] = StaleReader("reader", self._new_environment(names))
+        if "lone-reader" in self.drawn_faults.faults:
+            self.start_lone_reader(names)
         if "crowds" in self.drawn_faults.faults:
             for i in range(CROWDS):
                 crowd = Crowd(f"crowd-{i}", self._new_environment(names), self.checks)
                 self._callers[crowd.name] = crowd
                 self.crowds.append(crowd)
+
+    def start_lone_reader(self, servers: Iterable[str]) -> None:
+        """Start a client that makes one read after another, until the faults end."""
+        self._lone_reader = LoneReader("lone-reader", self._new_environment(servers))
+        self._callers[self._lone_reader.name] = self._lone_reader
 
     def start_holders(self) -> list[RenewingUser]:
         """Start a client for each way to renew a lock."""
@@ -571,6 +579,7 @@ class World:
             random=Random(self._random.getrandbits(64)),
             send=self.network.send,
             keys=self._keys,
+            checks=self.checks,
             path_sizes=self.network.path_sizes,
         )
 
@@ -589,6 +598,8 @@ class World:
             locker.finish()
         for user in self._keyspace_users:
             user.finish()
+        if self._lone_reader is not None:
+            self._lone_reader.end()
 
         recoveries = self.checks.recoveries
         is_lost = self.administrators.is_recovery_due()

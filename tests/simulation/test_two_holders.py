@@ -69,7 +69,9 @@ class Contest:
         second.tell_token(2)
 
     def _start(self, name: str) -> ScriptedLocker:
-        environment = CallerEnvironment(("ss-0:6000",), self.schedule, Random(1), Mock(), None)
+        environment = CallerEnvironment(
+            ("ss-0:6000",), self.schedule, Random(1), Mock(), None, self.checks
+        )
         locker = ScriptedLocker(name, environment, resource=self.resource)
         self.wait(REST_US)
         return locker

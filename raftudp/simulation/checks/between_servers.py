@@ -27,6 +27,7 @@ from raftudp.core.consensus.vocabulary import (
     Term,
 )
 from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.feature_level import SERVING_LEVEL
 from raftudp.simulation.checks.epoch_record import EpochRecord, is_before
 from raftudp.simulation.checks.incomplete_entries import IncompleteEntries
 from raftudp.simulation.checks.instance_state import InstanceState, Moment
@@ -565,6 +566,9 @@ class Checks:
     def _check_reads(self, seen: InstanceState, grants: list[ReadGrant]) -> None:
         """Check that each granted read index is committed, and covers everything that was committed
         anywhere when the read was requested.
+
+        `current_reads` checks what clients get. This check is for scripts, which have no clients,
+        and for grants whose answers have no revision, such as those of renewals.
         """
         for grant in grants:
             moment = seen.reads.pop(grant.token)
@@ -608,9 +612,14 @@ class Checks:
     # ---- state machines
 
     def after_apply(self, identity: ServerId, machine: ReplicatedState) -> None:
-        """Compare a replica's state machine with those of the other replicas, if the index that it
-        has just applied is a multiple of `DIGEST_INTERVAL`.
+        """Record the revision that a replica has reached. Compare its state machine with those of
+        the other replicas, if the index that it has just applied is a multiple of
+        `DIGEST_INTERVAL`.
         """
+        epoch_record = self.epoch_record(self._instances[identity].state.cluster)
+        if epoch_record is not None and machine.level >= SERVING_LEVEL:
+            epoch_record.applied_revision = max(epoch_record.applied_revision, machine.revision)
+
         index = machine.last_applied
         if index % DIGEST_INTERVAL == 0:
             self.compare_digest(identity, machine)

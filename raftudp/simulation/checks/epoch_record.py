@@ -90,6 +90,8 @@ class EpochRecord:
     """The index at which each member last became a member without a running replica, by name."""
     joined_at: dict[ServerId, Index] = field(default_factory=dict)
     """For each instance, the index of the first committed membership that includes it."""
+    applied_revision: int = 0
+    """The highest revision that the store of any replica has had at the serving level."""
     digests: dict[Index, bytes] = field(default_factory=dict)
     machine_states: dict[Index, tuple[ServerId, bytes]] = field(default_factory=dict)
     """Maps a log index to `(replica, saved state)`: the state of the user's own state machine at

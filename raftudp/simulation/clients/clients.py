@@ -10,7 +10,7 @@ from hashlib import shake_128
 from random import Random
 from typing import Any, Final, NamedTuple, cast
 
-from raftudp.client.requests import AskMachine, Get, WriteOperation
+from raftudp.client.requests import AskMachine, ClientOperation, Get, WriteOperation
 from raftudp.client.results import (
     Deleted,
     Found,
@@ -49,6 +49,7 @@ from raftudp.formats.wire.envelope import (
 from raftudp.limits import TTL_MS_MINIMUM
 from raftudp.server.replica.received import Origin, ReceivedRequest
 from raftudp.simulation.checks.between_servers import Checks
+from raftudp.simulation.checks.current_reads import CurrentReads
 from raftudp.simulation.checks.epoch_record import is_before
 from raftudp.simulation.checks.instance_state import Moment
 from raftudp.simulation.checks.violations import Violation
@@ -138,18 +139,25 @@ class CallerEnvironment:
     send: Send
     keys: KeyRing | None
     """The keys that encrypt messages. With None, messages are sent as objects."""
+    checks: Checks
     path_sizes: PathSizes | None = None
 
 
 class _RecordingSession(FastPathSession):
     """A client session that records which recovery epoch answered each operation. The record is
     needed because a session may hold an answer back, and process it with another server's answer or
-    at a timeout.
+    at a timeout. It also reports the beginning of each operation to `current_reads`.
     """
 
-    def __init__(self, *arguments: Any, **settings: Any) -> None:
+    def __init__(self, *arguments: Any, current_reads: CurrentReads, **settings: Any) -> None:
         super().__init__(*arguments, **settings)
+        self.current_reads = current_reads
         self.answered_by: dict[int, Cluster | None] = {}
+
+    def submit(self, operation: ClientOperation, now_us: int, deadline_us: int) -> int:
+        handle = super().submit(operation, now_us, deadline_us)
+        self.current_reads.begin(handle, operation)
+        return handle
 
     def receive_answer(self, source: AnswerSource, answer: Answer, now_us: int) -> None:
         known = len(self._completions)
@@ -184,6 +192,7 @@ class SimulatedCaller(ABC):
         self._keys = environment.keys
         self._path_sizes = environment.path_sizes
         self._servers = environment.servers
+        self._checks = environment.checks
         self._timer_us = -1
         self._sent = 0
         self._start_process()
@@ -202,6 +211,7 @@ class SimulatedCaller(ABC):
         needs_bytes = self._encryptor is not None or self._path_sizes is not None
         return _RecordingSession(
             self._servers,
+            current_reads=CurrentReads(self.name, self._checks),
             client_id=self._random.randbytes(16),
             random=Random(self._random.getrandbits(64)),
             body_bytes=self._body_bytes,
@@ -262,7 +272,9 @@ class SimulatedCaller(ABC):
     def _end(self, cluster: Cluster | None) -> None:
         session = self._session
         for handle, value in session.take_completions():
-            self._complete(handle, value, session.answered_by.pop(handle, cluster))
+            answered_by = session.answered_by.pop(handle, cluster)
+            session.current_reads.complete(handle, value, answered_by)
+            self._complete(handle, value, answered_by)
 
     def _set_timer(self, when_us: int | None) -> None:
         if when_us is not None and not 0 <= self._timer_us <= when_us:
@@ -303,18 +315,15 @@ class SimulatedClient(SimulatedCaller):
         name: str,
         environment: CallerEnvironment,
         *,
-        checks: Checks,
         interval_us: int,
         large_share: float,
         machine: TestedMachine | None = None,
     ) -> None:
-        """Start the client. `checks` provides the current epoch and commit index. `large_share` is
-        the fraction of values that are large. If `machine`, the user's own state machine, is given,
-        about half of the operations go to it.
+        """Start the client. `large_share` is the fraction of values that are large. If `machine`,
+        the user's own state machine, is given, about half of the operations go to it.
         """
         super().__init__(name, environment)
         self._name = name.encode()
-        self._checks = checks
         self._machine = machine
         self._interval_us = interval_us
         self._large_share = large_share

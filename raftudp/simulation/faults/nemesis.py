@@ -73,6 +73,7 @@ class Nemesis:
             "disk-rot": self._rot,
             "disks": self._cut_power,
             "interrupted-entries": self._interrupt_entry,
+            "lone-reader": self._depose_leader,
             "long-round-trips": self._slow_down_links,
             "partitions": self._partition,
             "pauses": self._pause,
@@ -334,6 +335,22 @@ class Nemesis:
             self._cut(names[1:middle], names[middle:], both=True)
 
         self._schedule.after(self._random.randrange(PARTITION_US_MAXIMUM), self._network.mend)
+
+    def _depose_leader(self, processes: list[Process]) -> None:
+        """Cut the leader and a minority off from the other servers, for long enough that those
+        elect another one. Clients reach both sides.
+        """
+        leaders = [p.name for p in processes if p.replica.latest_status.leader == p.identity]
+        if len(leaders) != 1:
+            return
+
+        others = [process.name for process in processes if process.name not in leaders]
+        self._random.shuffle(others)
+        kept = self._random.randrange(max(len(others) // 2, 1))
+
+        self._network.mend()
+        self._cut([*leaders, *others[:kept]], others[kept:], both=True)
+        self._schedule.after(PARTITION_US_MAXIMUM // 2, self._network.mend)
 
     def _cut(self, some: list[str], others: list[str], *, both: bool) -> None:
         backwards = not both and self._random.random() < 0.5

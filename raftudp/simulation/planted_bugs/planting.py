@@ -30,8 +30,8 @@ or `AssertionError`. No bug may list it in `caught_by`.
 
 SHORT: Final = Settings(seconds=5, faults=BASIC_FAULTS, is_exhaustive=False)
 """The default settings of the runs with a planted bug. Many short runs find more than a few long
-ones. Restores, jobs, the faults in `OF_PIECES` and `bad-leader-disk` would only make the runs
-slower: the bugs that need these have scripts or settings of their own.
+ones. Restores, jobs, the lone reader, the faults in `OF_PIECES` and `bad-leader-disk` would only
+make the runs slower: the bugs that need these have scripts or settings of their own.
 """
 
 
