@@ -101,7 +101,9 @@ class EarlyRequests:
         request = delivery.request
         sent_us = delivery.progress_us
         # A request that was cancelled before it left may have ended as "not done".
-        if request is None or delivery.is_under_way or not delivery.may_have_arrived:
+        if request is None or not delivery.may_have_arrived:
+            return
+        if delivery.is_under_way and not delivery.may_be_deferred:
             return
 
         if _is_held(request):

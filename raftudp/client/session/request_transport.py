@@ -12,7 +12,13 @@ from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.formats.wire.client_messages import Part, PartsArrived, Request
 from raftudp.formats.wire.codec import encode_message
 from raftudp.formats.wire.part_sender import OutgoingParts, PartSender
-from raftudp.formats.wire.parts import FIRST_TRANSFER, PartReceiver, Unacknowledged, first_part
+from raftudp.formats.wire.parts import (
+    FIRST_DEFERRABLE,
+    FIRST_TRANSFER,
+    PartReceiver,
+    Unacknowledged,
+    first_part,
+)
 from raftudp.limits import KIB, TRANSFER_BYTES_PER_PEER_MAXIMUM
 
 REPEATED_BYTES_MAXIMUM: Final = 8 * KIB
@@ -76,6 +82,13 @@ class Delivery:
         """Whether parts are still being sent."""
         return False
 
+    @property
+    def may_be_deferred(self) -> bool:
+        """Whether no part is acknowledged, and the receiver may be waiting for the request's answer
+        to say that all have arrived.
+        """
+        return False
+
     def cancel(self) -> None:
         """Send no more parts of the request."""
 
@@ -98,7 +111,10 @@ class _PartedDelivery(Delivery):
 
     @property
     def progress_us(self) -> int:
-        return max(self._sent_us, self._message.progress_us)
+        message = self._message
+        if message.transfer >= FIRST_DEFERRABLE and not message.repeated:
+            return self._sent_us  # a deferred acknowledgement would hide most of the round trip
+        return max(self._sent_us, message.progress_us)
 
     @property
     def duration_us(self) -> int:
@@ -116,6 +132,10 @@ class _PartedDelivery(Delivery):
     @property
     def is_under_way(self) -> bool:
         return not self._message.has_ended
+
+    @property
+    def may_be_deferred(self) -> bool:
+        return self._message.transfer >= FIRST_DEFERRABLE and not self._message.arrived_bits
 
     def cancel(self) -> None:
         self._sender.cancel(self._message)
@@ -142,6 +162,7 @@ class RequestTransport:
         self._cluster_at = cluster_at
 
         self._numbers: Iterator[int] = count(FIRST_TRANSFER + 1)
+        self._deferrable_numbers: Iterator[int] = count(FIRST_DEFERRABLE)
         self._out: list[Outgoing] = []
         self._senders: dict[str, PartSender] = {}
         """The senders of requests that need several datagrams, by server address. Idle senders are
@@ -184,11 +205,18 @@ class RequestTransport:
         return sender is None or sender.size_bytes < TRANSFER_BYTES_PER_PEER_MAXIMUM // 2
 
     def send(
-        self, server: str, request: Request, now_us: int, cluster: Cluster | None = None
+        self,
+        server: str,
+        request: Request,
+        now_us: int,
+        cluster: Cluster | None = None,
+        *,
+        is_only_write: bool = False,
     ) -> Delivery:
         """Send a request, in parts if it does not fit into one datagram.
 
         `cluster` is the cluster in the envelope, if it is not the session's own cluster.
+        `is_only_write`: the next result of a write is this request's, and so can acknowledge it.
         """
         budget = self.body_bytes(server)
         if cluster is None and scope_of(type(request)) is Scope.STORE:
@@ -203,7 +231,10 @@ class RequestTransport:
         if sender is None:
             sender = self._senders[server] = PartSender(budget)
         self._resize(sender, budget, now_us)
-        transfer = next(self._numbers)
+        if is_only_write and sender.allows_deferral(len(body)):
+            transfer = next(self._deferrable_numbers)
+        else:
+            transfer = next(self._numbers)
         self._clusters[transfer] = cluster
         return _PartedDelivery(sender, sender.add(transfer, body, now_us), request, cluster, now_us)
 

@@ -606,7 +606,9 @@ class Writes:
         number = next(self.attempt_numbers)
         commands = tuple([command for _, command in batch])
         request = make(messages.Write, (leader.process, number, commands))
-        delivery = self._transport.send(leader.address, request, now_us)
+        delivery = self._transport.send(
+            leader.address, request, now_us, is_only_write=not self._attempts
+        )
         writes = {write.sequence: write for write, _ in batch}
         self._start_timer(leader, Attempt(number, leader.process, delivery, writes), now_us)
 

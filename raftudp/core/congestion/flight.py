@@ -105,10 +105,11 @@ class Flight:
         self._serial += len(keys)
         self._quiet_since_us = now_us
 
-    def arrived(self, ranges: Iterable[range], now_us: int) -> int:
+    def arrived(self, ranges: Iterable[range], now_us: int, *, is_timed: bool = True) -> int:
         """Record one acknowledgement. Returns how many of its keys were in flight.
 
-        `ranges` must not be an iterator over this flight.
+        `ranges` must not be an iterator over this flight. Unless `is_timed`, the acknowledgement
+        measures no round trip.
         """
         count = size_bytes = latest_serial = latest_repeated = 0
         timed = None
@@ -147,7 +148,7 @@ class Flight:
         self._arrived_serial = max(self._arrived_serial, latest_serial)
         self.may_have_losses = self.overtaken_deadline_us() != NEVER
         self._quiet_since_us = now_us
-        self.path.arrived(count, size_bytes, timed, now_us)
+        self.path.arrived(count, size_bytes, timed if is_timed else None, now_us)
         return count
 
     def take_lost(self, now_us: int) -> list[range]:

@@ -10,12 +10,17 @@ from typing import Final
 
 from raftudp.common.tuples import make
 from raftudp.core.congestion.flight import Flight
-from raftudp.core.congestion.path import LOSSY_FROM, NEVER, Path
+from raftudp.core.congestion.path import LOSSY_FROM, NEVER, TIMEOUT_US_MINIMUM, TIMER_US, Path
 from raftudp.core.congestion.pieces import PieceProgress
 from raftudp.core.congestion.ranges import Ranges
 from raftudp.core.congestion.runs import RUN_BYTES_MAXIMUM, RUN_PIECES_MAXIMUM, Run, run_of
 from raftudp.formats.wire.client_messages import Part, PartsArrived
-from raftudp.formats.wire.parts import ranges_in
+from raftudp.formats.wire.parts import (
+    ACKNOWLEDGEMENT_BYTES,
+    DEFERRAL_US,
+    FIRST_DEFERRABLE,
+    ranges_in,
+)
 from raftudp.limits import (
     KIB,
     MESSAGE_BYTES_MAXIMUM,
@@ -157,6 +162,8 @@ class PartSender:
         self._with_lost: dict[OutgoingParts, None] = {}
         """An ordered set of the messages with lost parts that must be sent again."""
         self._heard_us = 0
+        self._is_measured = False
+        """Whether a prompt acknowledgement has arrived since the latest loss or timeout."""
 
         self.size_bytes = 0
         """The total size of the messages that are neither fully acknowledged nor cancelled."""
@@ -171,6 +178,19 @@ class PartSender:
     @property
     def _part_bytes(self) -> int:
         return self.body_bytes - PART_BYTES_OVERHEAD
+
+    def allows_deferral(self, size_bytes: int) -> bool:
+        """Whether a new message of this size can wait `DEFERRAL_US` longer for its acknowledgement,
+        without a timeout and without holding back other parts. A long path is left out, because its
+        timeout needs each measurement.
+        """
+        path = self.path
+        return (
+            self._is_measured
+            and not (self._messages or path.is_lossy)
+            and size_bytes < min(ACKNOWLEDGEMENT_BYTES, path.window_bytes)
+            and 2 * path.rtt_us + DEFERRAL_US + TIMER_US <= TIMEOUT_US_MINIMUM
+        )
 
     def add(self, transfer: int, body: bytes, now_us: int) -> OutgoingParts:
         """Add a message. `take_parts` returns its parts."""
@@ -237,6 +257,7 @@ class PartSender:
         ignored.
         """
         keys: list[range] = []
+        is_prompt = False
         for transfer, bits in acknowledgement.transfers:
             message = self._messages.get(transfer)
             if message is None:
@@ -248,6 +269,8 @@ class PartSender:
 
             self._heard_us = message.progress_us = now_us
             message.arrived_bits |= new
+            if transfer < FIRST_DEFERRABLE:
+                is_prompt = self._is_measured = True
             for numbers in ranges_in(new):
                 message.acknowledge(numbers)
                 keys.append(message.keys(numbers))
@@ -257,10 +280,11 @@ class PartSender:
             elif not message.lost:
                 self._with_lost.pop(message, None)
 
-        self._flight.arrived(keys, now_us)
+        self._flight.arrived(keys, now_us, is_timed=is_prompt)
 
     def _note_lost(self, lost: Iterable[range]) -> None:
         for keys in lost:
+            self._is_measured = False
             transfer, number = divmod(keys.start, 1 << _NUMBER_BITS)
             message = self._messages[transfer]
             message.lost.add(range(number, number + len(keys)))

@@ -34,6 +34,12 @@ FIRST_TRANSFER: Final = 1 << 62
 """The lowest `Part.transfer` that a sender uses. Clients and replicas of 0.11 acknowledge a lower
 number with a message whose type code is retired.
 """
+FIRST_DEFERRABLE: Final = FIRST_TRANSFER + (1 << 60)
+"""The lowest `Part.transfer` of a *deferrable* write, whose answer may replace the acknowledgement
+of its parts. A further field would keep replicas of 0.12.0 from joining the parts into runs.
+"""
+DEFERRAL_US: Final = 5_000
+"""How long the acknowledgement of a deferrable write waits for the write's answer."""
 
 ARRIVED_OVERHEAD_BYTES: Final = 13
 """The size of an encoded `ArrivedParts` without its bits."""
@@ -222,6 +228,15 @@ class Unacknowledged[PeerT]:
         self._size_bytes += size_bytes
         is_due = self._size_bytes >= ACKNOWLEDGEMENT_BYTES
         self.due_us = min(self.due_us, now_us if is_due else now_us + ACKNOWLEDGEMENT_DELAY_US)
+
+    def discard(self, peer: PeerT, transfer: int) -> None:
+        """Forget a transfer, if its acknowledgement is pending."""
+        transfers = self._transfers.get(peer, {})
+        transfers.pop(transfer, None)
+        if not transfers:
+            self._transfers.pop(peer, None)
+        if not self._transfers:
+            self.take()
 
     def take(self) -> dict[PeerT, dict[int, None]]:
         """Return the unacknowledged transfers by sender, and forget them."""

@@ -95,6 +95,9 @@ class AnswerSender:
         of work used."""
         self.large_messages.acknowledge(now_us)
         answers = self._take_small(now_us)
+        if self.large_messages.deferred:
+            self.large_messages.note_answers(answers)
+
         work = 0
         if self.large_messages.is_due(now_us):
             parts, work = self._take_parts(allowance, now_us)

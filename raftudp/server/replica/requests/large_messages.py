@@ -6,17 +6,30 @@ If the memory for answers is used up, new ones are dropped. Their clients ask ag
 import heapq
 from collections import OrderedDict, deque
 from collections.abc import Callable, Sequence
-from typing import Final, cast
+from typing import Final, NamedTuple, cast
 
 from raftudp.core.congestion.path import NEVER
 from raftudp.core.congestion.runs import Run, piece_of
 from raftudp.core.congestion.shared_uplink import SharedUplink
 from raftudp.core.store.work import BYTES_PER_KEY, work_of
 from raftudp.errors import EncodeError
-from raftudp.formats.wire.client_messages import Part, PartsArrived
+from raftudp.formats.wire.client_messages import (
+    Called,
+    CalledBatch,
+    Part,
+    PartsArrived,
+    WriteAnswer,
+)
 from raftudp.formats.wire.codec import encode_message
 from raftudp.formats.wire.part_sender import PartSender
-from raftudp.formats.wire.parts import FIRST_TRANSFER, PartReceiver, Unacknowledged, first_part
+from raftudp.formats.wire.parts import (
+    DEFERRAL_US,
+    FIRST_DEFERRABLE,
+    FIRST_TRANSFER,
+    PartReceiver,
+    Unacknowledged,
+    first_part,
+)
 from raftudp.limits import (
     MESSAGE_BYTES_MAXIMUM,
     TRANSFER_BYTES_MAXIMUM,
@@ -43,6 +56,14 @@ LISTS_PER_CLIENT_MAXIMUM: Final = 64
 """The maximum number of range reads whose pages are sent to one client at a time. Further ones are
 dropped, and the client asks again.
 """
+_WRITE_RESULTS: Final = frozenset({WriteAnswer, Called, CalledBatch})
+
+
+class DeferredAcknowledgement(NamedTuple):
+    """The acknowledgement of a complete write, which is sent if its answer is not in time."""
+
+    transfer: int
+    due_us: int
 
 
 def parts_work(parts: Part | Run) -> int:
@@ -110,6 +131,8 @@ class LargeMessages:
         self._body_bytes = body_bytes
         self._receiver = PartReceiver()
         self._unacknowledged: Unacknowledged[Origin] = Unacknowledged()
+        self.deferred: Final[OrderedDict[Origin, DeferredAcknowledgement]] = OrderedDict()
+        """The acknowledgements that wait for the answer to a write, the earliest first."""
 
         self._clients: OrderedDict[bytes, _Client] = OrderedDict()
         """The state of each client, by process, the least recently used first."""
@@ -126,7 +149,12 @@ class LargeMessages:
         """The total size of the large answers that are still being sent."""
 
     def _deadline_us(self) -> int:
-        return min(self._timers[0][0] if self._timers else NEVER, self._unacknowledged.due_us)
+        due_us = self._unacknowledged.due_us
+        if self._timers:
+            due_us = min(due_us, self._timers[0][0])
+        if self.deferred:
+            due_us = min(due_us, next(iter(self.deferred.values())).due_us)
+        return due_us
 
     def is_due(self, now_us: int) -> bool:
         """Whether `take_parts` may have something to do."""
@@ -141,14 +169,41 @@ class LargeMessages:
         """
         body = self._receiver.receive(origin.process, parts, now_us)
         part = first_part(parts)
+        if origin in self.deferred:  # its parts would count as lost once later ones have arrived
+            self._end_deferral(origin, now_us)
+
+        if body is not None and part.transfer >= FIRST_DEFERRABLE:
+            self._unacknowledged.discard(origin, part.transfer)
+            self.deferred[origin] = DeferredAcknowledgement(part.transfer, now_us + DEFERRAL_US)
+            self.alarm.reset()
+            return body
+
         self._unacknowledged.add(origin, part.transfer, len(part.data), now_us)
         if body is not None:  # the result may follow at once, and would end the client's transfer
             self._unacknowledged.due_us = now_us
         self.alarm.set(self._unacknowledged.due_us)
         return body
 
+    def _end_deferral(self, origin: Origin, now_us: int) -> None:
+        transfer, _ = self.deferred.pop(origin)
+        self._unacknowledged.add(origin, transfer, 0, now_us)
+        self._unacknowledged.due_us = now_us
+
+    def note_answers(self, answers: Sequence[AnswerTo]) -> None:
+        """Drop the deferred acknowledgements that these answers replace."""
+        for origin, answer in answers:
+            if type(answer) in _WRITE_RESULTS:
+                self.deferred.pop(origin, None)
+        self.alarm.reset()
+
     def acknowledge(self, now_us: int) -> None:
         """Acknowledge the parts that have arrived, if that is due."""
+        while self.deferred:
+            origin, deferred = next(iter(self.deferred.items()))
+            if now_us < deferred.due_us:
+                break
+            self._end_deferral(origin, now_us)
+
         if now_us < self._unacknowledged.due_us:
             return
         for origin, transfers in self._unacknowledged.take().items():
