@@ -73,6 +73,10 @@ INTEGER_MAXIMUM = 2**63 - 1
 """The highest value of a term, index, round or counter."""
 MEMBERS_MAXIMUM = 64
 """The maximum number of members in a membership that is accepted as valid."""
+CONFIRMERS_MAXIMUM = 3
+"""The maximum number of followers that a client asks to confirm a read. In clusters of more than
+seven members, the leader's round confirms all reads.
+"""
 STATUS_TEXT_BYTES_MAXIMUM = 64
 """The maximum size of a role, state or version in a status."""
 HEARD_MAXIMUM = 8
@@ -109,6 +113,10 @@ ENVELOPE_BYTES_MAXIMUM = 256
 """The room for a datagram's header and authentication tag, with two names of the maximum length."""
 BODY_BYTES_MINIMUM = DATAGRAM_BYTES_MINIMUM - ENVELOPE_BYTES_MAXIMUM
 """The size of the largest encoded message that always fits into `DATAGRAM_BYTES_MINIMUM`."""
+SMALL_REQUEST_BYTES = 768
+"""The greatest size of a key and its value together, or of another encoded command or query, with
+which a request counts as small. It fits into `BODY_BYTES_MINIMUM` with its other fields.
+"""
 APPEND_ENTRIES_OVERHEAD_BYTES = 72
 """The room for the fields of AppendEntries beside its entries."""
 ENTRY_OVERHEAD_BYTES = 16

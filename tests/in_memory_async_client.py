@@ -10,6 +10,7 @@ from typing import Any
 from raftudp import AsyncClient
 from raftudp.client.connection.link import Link
 from raftudp.client.results import Listing
+from raftudp.client.session.confirmed_reads import Addressed
 from raftudp.client.session.request_transport import Outgoing
 from raftudp.client.session.roster import AnswerSource
 from raftudp.common.clock import monotonic_us
@@ -45,7 +46,8 @@ class InMemoryLink(Link):
         replicas.receivers[self._origin] = self._deliver_answer
 
     def _deliver_answer(self, node: Node, answer: Answer | bytes) -> None:
-        source = AnswerSource(node.address, node.identity, node.process, self._replicas.identity)
+        cluster = node.replica.latest_status.cluster
+        source = AnswerSource(node.address, node.identity, node.process, cluster)
         self._arrived.append((source, answer if type(answer) is bytes else encode_message(answer)))
         self._wake()
 
@@ -63,8 +65,9 @@ class InMemoryLink(Link):
         self.session.handle_timer(time_us)
         return time_us
 
-    def _send_request(self, server: str, cluster: Cluster | None, request: Request, _: int) -> None:
-        self._deliver_request(server, cluster, decode_request(encode_message(request)))
+    def _send_requests(self, requests: Sequence[Addressed], _: int) -> None:
+        for server, cluster, request in requests:
+            self._deliver_request(server, cluster, decode_request(encode_message(request)))
 
     def _send(self, outgoing: list[Outgoing], time_us: int) -> set[str]:
         for server, body, cluster, request in outgoing:

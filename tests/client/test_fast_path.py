@@ -6,7 +6,6 @@ import pytest
 
 from raftudp.client.requests import ClientOperation, Get, Release
 from raftudp.client.results import Written
-from raftudp.client.session.fast_path import SMALL_BYTES
 from raftudp.client.session.roster import AnswerSource
 from raftudp.core.store.commands import (
     CallStatus,
@@ -30,6 +29,7 @@ from raftudp.formats.wire.client_messages import (
     WriteAnswer,
     WriteResult,
 )
+from raftudp.limits import SMALL_REQUEST_BYTES
 from tests.client import (
     world as worlds,  # with the name `SessionWorld`, conftest tries both sessions
 )
@@ -50,7 +50,7 @@ def sent(operation: ClientOperation) -> tuple[worlds.SessionWorld, Any]:
     world = opened()
     world.submit(operation)
     assert world.session.is_quiet
-    return world, world.session.take_request(world.now_us)[2]
+    return world, world.session.take_requests(world.now_us)[0][2]
 
 
 def accepts_only(world: worlds.SessionWorld, right: Answer, *wrong: Answer) -> bool:
@@ -120,7 +120,7 @@ def test_any_small_write_gets_the_result_of_the_ordinary_session(write: ClientOp
 def test_a_release_outlives_its_caller() -> None:
     world = opened()
     handle = world.submit(RELEASE)
-    assert world.session.take_request(world.now_us)
+    assert world.session.take_requests(world.now_us)
     assert world.session.is_ending_locks
 
     world.session.cancel(handle)
@@ -131,13 +131,13 @@ def test_a_release_outlives_its_caller() -> None:
 
 @pytest.mark.parametrize(
     "write",
-    [CompareAndSet(b"k", bytes(SMALL_BYTES), b"v"), RELEASE._replace(cluster=RECOVERED)],
+    [CompareAndSet(b"k", bytes(SMALL_REQUEST_BYTES), b"v"), RELEASE._replace(cluster=RECOVERED)],
     ids=["large", "of another epoch"],
 )
 def test_other_writes_are_left_to_the_ordinary_session(write: ClientOperation) -> None:
     world = opened()
     world.submit(write)
-    assert world.session.take_request(world.now_us) is None
+    assert not world.session.take_requests(world.now_us)
 
 
 def test_a_get_takes_only_its_answer() -> None:
@@ -155,7 +155,7 @@ def test_a_get_takes_only_its_answer() -> None:
 def test_a_write_without_a_caller_is_not_repeated(is_closed: bool) -> None:
     world = opened()
     handle = world.submit(PUT)
-    assert world.session.take_request(world.now_us)
+    assert world.session.take_requests(world.now_us)
     if is_closed:
         world.session.abandon("closed")
     else:
@@ -169,7 +169,7 @@ def test_a_write_without_a_caller_is_not_repeated(is_closed: bool) -> None:
 def test_a_request_is_repeated_after_the_leader_has_moved(operation: ClientOperation) -> None:
     world = opened()
     handle = world.submit(operation)
-    assert world.session.take_request(world.now_us)
+    assert world.session.take_requests(world.now_us)
 
     world.session.note_moved(world["ss-0"].address, world.now_us)
 

@@ -16,6 +16,7 @@ from raftudp.client.connection.key_file import ClientKeys
 from raftudp.client.connection.server_addresses import ServerAddresses, is_in_pod, parse_servers
 from raftudp.client.requests import ClientOperation, Get
 from raftudp.client.session.client_session import Completion
+from raftudp.client.session.confirmed_reads import Addressed
 from raftudp.client.session.fast_path import FastPathSession, SenderIdentity
 from raftudp.client.session.refusals import TEXTS
 from raftudp.client.session.request_transport import Outgoing
@@ -338,9 +339,8 @@ class Link:
         session = self.session
         if session.is_quiet and not self._addresses.has_news:
             # Only the fast path can have something to send.
-            request = session.take_request(time_us)
-            if request is not None:
-                self._send_request(*request, time_us)
+            if requests := session.take_requests(time_us):
+                self._send_requests(requests, time_us)
             return
 
         for reported in session.address_requests.take_reported():
@@ -420,13 +420,14 @@ class Link:
         except RemoteError as error:
             session.roster.note_undecodable(sender.name, str(error), time_us)
 
-    def _send_request(
-        self, server: str, cluster: Cluster | None, request: Request, time_us: int
-    ) -> None:
-        """Send the request of the fast path."""
-        address = self._addresses.address_of(server, time_us)
-        if address is not None:  # otherwise it is lost, and the ordinary session repeats it
-            self.socket.send_batch(self._encrypt([((address, cluster), request)]))
+    def _send_requests(self, requests: Sequence[Addressed], time_us: int) -> None:
+        """Send the messages of the fast path."""
+        resolved: list[_Addressed] = []
+        for server, cluster, request in requests:
+            address = self._addresses.address_of(server, time_us)
+            if address is not None:  # otherwise it is lost, and the ordinary session takes over
+                resolved += [((address, cluster), request)]
+        self.socket.send_batch(self._encrypt(resolved))
 
     def _send(self, outgoing: list[Outgoing], time_us: int) -> set[str]:
         """Send the datagrams. Returns the servers whose address is not known yet."""

@@ -67,6 +67,7 @@ from raftudp.formats.wire.client_messages import (
     CalledBatch,
     Hello,
     HelloAnswer,
+    Invitation,
     Part,
     PartsArrived,
     ReadAnswer,
@@ -75,6 +76,7 @@ from raftudp.formats.wire.client_messages import (
     SessionOpened,
     Status,
     StatusAnswer,
+    TermAnswer,
     WriteAnswer,
     WriteRefused,
 )
@@ -146,6 +148,7 @@ class Session:
         )
 
         self.terms = self._requests.terms
+        self._confirmed_reads = self._requests.confirmed_reads
         self.address_requests = AddressRequests(self._requests)
         self._member_discovery = MemberDiscovery(self._requests, self._timers)
 
@@ -272,6 +275,12 @@ class Session:
             self.roster.note_too_old(source.identity.name, now_us)
             return
 
+        if type(answer) is TermAnswer:
+            # The roster gets no news of this, or stale reads and watches would move to a confirmer.
+            for held in self._confirmed_reads.receive_term(source, answer, now_us):
+                self.receive_answer(*held, now_us)
+            return
+
         server = self._server_of(source, answer)
         if isinstance(answer, HelloAnswer) and answer.is_open:
             self.roster.note_open(source, server, now_us)
@@ -318,17 +327,25 @@ class Session:
                 self._writes_of(calls[0].client_id).receive_calls(source, calls)
             case WriteRefused():
                 pass  # it was processed before the epoch
-            case ReadAnswer(applied_index, results, has_ttl):
-                for place, result in enumerate(results):
-                    get = self._requests.by_number.get(result.request)
-                    if type(get) is PendingGet:
-                        get.receive_value(
-                            server, result, applied_index, has_ttl, is_first=place == 0
-                        )
+            case ReadAnswer():
+                self._receive_values(server, source, answer)
             case RequestRefused():
                 self._receive_refusal(source, answer, now_us)
             case _:
                 self._pass_answer(server, source, answer, answer.request, now_us)
+
+    def _receive_values(
+        self, server: KnownServer | None, source: AnswerSource, answer: ReadAnswer
+    ) -> None:
+        unconfirmed = self._confirmed_reads.unconfirmed
+        applied_index, results, has_ttl = answer
+        for place, result in enumerate(results):
+            get = self._requests.by_number.get(result.request)
+            if result.request in unconfirmed:
+                own_part = answer._replace(results=(result,))
+                unconfirmed[result.request].held.append((source, own_part))
+            elif type(get) is PendingGet:
+                get.receive_value(server, result, applied_index, has_ttl, is_first=place == 0)
 
     def _pass_answer(
         self,
@@ -338,6 +355,10 @@ class Session:
         number: int,
         now_us: int,
     ) -> None:
+        if confirmation := self._confirmed_reads.unconfirmed.get(number):
+            confirmation.held.append((source, answer))
+            return
+
         self._learn(server, source, answer, now_us)
         request = self._requests.answered_by(source, number)
         if request is None and number in self._requests.by_number:
@@ -359,6 +380,8 @@ class Session:
             self._response_timers.early.calls.assume(self._search.latest_round_trip_us)
         elif isinstance(answer, AddressAnswer):
             self.address_requests.receive(source, answer)
+        elif isinstance(answer, Invitation):
+            self._confirmed_reads.receive_invitation(answer)
         elif isinstance(answer, StatusAnswer):
             self._note_process(source, now_us)
             if server is None or not self.roster.is_taken_over(server, source):
@@ -393,6 +416,7 @@ class Session:
         for number in answer.requests:
             if self._search.asked(number) is not None:
                 self._search.receive_refusal(number, answer.reason, now_us)
+            self._confirmed_reads.receive_refusal(number)
         if server := self.roster.server_of(source):
             self.roster.note_refusal(server, answer.reason, answer.leader)
             if ALL_WATCHES in answer.requests and server.ended_process is None:
@@ -569,6 +593,7 @@ class Session:
 
     def _leader_changed(self) -> None:
         self._member_discovery.leader_changed()
+        self._confirmed_reads.leader_changed()
         for writes in self._all_writes:
             writes.leader_changed()
         for request in self._requests:

@@ -7,11 +7,13 @@ happens, the ordinary session takes over, as if it had sent the request itself. 
 the same tests with both.
 """
 
+from collections.abc import Sequence
 from typing import Any, Final, NamedTuple, cast
 
 from raftudp.client.requests import BoundWrite, ClientOperation, Get, Release, check_limits, is_long
 from raftudp.client.results import Value
 from raftudp.client.session.client_session import Session
+from raftudp.client.session.confirmed_reads import Addressed
 from raftudp.client.session.pending import Submission
 from raftudp.client.session.questions import PendingGet, expect_answers, found
 from raftudp.client.session.request_transport import Delivery, Outgoing
@@ -33,15 +35,9 @@ from raftudp.core.store.commands import (
 from raftudp.core.store.keys.commands import KEYSPACE_OPERATIONS, PlainPut
 from raftudp.errors import ClientError
 from raftudp.formats.wire import client_messages as messages
-from raftudp.formats.wire.client_messages import Answer, GetRequest, Read, ReadAnswer
-from raftudp.limits import BODY_BYTES_MINIMUM, KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
+from raftudp.formats.wire.client_messages import Answer, GetRequest, Read, ReadAnswer, TermAnswer
+from raftudp.limits import SMALL_REQUEST_BYTES
 
-SMALL_BYTES: Final = 768
-"""The greatest size for which the fast path is used: that of a key and its value together, or of
-any other encoded command. Such a request always fits into one datagram.
-"""
-assert min(KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM) >= SMALL_BYTES, "what is small is within limits"
-assert SMALL_BYTES + 128 <= BODY_BYTES_MINIMUM, "a request has some 100 bytes besides"
 _WRITES: Final = frozenset(
     {Delete, CompareAndSet, Transaction, PutWithTtl, RenewTtl, *KEYSPACE_OPERATIONS}
 )
@@ -121,7 +117,7 @@ class FastPathSession(Session):
     """Whether the fast path has a request that was sent."""
     is_quiet = False
     """Whether nothing has happened outside the fast path since the last `take_outgoing`. If so,
-    only the request that `take_request` returns needs to be sent.
+    only the messages that `take_requests` returns need to be sent.
     """
 
     def submit(self, operation: ClientOperation, now_us: int, deadline_us: int) -> int:
@@ -152,7 +148,7 @@ class FastPathSession(Session):
 
         message: Read | messages.Write
         if type(operation) is Get:
-            if operation.stale or not 0 < len(operation.key) <= SMALL_BYTES:
+            if operation.stale or not 0 < len(operation.key) <= SMALL_REQUEST_BYTES:
                 return None
             number = next(self._numbers)
             message = make(Read, (False, (make(GetRequest, (number, operation.key)),)))
@@ -182,20 +178,20 @@ class FastPathSession(Session):
 
         if type(operation) is Put or type(operation) is PlainPut:
             key, value = operation
-            if 0 < len(key) <= SMALL_BYTES - len(value):
+            if 0 < len(key) <= SMALL_REQUEST_BYTES - len(value):
                 return encode_write(writes, sequence, sequence, operation)
         elif type(operation) in _WRITES and self._writes.has_level_for(operation):
             check_limits(operation)
             if not is_long(operation):
                 command = encode_write(writes, sequence, sequence, operation)
-                return command if len(command) <= SMALL_BYTES else None
+                return command if len(command) <= SMALL_REQUEST_BYTES else None
         return None
 
     def _find_path(self, operation: ClientOperation) -> _Route | None:
         """Enable the fast path and return its route, if the latest answer came from the leader and
         the write session is idle. Otherwise return None. No request may be pending.
         """
-        if type(operation) is Put and len(operation.value) > SMALL_BYTES:
+        if type(operation) is Put and len(operation.value) > SMALL_REQUEST_BYTES:
             return None  # the fast path would be left at once
 
         source = self._source
@@ -220,25 +216,22 @@ class FastPathSession(Session):
         """The requests to send now, like `Session.take_outgoing`."""
         outgoing = super().take_outgoing(now_us)
         self.is_quiet = True
-        if self._request is not None and (request := self.take_request(now_us)):
-            server, cluster, message = request
-            outgoing.append(Outgoing(server, self._encode(message), cluster, message))
+        if self._request is not None:
+            for server, cluster, message in self.take_requests(now_us):
+                outgoing.append(Outgoing(server, self._encode(message), cluster, message))
         return outgoing
 
-    def take_request(self, now_us: int) -> tuple[str, Cluster | None, messages.Request] | None:
-        """Mark the fast path's request as sent, and return the leader's address, the cluster to
-        name, and the message. Returns None if there is no unsent request.
+    def take_requests(self, now_us: int) -> Sequence[Addressed]:
+        """Mark the fast path's request as sent, and return its messages. Returns none if there is
+        no unsent request.
         """
         request = self._request
         if request is None or self.awaits_answer:
-            return None
+            return ()
 
         path = self._path
         assert path is not None, "a request has a route"
         message = request.message
-        if type(message) is not Read:
-            assert request.number == path.writes.next_sequence, "no other write has begun"
-            path.writes.next_sequence += 1
         self.awaits_answer = True
         self._asked_us = now_us
 
@@ -246,7 +239,19 @@ class FastPathSession(Session):
         timers = self._response_timers
         early_us = now_us + timers.early.calls.wait_us(type(message), now_us)
         self._due_us = min(early_us, now_us + timers.soonest_us, request.deadline_us)
-        return path.leader.address, path.sender[2], message
+
+        number = request.number
+        cluster = path.sender[2]
+        if type(message) is not Read:
+            assert number == path.writes.next_sequence, "no other write has begun"
+            path.writes.next_sequence += 1
+            return ((path.leader.address, cluster, message),)
+
+        confirmed_reads = self._confirmed_reads
+        requests = confirmed_reads.requests_for(path.leader, cluster, number, message, now_us)
+        if number in confirmed_reads.unconfirmed:
+            self._due_us = min(self._due_us, confirmed_reads.unconfirmed[number].due_us)
+        return requests
 
     def receive_answer(self, source: AnswerSource, answer: Answer, now_us: int) -> None:
         """Process an authentic answer, like `Session.receive_answer`."""
@@ -257,17 +262,21 @@ class FastPathSession(Session):
 
         self._leave()
         super().receive_answer(source, answer, now_us)
-        self._source = source
+        if type(answer) is not TermAnswer:
+            self._source = source
 
     def take_usual_answer(self, sender: SenderIdentity, answer: Answer, now_us: int) -> bool:
-        """Complete the fast path's request if `answer` is its successful result, and return True.
+        """Process `answer` if it is the successful result of the fast path's request, or the
+        confirmation of its read, and return True.
 
         Otherwise change nothing and return False. The caller must then call `receive_answer`.
         """
         path = self._path
         request = self._request
-        if path is None or request is None or not self.awaits_answer or sender != path.sender:
+        if path is None or request is None or not self.awaits_answer:
             return False
+        if sender != path.sender:
+            return type(answer) is TermAnswer and self._take_term(request, sender, answer, now_us)
 
         operation = request.operation
         value: Any
@@ -277,6 +286,11 @@ class FastPathSession(Session):
             result = answer.results[0]
             if result.request != request.number:
                 return False
+            unconfirmed = self._confirmed_reads.unconfirmed
+            if request.number in unconfirmed:
+                source = make(AnswerSource, (path.leader.address, *sender))
+                unconfirmed[request.number].held.append((source, answer))
+                return True
             revision = answer.applied_index
             value = found(operation.key, result, revision, answer.has_ttl)
         else:
@@ -304,6 +318,19 @@ class FastPathSession(Session):
         self._request = None
         self.awaits_answer = False
         self._completions.append((request.handle, value))
+        return True
+
+    def _take_term(
+        self, request: _Request, sender: SenderIdentity, answer: TermAnswer, now_us: int
+    ) -> bool:
+        """Count a confirmer of the pending read. Returns False if `answer` does not confirm it."""
+        identity, _, cluster = sender
+        confirmation = self._confirmed_reads.unconfirmed.get(request.number)
+        if confirmation is None or not confirmation.accepts(identity, cluster, answer):
+            return False
+
+        for held in self._confirmed_reads.count(confirmation, identity):
+            self.receive_answer(*held, now_us)
         return True
 
     def handle_timer(self, now_us: int) -> None:
@@ -372,3 +399,4 @@ class FastPathSession(Session):
             assert get.window is not None
             get.window.take_over(get)
             expect_answers([get], path.leader, delivery, self._asked_us)
+            self._confirmed_reads.start_timer(number)

@@ -10,6 +10,7 @@ from typing import Final
 
 from raftudp.client.results import Value
 from raftudp.client.same_replica import ReplicaAddress
+from raftudp.client.session.confirmed_reads import ConfirmedReads
 from raftudp.client.session.leadership import LeaderSearch
 from raftudp.client.session.monotonic_reads import HighWaterMark
 from raftudp.client.session.refusals import not_sent, overloaded
@@ -52,6 +53,7 @@ class PendingRequests:
         self.complete = complete
 
         self.terms = Terms(roster)
+        self.confirmed_reads = ConfirmedReads(self)
         self.seen_keys = HighWaterMark()
         self.seen_machine = HighWaterMark()
         """The highest log index returned from the user's state machine, which has no revisions."""

@@ -10,6 +10,7 @@ from typing import Any, Final
 from raftudp.client.requests import Get, Question
 from raftudp.client.results import Executed, Fetched, Found, Replied
 from raftudp.client.same_replica import is_same_replica
+from raftudp.client.session.confirmed_reads import Addressed
 from raftudp.client.session.monotonic_reads import StaleRead
 from raftudp.client.session.pending import PendingRequest, PendingRequests, Submission
 from raftudp.client.session.refusals import (
@@ -148,9 +149,13 @@ class PendingQuestion(PendingRequest):
         if server is None:
             return
 
-        message = self._message_for(server, now_us)
-        delivery = self.requests.transport.send(server.address, message, now_us)
-        expect_answers([self], server, delivery, now_us)
+        send_questions([self], server, self._message_for(server, now_us), now_us)
+
+    @property
+    def may_be_confirmed(self) -> bool:
+        """Whether this is a new request for the leader, and no other of its kind is in flight."""
+        window = self.window
+        return self.is_for_leader and not self.tries and window is not None and window.has_one
 
     def note_moved(self, server: KnownServer, /) -> None:
         """Repeat the question if it waits for this server."""
@@ -269,6 +274,26 @@ class PendingQuestion(PendingRequest):
         if why is None and self.response_timer and not self.response_timer.delivery.is_under_way:
             self.response_timer = None
         super().give_up(why)
+
+
+def send_questions(
+    questions: Sequence[PendingQuestion], server: KnownServer, message: Request, now_us: int
+) -> None:
+    """Send questions in one message, and wait for their answers."""
+    first = questions[0]
+    requests = first.requests
+    beside: Sequence[Addressed] = ()
+    if first.may_be_confirmed:
+        confirmed_reads = requests.confirmed_reads
+        cluster = requests.roster.cluster_at(server.address)
+        planned = confirmed_reads.requests_for(server, cluster, first.number, message, now_us)
+        (_, _, message), *beside = planned
+        confirmed_reads.start_timer(first.number)
+
+    delivery = requests.transport.send(server.address, message, now_us)
+    for address, _, request in beside:
+        requests.transport.send(address, request, now_us)
+    expect_answers(questions, server, delivery, now_us)
 
 
 def expect_answers(
@@ -390,5 +415,4 @@ class GetBatches:
     def _send(self, server: KnownServer, stale: bool, batch: list[PendingGet], now_us: int) -> None:
         if batch:
             read = Read(stale, tuple([GetRequest(get.number, get.key) for get in batch]))
-            delivery = self._transport.send(server.address, read, now_us)
-            expect_answers(batch, server, delivery, now_us)
+            send_questions(batch, server, read, now_us)

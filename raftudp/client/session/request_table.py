@@ -65,6 +65,9 @@ REQUESTS: Final[dict[type[wire.Request], RequestKind]] = {
     wire.LeaseCheck: RequestKind((wire.LeaseAnswer,), Receiver.LEADER, Scope.STORE),
     wire.RenewLeases: RequestKind((wire.RenewalAnswer,), Receiver.LEADER, Scope.STORE),
     wire.LeasesRequest: RequestKind((wire.LeasesAnswer,), Receiver.LEADER, Scope.STORE),
+    wire.ConfirmedRead: RequestKind((), Receiver.LEADER, Scope.STORE),  # its read has the answer
+    wire.InvitationRequest: RequestKind((wire.Invitation,), Receiver.LEADER, Scope.MEMBER),
+    wire.TermRequest: RequestKind((wire.TermAnswer,), Receiver.ANY, Scope.MEMBER),
     wire.Hello: RequestKind((wire.HelloAnswer,), Receiver.ANY, Scope.MEMBER),
     wire.AddressRequest: RequestKind((wire.AddressAnswer,), Receiver.ANY, Scope.MEMBER),
     wire.Status: RequestKind((wire.StatusAnswer,), Receiver.ANY, Scope.PROCESS),

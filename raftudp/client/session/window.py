@@ -103,6 +103,11 @@ class RequestWindow[T]:
         return len(self._waiting) + len(self._passed_over)
 
     @property
+    def has_one(self) -> bool:
+        """Whether exactly one request is in flight."""
+        return len(self.sent) == 1
+
+    @property
     def is_full(self) -> bool:
         """Whether a new request would have to wait."""
         return len(self.sent) + self.waiting_count >= self._size

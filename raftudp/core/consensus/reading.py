@@ -4,21 +4,32 @@ heartbeats that a quorum answers.
 The read index of a read is the leader's commit index when the read arrives, once the leader has
 committed an entry of its own term. The read can be answered when a quorum has answered a round that
 was *sent after* the read arrived. All reads of a step share one round.
+
+A *confirmed read* needs no round, because its client asks the followers for their term itself.
 """
 
 from collections.abc import Collection, Hashable
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.core.consensus.outputs import ReadGrant, Refusal
-from raftudp.core.consensus.quorum import quorum_size, quorum_value
+from raftudp.core.consensus.quorum import is_quorum, quorum_size, quorum_value
 from raftudp.core.consensus.role_state import Leadership, WaitingRead
 from raftudp.core.consensus.state import NEVER, State
-from raftudp.core.consensus.vocabulary import ServerId
+from raftudp.core.consensus.vocabulary import Index, ServerId, Term
 
 ROUND_WAIT_US: Final = 3_000
 """How long reads wait for the leadership to be confirmed when only the fastest followers were
 asked. After that, all followers are asked.
 """
+
+
+class PossibleConfirmers(NamedTuple):
+    """The followers that can confirm a leader's term to a client."""
+
+    term: Term
+    needed: int
+    """How many of them complete a quorum. 0 if this server does not lead, or needs none."""
+    instance_ids: tuple[bytes, ...]
 
 
 def accept(leadership: Leadership, token: Hashable) -> None:
@@ -109,3 +120,41 @@ def abandon(leadership: Leadership) -> list[ReadGrant]:
     leadership.waiting_reads.clear()
     leadership.unindexed_reads.clear()
     return [ReadGrant(token, Refusal.NOT_LEADER) for token in tokens]
+
+
+# ---- confirmed reads
+
+
+def possible_confirmers(state: State) -> PossibleConfirmers:
+    """The followers among which a client may choose its confirmers."""
+    if state.leadership is None:
+        return PossibleConfirmers(state.current_term, 0, ())
+
+    needed = quorum_size(state.log.membership) - 1
+    instance_ids = tuple(member.instance_id for member in state.others())
+    return PossibleConfirmers(state.current_term, needed, instance_ids)
+
+
+def confirmable_term(state: State) -> Term:
+    """The term that this server confirms to a client, or 0 if it confirms none."""
+    # Until the check ends, its disk may be an old copy that has forgotten a later term.
+    return state.current_term if state.rollback.check is None else 0
+
+
+def index_for_confirmed_read(
+    state: State, term: Term, confirmers: Collection[bytes]
+) -> Index | None:
+    """The read index for a client that uses the answer only if the instances `confirmers` were in
+    `term` after its read began. None if that would not prove this server's leadership.
+    """
+    leadership = state.leadership
+    if leadership is None or term != state.current_term or not state.is_open:
+        return None
+    if state.commit_index < leadership.first_index_of_term:  # as in `index`
+        return None
+
+    confirming = [state.identity]
+    for follower, progress in leadership.progress.items():
+        if follower.instance_id in confirmers and not progress.has_lost_data:
+            confirming.append(follower)
+    return state.commit_index if is_quorum(state.log.membership, confirming) else None

@@ -340,6 +340,21 @@ class Server:
                     return True
         return len(state.log.membership.members) == 1
 
+    # ---- confirmed reads, which change no state and so need no step
+
+    def possible_confirmers(self) -> reading.PossibleConfirmers:
+        """See `reading.possible_confirmers`."""
+        return reading.possible_confirmers(self._state)
+
+    @property
+    def confirmable_term(self) -> Term:
+        """See `reading.confirmable_term`."""
+        return reading.confirmable_term(self._state)
+
+    def index_for_confirmed_read(self, term: Term, confirmers: Collection[bytes]) -> Index | None:
+        """See `reading.index_for_confirmed_read`."""
+        return reading.index_for_confirmed_read(self._state, term, confirmers)
+
     # ---- the log, for the runtime that compacts it
 
     @property

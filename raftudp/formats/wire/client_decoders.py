@@ -52,6 +52,7 @@ from raftudp.limits import (
     CALL_RESULT_BYTES_MAXIMUM,
     COMMAND_BYTES_MAXIMUM,
     COMMANDS_PER_REQUEST_MAXIMUM,
+    CONFIRMERS_MAXIMUM,
     DATAGRAM_BYTES_MAXIMUM,
     LEASE_ID_BYTES,
     LIST_ITEMS_MAXIMUM,
@@ -113,6 +114,17 @@ def _lease_names(value: object) -> bytes:
     if len(names) % LEASE_ID_BYTES:
         raise DecodeError("not the names of a renewal")
     return names
+
+
+def _confirmable_read(value: object) -> wire.Request:
+    """Decode the read in a `ConfirmedRead`, which has the form of a whole message."""
+    if type(value) is not tuple or not value or integer(value[0]) not in _CONFIRMABLE_CODES:
+        raise DecodeError("not a read that a client can confirm")
+    _, decode = REQUESTS[value[0]]
+    read = decode(value[1:])
+    if type(read) is wire.Read and len(read.gets) != 1:
+        raise DecodeError("a confirmed read has one key")
+    return read
 
 
 def _record_or_empty(value: object) -> bytes:
@@ -197,7 +209,17 @@ REQUESTS: dict[int, DecoderRow[wire.Request]] = {
     103: row(wire.LeaseCheck, lease=SIGNED, first_key=BOUND),
     104: row(wire.BackupSaved, token=IDENTIFIER),
     106: row(wire.MemberBackup, token=IDENTIFIER),
+    107: row(
+        wire.ConfirmedRead,
+        confirmers=array_of(IDENTIFIER, CONFIRMERS_MAXIMUM),
+        read=_confirmable_read,
+    ),
+    108: row(wire.TermRequest),
+    109: row(wire.InvitationRequest),
 }
+_CONFIRMABLE_CODES = frozenset(
+    code for code, (kind, _) in REQUESTS.items() if issubclass(kind, wire.ConfirmableRead)
+)
 
 ANSWERS: dict[int, DecoderRow[wire.Answer]] = {
     40: row(wire.HelloAnswer, process=IDENTIFIER, leader=_leader_hint, is_open=BOOLEAN),
@@ -285,5 +307,7 @@ ANSWERS: dict[int, DecoderRow[wire.Answer]] = {
     110: row(wire.SessionOpened, client_id=IDENTIFIER, machine_version=or_none(INTEGER)),
     111: row(wire.BackupNoted),
     113: row(wire.CalledBatch, _not_empty, answers=array_of(_called, COMMANDS_PER_REQUEST_MAXIMUM)),
+    114: row(wire.TermAnswer),
+    115: row(wire.Invitation, followers=array_of(IDENTIFIER, MEMBERS_MAXIMUM)),
     **_IN_BOTH_DIRECTIONS,
 }

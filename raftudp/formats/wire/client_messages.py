@@ -22,7 +22,7 @@ from raftudp.formats.wire.replica_states import Durability, ReplicaRole, Replica
 if TYPE_CHECKING:
     from raftudp.formats.wire.admin_messages import AnswerToAdmin, RequestOfAdmin
 
-PROTOCOL: Final = 5
+PROTOCOL: Final = 6
 """The version of the protocol between clients and replicas. A release raises it when it adds a
 request or an answer, or when a new number is needed to distinguish supported releases from releases
 that are too old.
@@ -624,6 +624,59 @@ class EventsAnswer(NamedTuple):
     events: tuple[StoredEvent, ...]
 
 
+class InvitationRequest(NamedTuple):
+    """Ask the leader whether this client should send its reads as `ConfirmedRead`s."""
+
+    request: int
+
+
+class Invitation(NamedTuple):
+    """The answer to `InvitationRequest`. It affects only speed, because the leader checks the term
+    and the confirmers of each read.
+    """
+
+    request: int
+    term: int
+    needed: int
+    """The number of confirmers that a read needs. 0 if the replica declines."""
+    followers: tuple[bytes, ...]
+    """The instance IDs of the members that can be confirmers."""
+
+
+ConfirmableRead: TypeAlias = (
+    Read | RangePages | Ask | LifetimeRequest | TxnRequest | LeaseRequest | LeasesRequest
+)
+
+
+class ConfirmedRead(NamedTuple):
+    """A linearizable read whose client itself asks followers for their term.
+
+    The leader of `term` answers `read` at once if it forms a quorum with the confirmers. Otherwise
+    the replica handles `read` as usual. The client may use the answer only after each confirmer has
+    named `term` in a `TermAnswer`.
+    """
+
+    request: int
+    term: int
+    confirmers: tuple[bytes, ...]
+    """The instance IDs of the followers that the client asks."""
+    read: ConfirmableRead
+
+
+class TermRequest(NamedTuple):
+    """Ask a replica for its term. See `ConfirmedRead`."""
+
+    request: int
+
+
+class TermAnswer(NamedTuple):
+    """The answer to `TermRequest`. The envelope has the replica's instance and recovery epoch."""
+
+    request: int
+    term: int
+    """0 while the replica checks whether its disk is an old copy."""
+
+
 class RequestRefused(NamedTuple):
     """The refusal of the requests with the numbers in `requests`. Writes get `WriteRefused`
     instead.
@@ -783,6 +836,9 @@ OrdinaryRequest: TypeAlias = (
     | MemberBackup
     | Status
     | AddressRequest
+    | InvitationRequest
+    | ConfirmedRead
+    | TermRequest
     | Part
     | PartsArrived
 )
@@ -809,6 +865,8 @@ OrdinaryAnswer: TypeAlias = (
     | RequestRefused
     | StatusAnswer
     | AddressAnswer
+    | Invitation
+    | TermAnswer
     | Part
     | PartsArrived
 )

@@ -20,6 +20,7 @@ from raftudp.formats.wire.all_decoders import ANSWERS, CODES, MESSAGES, NUMBER_A
 from raftudp.formats.wire.client_messages import (
     Answer,
     CalledBatch,
+    ConfirmedRead,
     EventsAnswer,
     PartsArrived,
     Read,
@@ -55,6 +56,8 @@ def encode_message(message: Message | Request | Answer) -> bytes:
         fields[place] = list(map(tuple, fields[place]))
     elif type(message) is Admin:
         fields[-1] = action_fields(message.action)
+    elif type(message) is ConfirmedRead:
+        fields[-1] = [CODES[type(message.read)], *message.read]
     return cbor.encode(fields)
 
 

@@ -33,6 +33,7 @@ SMALL: Final = frozenset(
         wire.SessionOpened,
         wire.LockTurn,
         wire.RenewalAnswer,
+        wire.TermAnswer,
         HelloAnswer,
         PartsArrived,
     }

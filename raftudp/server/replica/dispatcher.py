@@ -36,6 +36,7 @@ from raftudp.server.replica.answer_sender import AnswerSender
 from raftudp.server.replica.guards.application_rights import ApplicationRights
 from raftudp.server.replica.guards.availability import Availability, OnStore
 from raftudp.server.replica.received import Origin
+from raftudp.server.replica.requests.confirmed_reads import ConfirmedReads
 from raftudp.server.replica.requests.intake import Intake, intake_work
 from raftudp.server.replica.requests.lock_queues import LockQueues
 from raftudp.server.replica.requests.read_requests import Reads
@@ -59,6 +60,7 @@ class Dispatcher:
         log_work: LogWork,
         writes: WriteRequests,
         reads: Reads,
+        confirmed_reads: ConfirmedReads,
         watches: Watches,
         lock_queues: LockQueues,
         administration: Administration,
@@ -71,6 +73,7 @@ class Dispatcher:
         self._rights = ApplicationRights(sender.responses, sender.reports)
         self._writes = writes
         self._reads = reads
+        self._confirmed_reads = confirmed_reads
         self._watches = watches
         self._lock_queues = lock_queues
         self._administration = administration
@@ -143,6 +146,10 @@ class Dispatcher:
         `intake_work`."""
         status = self._availability.status
         match request:
+            case wire.TermRequest():
+                self._confirmed_reads.tell_term(origin, request)
+            case wire.ConfirmedRead():
+                self._confirmed_read(origin, request, cluster, now_us)
             case Part() | Run():
                 body = self._large_messages.receive_part(origin, request, now_us)
                 if body is not None:
@@ -171,6 +178,8 @@ class Dispatcher:
                 return self._reads.receive_backup(origin, request, now_us)
             case wire.BackupSaved():
                 self._reads.receive_saved_backup(origin, request)
+            case wire.InvitationRequest():
+                self._confirmed_reads.invite(origin, request, now_us)
             case wire.UnknownRequest(number):
                 self._responses.add_refused(origin, RefusalReason.UNKNOWN_REQUEST, number)
             case Hello(number) if (loss := self._availability.loss) is not None:
@@ -188,6 +197,14 @@ class Dispatcher:
             case _:
                 assert_never(request)
         return 0
+
+    def _confirmed_read(
+        self, origin: Origin, request: wire.ConfirmedRead, cluster: Cluster | None, now_us: int
+    ) -> None:
+        """Answer a confirmed read without a round, or else handle it like any other read."""
+        is_served = self._availability.serves(cluster)
+        if not (is_served and self._confirmed_reads.answer_without_round(origin, request, now_us)):
+            self._dispatch(origin, request.read, cluster, now_us)
 
     def _watch(self, origin: Origin, request: wire.ChangesRequest, now_us: int) -> None:
         """Let a client wait for changes, or for its turn to get a lock."""

@@ -185,7 +185,7 @@ class Replica:
             observer=self._observer,
             self_report=self.self_report,
             random_bytes=settings.random_bytes,
-            latest_entries=server.latest_entries,
+            server=server,
             status=self.latest_status,
             body_bytes=settings.client_body_bytes,
             backups=snapshots.backups,

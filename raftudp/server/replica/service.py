@@ -32,6 +32,7 @@ from raftudp.server.replica.expiry.unapplied import LatestEntries, UnappliedComm
 from raftudp.server.replica.guards.availability import Availability
 from raftudp.server.replica.guards.data_limit import DataLimit
 from raftudp.server.replica.received import Observer, Origin, ReceivedRequest, Transport
+from raftudp.server.replica.requests.confirmed_reads import ConfirmedReads
 from raftudp.server.replica.requests.history_release import HistoryRelease
 from raftudp.server.replica.requests.keyspace_requests import KeyspaceRequests
 from raftudp.server.replica.requests.lock_queues import LockQueues
@@ -65,7 +66,7 @@ class ClientService:
         observer: Observer,
         self_report: SelfReport,
         random_bytes: Callable[[int], bytes],
-        latest_entries: LatestEntries,
+        server: Server,
         status: ServerStatus,
         body_bytes: Callable[[Origin], int],
         backups: Backups,
@@ -101,7 +102,7 @@ class ClientService:
         )
 
         self._make_handlers(
-            self_report.identity.process, latest_entries, backups, data_limit, time_of_day_us
+            self_report.identity.process, server.latest_entries, backups, data_limit, time_of_day_us
         )
         self.administration = Administration(
             random_bytes,
@@ -119,6 +120,7 @@ class ClientService:
             log_work=self.log_work,
             writes=self.writes,
             reads=self.reads,
+            confirmed_reads=ConfirmedReads(server, self.reads, sender.responses),
             watches=self.watches,
             lock_queues=self.lock_queues,
             administration=self.administration,

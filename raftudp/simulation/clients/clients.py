@@ -167,14 +167,14 @@ class _RecordingSession(FastPathSession):
 
     def take_outgoing(self, now_us: int) -> list[Outgoing]:
         """Return the requests to send. While the session `is_quiet`, only its fast path
-        `take_request` is used, as in `Link.send`.
+        `take_requests` is used, as in `Link.send`.
         """
         if not self.is_quiet:
             return super().take_outgoing(now_us)
-        if (request := self.take_request(now_us)) is None:
-            return []
-        server, cluster, message = request
-        return [Outgoing(server, self._encode(message), cluster, message)]
+        return [
+            Outgoing(server, self._encode(message), cluster, message)
+            for server, cluster, message in self.take_requests(now_us)
+        ]
 
 
 class SimulatedCaller(ABC):

@@ -50,6 +50,9 @@ class ApplicationRights:
                 return request  # its commands are checked when they are decoded: see `may_run`
             case messages.Read():
                 return self._permitted_gets(origin, request)
+            case messages.ConfirmedRead():
+                is_permitted = self.permitted_part(origin, request.read) is not None
+                return request if is_permitted else None
             case messages.Part() | Run() | messages.PartsArrived():
                 return request  # the whole message is checked when it is complete
             case _ if _may_ask(request) or type(request) is messages.UnknownRequest:
@@ -90,6 +93,8 @@ def _may_ask(request: Request | Run) -> bool:
                 _is_visible(key) or bool(APPLICATION_KEYS.of_range(key, end)) or b"\0" < end <= key
             )
         case messages.Hello() | messages.Status() | messages.Ask() | admin_wire.ChallengeRequest():
+            return True
+        case messages.InvitationRequest() | messages.TermRequest():
             return True
         case _ if isinstance(
             request,

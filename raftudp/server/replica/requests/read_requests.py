@@ -48,6 +48,7 @@ from raftudp.formats.wire.client_messages import (
     BackupBlock,
     BackupNoted,
     BackupSaved,
+    ConfirmableRead,
     GetRequest,
     GetResult,
     KeyspaceRead,
@@ -101,6 +102,7 @@ GET_WORK: Final = 2
 """The units of work to answer a read of one key, without its bytes."""
 SMALL_VALUE_BYTES: Final = 32 * KIB
 """The size of the largest record that is read at once. The read of a larger one is queued."""
+LATEST_READS: Final = 32
 _KINDS: Final[dict[type, str]] = {
     GetRequest: "read",
     RangePages: "list",
@@ -175,6 +177,8 @@ class Reads:
         """
         self._pending = 0
         """The number of reads that wait in batches."""
+        self.latest: deque[tuple[bytes, int]] = deque(maxlen=LATEST_READS)
+        """The client's process and the time of each of the latest linearizable read requests."""
 
         self._reports = reports
         self.served = 0
@@ -219,6 +223,27 @@ class Reads:
             self.alarm.set()
             if len(wanted) > room:  # urgent ones may still use the reserve
                 self._gather(origin, wanted[room:], now_us)
+
+    def receive_with_index(
+        self, origin: Origin, request: ConfirmableRead, read_index: int, now_us: int
+    ) -> bool:
+        """Make a read due that has its read index already. Returns False, and does nothing, if the
+        read would have to wait or be refused.
+        """
+        is_applied = read_index <= self._state_machine.last_applied
+        if not is_applied or len(self) >= PENDING_READS_MAXIMUM or self._refusal_after_recovery():
+            return False
+
+        one = request.gets[0] if isinstance(request, Read) else request
+        self._due.append((origin, one))
+        self.alarm.set()
+        self.latest.append((origin.process, now_us))
+        self.durations.note(0, 1)
+        return True
+
+    def _refusal_after_recovery(self) -> RefusalReason | None:
+        """The reason why a recovered cluster can't serve linearizable reads yet, or None."""
+        return self._keyspace.refusal_of_all() if self._keyspace.epoch > FIRST_EPOCH else None
 
     def receive_lifetime(
         self,
@@ -272,6 +297,7 @@ class Reads:
 
     def _gather(self, origin: Origin, reads: Sequence[ReadItem], now_us: int) -> None:
         """Let reads wait for a read index."""
+        self.latest.append((origin.process, now_us))
         room = PENDING_READS_MAXIMUM - len(self._due)
         for one in reads:
             if type(one) is GetRequest:
@@ -375,10 +401,9 @@ class Reads:
             if batch.read_index is not None and batch.read_index <= applied
         ]
 
-        is_recovered = self._keyspace.epoch > FIRST_EPOCH
         for token in due:
             batch = self.batches.pop(token)
-            if is_recovered and (reason := self._keyspace.refusal_of_all()):
+            if reason := self._refusal_after_recovery():
                 self._responses.add_later(self._refuse_batch(batch, reason, now_us))
             elif batch.wanted:
                 self._pending -= len(batch.wanted)
@@ -512,7 +537,7 @@ class Reads:
         if is_early and machine.level < SERVING_LEVEL:
             self._responses.add_refused(origin, RefusalReason.NOT_READY, one.request)
             return REFUSAL_WORK
-        if self._keyspace.epoch > FIRST_EPOCH and (reason := self._keyspace.refusal_of_all()):
+        if reason := self._refusal_after_recovery():
             self._refuse(origin, one, reason, 0)
             return REFUSAL_WORK
 
