@@ -19,6 +19,7 @@ from raftudp.errors import NoAnswer
 from raftudp.formats.wire.admin_messages import Admin, OpenCluster, RecoverEpoch, RemoveMember
 from raftudp.formats.wire.client_messages import (
     ConfirmedRead,
+    Read,
     RefusalReason,
     RequestRefused,
     TermAnswer,
@@ -397,13 +398,15 @@ def test_a_read_waits_for_a_round_if_its_confirmer_was_removed_meanwhile(read: R
         client = await network.invited_client()
         (confirmer,) = network.confirmers()
         leader = cluster.leader()
-        network.delay_s = lambda one: 0.003 if type(one) is ConfirmedRead else DELAY_S
+        network.delay_s = lambda one: 0.2 if type(one) in (ConfirmedRead, Read) else DELAY_S
         reading = asyncio.ensure_future(network.round_trips(read(client)))
         await asyncio.sleep(ROUND_TRIP_S)
 
         administrator = InMemoryClient(cluster)
         challenge = administrator.challenge(leader)
         administrator.send(leader, Admin(1, challenge, RemoveMember(confirmer.name)))
+        network.iterate(leader)
+        await asyncio.sleep(0.1)
         assert leader.replica.latest_status.membership.member(confirmer.name) is None
         network.sent.clear()
         await reading

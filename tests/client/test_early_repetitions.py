@@ -297,12 +297,12 @@ def test_lists_that_are_always_slow_stop_being_repeated() -> None:
         await client.put("a", "1")
         await client.list("")
         network.keeps_order = False
-        network.delay_s = slow("RangePages", 0.3)
+        network.delay_s = slow("RangePage", 0.3)
         for list_calls in (10, 5):
             network.sent = []
             for _ in range(list_calls):
                 await client.list("")
-        assert network.sent.count("RangePages") == 5
+        assert network.sent.count("RangePage") == 5
 
     network = TimedNetwork()
     network.run(run())

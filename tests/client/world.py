@@ -54,6 +54,8 @@ from raftudp.formats.wire.client_messages import (
     GetResult,
     Hello,
     HelloAnswer,
+    Invitation,
+    InvitationRequest,
     LeaderHint,
     LifetimeAnswer,
     LifetimeRequest,
@@ -421,6 +423,8 @@ class Replica:
                 return self._answer_query(request)
             case Status(number):
                 return self.status(number)
+            case InvitationRequest(number):
+                return Invitation(number, term=0, needed=0, followers=())
             case DiagnosisRequest(number):
                 return DiagnosisAnswer(number, (), "", ())
             case HistoryRequest(number, index):

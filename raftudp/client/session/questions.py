@@ -282,15 +282,18 @@ def send_questions(
     """Send questions in one message, and wait for their answers."""
     first = questions[0]
     requests = first.requests
+    sent = message
     beside: Sequence[Addressed] = ()
     if first.may_be_confirmed:
         confirmed_reads = requests.confirmed_reads
         cluster = requests.roster.cluster_at(server.address)
         planned = confirmed_reads.requests_for(server, cluster, first.number, message, now_us)
-        (_, _, message), *beside = planned
+        (_, _, sent), *beside = planned
         confirmed_reads.start_timer(first.number)
 
-    delivery = requests.transport.send(server.address, message, now_us)
+    delivery = requests.transport.send(server.address, sent, now_us)
+    if delivery.request is not None:
+        delivery.request = message  # each kind of read has its own usual round trip
     for address, _, request in beside:
         requests.transport.send(address, request, now_us)
     expect_answers(questions, server, delivery, now_us)
