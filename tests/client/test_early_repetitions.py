@@ -52,7 +52,7 @@ async def put_and_get(network: TimedNetwork, rounds: int) -> None:
 
 async def calls_with_slow_disks(network: TimedNetwork) -> None:
     network.delay_s = slow("AppendEntriesResponse", 0.04)
-    await put_and_get(network, 60)
+    await put_and_get(network, 80)
 
 
 async def calls_with_random_pauses(network: TimedNetwork) -> None:

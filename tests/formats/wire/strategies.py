@@ -333,6 +333,16 @@ requests = st.one_of(
     st.builds(w.RenewLeases, integers, identifiers),
     st.builds(w.LeaseCheck, integers, signed, keys),
     st.builds(w.BackupSaved, integers, identifiers),
+    st.builds(w.InvitationRequest, integers),
+    st.builds(w.TermRequest, integers),
+    st.builds(
+        w.ConfirmedRead,
+        integers,
+        integers,
+        st.tuples(identifiers),
+        st.builds(w.LifetimeRequest, integers, keys)
+        | st.builds(w.Read, st.booleans(), st.tuples(st.builds(w.GetRequest, integers, keys))),
+    ),
     st.builds(w.Write, identifiers, integers, tuples_of(values)),
     st.builds(w.Read, st.booleans(), tuples_of(st.builds(w.GetRequest, integers, keys))),
     st.builds(w.Backup, integers, identifiers, integers),
@@ -381,6 +391,8 @@ answers = st.one_of(
     st.builds(w.HelloAnswer, integers, identifiers, hints, st.booleans(), integers, integers),
     st.builds(w.SessionOpened, identifiers, integers, integers, st.none() | integers),
     st.builds(w.BackupNoted, integers),
+    st.builds(w.Invitation, integers, integers, integers, tuples_of(identifiers)),
+    st.builds(w.TermAnswer, integers, integers),
     st.builds(
         w.WriteAnswer,
         identifiers,

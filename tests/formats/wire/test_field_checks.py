@@ -116,7 +116,7 @@ TRANSFERS = limits.TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM
         (Kind.REQUEST, False, (21, ID, limits.INTEGER_MAXIMUM + 1, ())),
         (Kind.ANSWER, True, (41, ID, ((1, len(Outcome) - 1, 1),))),
         (Kind.ANSWER, False, (41, ID, ((1, len(Outcome), 1),))),
-        (Kind.ANSWER, True, (43, 1, ((1, bytes(limits.VALUE_BYTES_MAXIMUM), 1),))),
+        (Kind.ANSWER, True, (43, 1, ((1, bytes(limits.VALUE_BYTES_MAXIMUM), 1),), None)),
         (Kind.ANSWER, False, (43, 1, ((1, bytes(limits.VALUE_BYTES_MAXIMUM + 1), 1),))),
         (Kind.ANSWER, True, (30, 1, 0, limits.PARTS_MAXIMUM, limits.MESSAGE_BYTES_MAXIMUM, b"")),
         (Kind.ANSWER, False, (30, 1, 0, limits.PARTS_MAXIMUM + 1, 1, b"")),

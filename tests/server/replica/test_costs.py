@@ -187,6 +187,21 @@ def test_small_questions(start: Start) -> None:
     assert all(one.left_us for one in each(cluster, wire.LifetimeRequest(0, b"a")))
 
 
+@row(wire.InvitationRequest, wire.TermRequest, wire.ConfirmedRead)
+def test_confirmed_reads(start: Start) -> None:
+    """A full batch of each kind, for the largest cluster."""
+    cluster = start(CROWD, size=limits.VOTERS_MAXIMUM)
+    cluster.execute([commands.PutWithTtl(b"a", b"", HOUR_MS, None, None)] * CROWD)
+    _, term, needed, followers = each(cluster, wire.InvitationRequest(0))[0]
+    assert {one.term for one in each(cluster, wire.TermRequest(0))} == {term}
+
+    served = cluster.leader.replica.service.reads.served
+    read = wire.ConfirmedRead(0, term, followers[:needed], wire.LifetimeRequest(1, b"a"))
+    cluster.send([read] * CROWD)
+    cluster.run(100)
+    assert cluster.leader.replica.service.reads.served == served + CROWD
+
+
 @row(wire.AddressRequest, admin_wire.DiagnosisRequest)
 def test_requests_for_the_transport(start: Start) -> None:
     """They reach a replica only in parts, and are then malformed."""
