@@ -375,6 +375,8 @@ class Replica:
                 ]
             case Write():
                 return [self._write(request)]
+            case InvitationRequest(number):
+                return [Invitation(number, term=0, needed=0, followers=())]
             case _ if isinstance(request, Read | RangePages) and not (request.stale or self.leads):
                 return [refusal_of(request, RefusalReason.NOT_LEADER, self.hint)]
             case Read(_, gets):
@@ -423,8 +425,6 @@ class Replica:
                 return self._answer_query(request)
             case Status(number):
                 return self.status(number)
-            case InvitationRequest(number):
-                return Invitation(number, term=0, needed=0, followers=())
             case DiagnosisRequest(number):
                 return DiagnosisAnswer(number, (), "", ())
             case HistoryRequest(number, index):

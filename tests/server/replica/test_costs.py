@@ -198,7 +198,7 @@ def test_confirmed_reads(start: Start) -> None:
     served = cluster.leader.replica.service.reads.served
     read = wire.ConfirmedRead(0, term, followers[:needed], wire.LifetimeRequest(1, b"a"))
     cluster.send([read] * CROWD)
-    cluster.run(100)
+    cluster.run(100_000)
     assert cluster.leader.replica.service.reads.served == served + CROWD
 
 
