@@ -11,6 +11,7 @@ here would need a second pass over each message. They still end in a `DecodeErro
 
 import os
 from collections.abc import Mapping, Sequence
+from functools import lru_cache
 from typing import Any, NoReturn
 
 import cbor2
@@ -45,6 +46,10 @@ class _RejectAllTags(dict[int, Any]):
 _REJECT_ALL_TAGS: Mapping[int, Any] = _RejectAllTags()
 _ARRAY_HEAD = b"\x9a"
 """The first byte of an array whose length follows in four bytes."""
+_BYTE_STRING = 0x40
+"""The bit by which the head of a byte string differs from its length, encoded as an integer."""
+_CACHED_MAXIMUM = 2_048
+"""The size of each cache of encoded numbers. A value of the largest size has fewer pieces."""
 _MARK = os.urandom(16)
 _ENCODED_MARK = cbor2.dumps(_MARK)
 
@@ -70,6 +75,19 @@ def _encode_object(encoder: cbor2.CBOREncoder, value: Any) -> None:
     calls this hook for types that it doesn't know.
     """
     encoder.encode(tuple([getattr(value, name) for name in value.__match_args__]))
+
+
+@lru_cache(_CACHED_MAXIMUM)
+def encode_integer(number: int) -> bytes:
+    """Encode an integer that is needed often."""
+    return encode(number)
+
+
+@lru_cache(_CACHED_MAXIMUM)
+def byte_string_head(length: int) -> bytes:
+    """The bytes that precede the content of a byte string."""
+    first, *rest = encode(length)
+    return bytes((first | _BYTE_STRING, *rest))
 
 
 def decode(data: bytes | memoryview) -> object:

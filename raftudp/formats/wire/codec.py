@@ -1,7 +1,8 @@
 """Encodes and decodes all messages. Each is a CBOR array of its type code and its fields.
 
-Encoding is one call of cbor2, because NamedTuples are tuples. Decoding checks the number, types and
-ranges of the fields: any bytes give a valid message or a `DecodeError`.
+Encoding is one call of cbor2, because NamedTuples are tuples. The pieces of a run share that call.
+Decoding checks the number, types and ranges of the fields: any bytes give a valid message or a
+`DecodeError`.
 """
 
 from collections.abc import Mapping
@@ -67,15 +68,23 @@ def encode_pieces(content: Message | Request | Answer | Run) -> list[bytes]:
         return [encode_message(content)]
 
     message, piece_bytes = content
+    kind = type(message)
+    number = message.number
     data = message.data
-    fields = [CODES[type(message)], *message]
-    number_at = 1 + NUMBER_AT[type(message)]
+
+    # The pieces share the fields before and after the number, so these are encoded once.
+    empty = cbor.encode((CODES[kind], *message[:-1], b""))
+    after = b"".join(map(cbor.encode_integer, message[NUMBER_AT[kind] + 1 : -1]))
+    before = empty.removesuffix(cbor.encode_integer(number) + after + cbor.byte_string_head(0))
 
     bodies = []
+    head = cbor.byte_string_head(piece_bytes)
     for at in range(0, len(data), piece_bytes):
-        fields[-1] = data[at : at + piece_bytes]
-        bodies.append(cbor.encode(fields))
-        fields[number_at] += 1
+        piece = data[at : at + piece_bytes]
+        if len(piece) < piece_bytes:
+            head = cbor.byte_string_head(len(piece))
+        bodies.append(before + cbor.encode_integer(number) + after + head + piece)
+        number += 1
     return bodies
 
 

@@ -2,6 +2,7 @@
 
 from random import Random
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from hypothesis import given
@@ -22,7 +23,7 @@ from raftudp.formats.encoding import cbor
 from raftudp.formats.wire.all_decoders import CODES
 from raftudp.formats.wire.batches import encrypt_batch, join_runs
 from raftudp.formats.wire.client_messages import Hello, Part
-from raftudp.formats.wire.codec import encode_message
+from raftudp.formats.wire.codec import encode_message, encode_pieces
 from raftudp.formats.wire.envelope import DatagramEncryptor, KeyRing, Kind
 from raftudp.limits import REPLAY_WINDOW_BITS
 from tests.formats.wire import strategies
@@ -201,6 +202,24 @@ def test_a_run_arrives_as_it_was_sent(keys: KeyRing | None, kind: Kind, message:
     sent = network.send(run, kind=kind)
     assert sent == Network(keys).send(*cut(run), kind=kind)
     assert network.messages(sent) == [run]
+
+
+def test_pieces_have_the_bytes_of_single_messages() -> None:
+    """At each size and number from which CBOR needs another byte."""
+    chance = Random(2)
+    for _ in range(300):
+        run = random_run(chance)
+        assert encode_pieces(run) == list(map(encode_message, cut(run)))
+
+
+def test_a_run_is_encoded_with_one_call(monkeypatch: pytest.MonkeyPatch) -> None:
+    run = parts(50, 1_300)
+    encode_pieces(run)  # caches the numbers
+    encode = Mock(wraps=cbor.encode)
+    monkeypatch.setattr(cbor, "encode", encode)
+
+    encode_pieces(run)
+    assert encode.call_count == 1
 
 
 @pytest.mark.parametrize("size", [10, 1_300, 59_000])
