@@ -212,7 +212,7 @@ records of a single step are never split, so a write may be larger.
 """
 LARGE_BATCH_BYTES = 64 * KIB
 """The average size of the writes to a log segment from which the next segment file is no longer
-filled with zeros in advance.
+filled with zeros in advance. A write of this size also leaves the page cache after its sync.
 """
 WRITTEN_AT_ONCE_BYTES_MAXIMUM = 256 * KIB
 """The largest write that the event loop performs and syncs itself, if the disk is fast. Larger

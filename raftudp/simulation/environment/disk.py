@@ -72,6 +72,9 @@ class SimulatedFile:
         """Whether the file still has an entry in its directory."""
         return self._disk.has(self)
 
+    def release_cache(self, end: int) -> None:
+        """Do nothing: synced data reads the same from the cache and from the disk."""
+
     def mark_changed(self) -> None:
         """Do nothing: a simulated file has no times."""
 

@@ -40,6 +40,11 @@ class File(Protocol):
     def sync(self) -> None:
         """Wait until all written data and the file's size are durable."""
 
+    def release_cache(self, end: int) -> None:
+        """Let the operating system reuse its cache of the synced data before the offset `end`, if
+        that is possible. Further writes then need no fresh pages of memory.
+        """
+
     def size(self) -> int:
         """The size in bytes."""
 
@@ -133,6 +138,11 @@ class RealFile:
             os.fdatasync(self._descriptor)
         else:
             sync_descriptor(self._descriptor)
+
+    def release_cache(self, end: int) -> None:
+        if IS_LINUX:
+            with suppress(OSError):  # it is only advice
+                os.posix_fadvise(self._descriptor, 0, end, os.POSIX_FADV_DONTNEED)
 
     def size(self) -> int:
         return os.fstat(self._descriptor).st_size

@@ -94,6 +94,9 @@ class Segment:
         self._batches += 1
         self.sample.part = ((self._sector - 1) * SECTOR_BYTES, data[-SECTOR_BYTES:])
 
+        if len(data) >= LARGE_BATCH_BYTES:
+            self._file.release_cache(self._sector * SECTOR_BYTES)
+
     def close(self) -> None:
         self._file.mark_changed()  # its size never changes
         self._file.close()

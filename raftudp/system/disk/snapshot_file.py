@@ -47,6 +47,7 @@ class SnapshotWriter:
         self._unsynced_bytes += len(data)
         if self._unsynced_bytes >= SNAPSHOT_SYNC_BYTES:
             self._file.sync()
+            self._file.release_cache(self.size_bytes)
             self._unsynced_bytes = 0
 
     def finish(self) -> None:

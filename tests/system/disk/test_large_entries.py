@@ -14,6 +14,7 @@ from raftudp.core.consensus.outputs import Outputs
 from raftudp.core.consensus.vocabulary import Entry, EntryKind
 from raftudp.core.store.commands import Command, OpenSession, Put
 from raftudp.formats.encoding.records import encode_command
+from raftudp.limits import LARGE_BATCH_BYTES, SNAPSHOT_SYNC_BYTES
 from raftudp.server.replica.snapshots.snapshot_steps import SnapshotSource
 from raftudp.simulation.environment.disk import SimulatedFiles
 from raftudp.system.disk.disk_log import DiskLog
@@ -158,3 +159,46 @@ def test_zeros_are_written_only_for_small_batches(
         assert (
             recovery.instance is not None and list(recovery.instance.state.entries[1:]) == entries
         )
+
+
+@pytest.mark.skipif(not IS_LINUX, reason="only Linux gets the advice")
+@pytest.mark.parametrize(("size_bytes", "releases"), [(4_000, 0), (LARGE_BATCH_BYTES, 1)])
+@pytest.mark.parametrize("failure", [None, OSError(errno.ENOSYS, "")])
+def test_a_large_batch_leaves_the_page_cache(
+    size_bytes: int,
+    releases: int,
+    failure: OSError | None,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """A small batch does not pay for the call, and refused advice does no harm."""
+    log = recover(RealFiles(tmp_path), NAME, empty_machine).log
+    log.begin(ME)
+    write(log, creation())
+    advise = Mock(wraps=os.posix_fadvise, side_effect=failure)
+    monkeypatch.setattr(os, "posix_fadvise", advise)
+
+    entry = command(1, b"v" * size_bytes)
+    write(log, Outputs(first_index=2, entries=[entry]))
+    log.close()
+    assert advise.call_count == releases
+
+    with started(tmp_path) as recovery:
+        assert recovery.instance is not None
+        assert recovery.instance.state.entries[-1] == entry
+
+
+@pytest.mark.skipif(not IS_LINUX, reason="only Linux gets the advice")
+def test_the_synced_part_of_a_snapshot_leaves_the_page_cache(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    advise = Mock(wraps=os.posix_fadvise)
+    monkeypatch.setattr(os, "posix_fadvise", advise)
+
+    writer = SnapshotWriter(RealFiles(tmp_path), ASIDE)
+    writer.write(bytes(SNAPSHOT_SYNC_BYTES))
+    writer.write(b"unsynced")
+    writer.finish()
+
+    advice = [call.args[1:] for call in advise.call_args_list]
+    assert advice == [(0, SNAPSHOT_SYNC_BYTES, os.POSIX_FADV_DONTNEED)]
