@@ -6,6 +6,7 @@ from raftudp.simulation.planted_bugs.planting import PlantedBug
 from tests.simulation.planted_bugs import (
     budget_bugs,
     client_bugs,
+    confirmed_read_bugs,
     data_limit_bugs,
     disk_bugs,
     election_bugs,
@@ -36,6 +37,7 @@ _MODULES: Final = (
     path_bugs,
     piece_bugs,
     read_bugs,
+    confirmed_read_bugs,
     client_bugs,
     watch_bugs,
     lease_bugs,

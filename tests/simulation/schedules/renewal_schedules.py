@@ -60,14 +60,14 @@ class ScriptedCaller(SimulatedCaller):
     results.
     """
 
-    def __init__(self, environment: CallerEnvironment) -> None:
-        super().__init__("renewer", environment)
+    def __init__(self, environment: CallerEnvironment, name: str = "renewer") -> None:
+        super().__init__(name, environment)
         self.results: dict[int, Value | ClientError] = {}
 
-    def send(self, *operations: ClientOperation) -> list[int]:
+    def send(self, *operations: ClientOperation, timeout_us: int = TIMEOUT_US) -> list[int]:
         """Send all operations at once. Returns their keys in `results`."""
         now_us = self._schedule.now_us
-        handles = [self._session.submit(one, now_us, now_us + TIMEOUT_US) for one in operations]
+        handles = [self._session.submit(one, now_us, now_us + timeout_us) for one in operations]
         self._settle()
         return handles
 
