@@ -7,6 +7,7 @@ digits or with white space.
 """
 
 import re
+from collections.abc import Callable
 from contextlib import suppress
 from datetime import timedelta
 from functools import partial
@@ -40,18 +41,32 @@ class TtlNeeded(InvalidRequest):
     """The refusal of an increment without `ttl`, for a key that has its own time to live."""
 
 
-async def count(client: ClientBase, prefix: bytes, timeout: float | None) -> int:
-    """Count the keys with a prefix. The leader counts, and sends no keys."""
+async def count(
+    client: ClientBase,
+    prefix: bytes,
+    timeout: float | None,
+    *,
+    revision: int = 0,
+    omits_own: Callable[[bytes], bool] = lambda _: False,
+) -> int:
+    """Count the keys with a prefix. The leader counts, and sends only raftudp's own keys.
+
+    `revision` is that of a page that the caller has just read, or 0 for the current one.
+    `omits_own` says whether one of raftudp's own keys is left out.
+    """
     check_limits(ListKeys(prefix))
-    read = ReadRange(GetRange(*range_after(prefix, None), 0))
+    entries = 0 if revision else None  # like a later page, which a compaction does not stop
+    read = ReadRange(GetRange(*range_after(prefix, None), 0), revision, entries)
     found = await calls.run(client, read, RangeKeys, timeout)
     if found.failure:
         raise error_of(found.failure)
     if not (prefix.startswith(RESERVED_PREFIX) or RESERVED_PREFIX.startswith(prefix)):
         return found.total
+
     # A range leaves out raftudp's own keys, but a list has them.
-    own = ListKeys(max(prefix, RESERVED_PREFIX, key=len), keys_only=True)
-    return found.total + len((await calls.run(client, own, Listing, timeout)).items)
+    list_own = ListKeys(max(prefix, RESERVED_PREFIX, key=len), revision=revision, keys_only=True)
+    own = await calls.run(client, list_own, Listing, timeout)
+    return found.total + sum(not omits_own(item.key) for item in own.items)
 
 
 async def increment(

@@ -2,11 +2,12 @@
 
 from queue import SimpleQueue
 from threading import Event, Thread, current_thread
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from raftudp import NotDone
+from raftudp.client import counting
 from raftudp_shell.printing import output
 from raftudp_shell.program.session import run_shell
 from raftudp_shell.shell import Shell
@@ -22,6 +23,7 @@ def test_a_single_command_adds_nothing_to_its_data_on_a_terminal(
     as_at_a_terminal(monkeypatch)
     spinner = Mock()
     monkeypatch.setattr(output, "_Spinner", spinner)
+    monkeypatch.setattr(counting, "count", AsyncMock(return_value=1))
     cluster = FakeCluster(values={b"a": (b"1", 1)})
     assert run_shell(cluster, named={}, commands=[line], as_json=False) == 0
     assert capsys.readouterr().err == ""

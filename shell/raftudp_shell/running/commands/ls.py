@@ -2,6 +2,8 @@
 
 from functools import partial
 
+from raftudp.client import counting
+from raftudp.client.coroutines import blocking
 from raftudp.client.inspection.json_fields import JsonObject, text_or_base64
 from raftudp_shell.parsing.arguments import WrongUsage, typed_revision
 from raftudp_shell.parsing.texts import bytes_of, revision_note, text_of
@@ -19,7 +21,7 @@ from raftudp_shell.printing.long_results import (
     joined,
     with_items,
 )
-from raftudp_shell.printing.reserved_keys import check_printable
+from raftudp_shell.printing.reserved_keys import check_printable, is_hidden
 from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.key_hints import star_hint
 
@@ -41,7 +43,9 @@ def run(
         raise WrongUsage("give only one of --keys, --values, --count and --details")
     start = bytes_of(prefix)
     at = typed_revision(revision)
-    if not (keys or count):
+    if count:
+        return _count(context, start, at)
+    if not keys:
         check_printable(start)
 
     items = KeyPages(context.client, start, at)
@@ -49,11 +53,7 @@ def run(
     fields = submit_fields("list", start, None, items.revision, DONE)
     outcome = {"outcome": fields.pop("outcome")}
 
-    result = CommandResult()
-    if count:
-        number = sum(1 for _ in items)
-        result = CommandResult(str(number), [{**fields, "count": number, **outcome}])
-    elif keys or values:
+    if keys or values:
         column = (item.key if keys else item.value for item in items)
         lines = joined(f"{text_of(each)}\n" for each in column)
         objects = ({"key" if keys else "value": text_or_base64(each)} for each in column)
@@ -62,9 +62,25 @@ def run(
         texts = partial(item_texts, start, items, revision=items.revision, has_details=details)
         context.show(LongResult(texts, with_items(fields, map(full_fields, items), outcome)))
 
-    is_named = context.is_terminal and not (keys or values or count)
+    is_named = context.is_terminal and not (keys or values)
     note = revision_note(items.revision) if context.shows_routine and not is_named else None
-    return result._replace(hint=star or note)
+    return CommandResult(hint=star or note)
+
+
+def _count(context: CommandContext, prefix: bytes, at: int | None) -> CommandResult:
+    """Run `ls --count`, for which the leader counts the keys."""
+    # A page of one key tells the revision, and fails with the same errors as a list.
+    revision = context.client.read_page(prefix, limit=1, revision=at).revision
+    omits = partial(is_hidden, prefix=prefix)
+    call = counting.count(context.client, prefix, None, revision=revision, omits_own=omits)
+    number = blocking(call)
+
+    fields = submit_fields("list", prefix, None, revision, DONE)
+    outcome = fields.pop("outcome")
+    star = star_hint(context, prefix, "list", "ls")
+    note = revision_note(revision) if context.shows_routine else None
+    counted = {**fields, "count": number, "outcome": outcome}
+    return CommandResult(str(number), [counted], hint=star or note)
 
 
 def failed_fields(failed: FailedCommand) -> JsonObject:
