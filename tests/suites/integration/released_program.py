@@ -72,6 +72,29 @@ def count(client: Client) -> int:
     return max(client.put("counter", str(number)).revision for number in range(100))
 
 
+def read_alone(client: Client) -> str:
+    """Alternate writes with small reads of each kind. Returns the client's version."""
+    with connect() as writer:
+        for number in range(30):
+            value = b"%d" % number
+            ttl = HOUR_S if number % 2 else None
+            writer.delete("alone/a")
+            assert client.count("alone/") == 0
+
+            revision = writer.put("alone/a", value, ttl=ttl).revision
+            assert client.get("alone/a") == (b"alone/a", value, revision)
+            assert client.list("alone/") == [(b"alone/a", value, revision)]
+            assert (client.lifetime("alone/a") is None) == (ttl is None)
+
+            if ttl is None:
+                client.update("alone/a", lambda old: old + b"!")
+                assert writer.get("alone/a").value == value + b"!"
+            else:
+                with raises(raftudp.InvalidRequest):
+                    client.update("alone/a", lambda old: old + b"!")
+    return raftudp.__version__
+
+
 def items(client: Client) -> list[tuple[str, str, int]]:
     return [(one.key.hex(), one.value.hex(), one.revision) for one in client.list()]
 
