@@ -10,12 +10,12 @@ distant follower never delays a read. After anything unusual, the leader's round
 again.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Final, NamedTuple, Protocol
 
-from raftudp.client.session.roster import AnswerSource, KnownServer
-from raftudp.client.session.timers import Timer
+from raftudp.client.session.roster import AnswerSource, KnownServer, Roster
+from raftudp.client.session.timers import Timer, Timers
 from raftudp.common.tuples import make
 from raftudp.core.congestion.repetitions import ROUND_TRIPS, SLACK_US
 from raftudp.core.consensus.vocabulary import Cluster, ServerId
@@ -37,9 +37,6 @@ from raftudp.formats.wire.client_messages import (
 )
 from raftudp.limits import RIGHTS_PREFIXES, SMALL_REQUEST_BYTES
 
-if TYPE_CHECKING:
-    from raftudp.client.session.pending import PendingRequests
-
 READS_PER_INVITATION: Final = 256
 """The number of confirmed reads after which a client asks again, because other readers may have
 come.
@@ -54,6 +51,13 @@ GOOD_READS: Final = 64
 
 type Addressed = tuple[str, Cluster | None, Request]
 """A request, with the address of its server and the cluster that it names."""
+
+
+class Repeatable(Protocol):
+    """A pending request."""
+
+    def ask_again(self) -> None:
+        """Resend the request with a new number."""
 
 
 def _may_confirm(read: Request) -> bool:
@@ -115,8 +119,19 @@ class _Invited:
 class ConfirmedReads:
     """Decides how the reads of a lone caller are sent, and holds their answers back."""
 
-    def __init__(self, requests: PendingRequests) -> None:
-        self._requests = requests
+    def __init__(
+        self,
+        numbers: Iterator[int],
+        roster: Roster,
+        timers: Timers,
+        pending: Mapping[int, Repeatable],
+    ) -> None:
+        """`pending` has the session's unfinished requests, by their number."""
+        self._numbers = numbers
+        self._roster = roster
+        self._timers = timers
+        self._pending = pending
+
         self._invited: _Invited | None = None
         self._invitation_number = 0
         self._pause_reads = PAUSE_READS_MINIMUM
@@ -127,12 +142,12 @@ class ConfirmedReads:
         """The confirmations that are incomplete, by the number of their read. No answer with such a
         number may be used. An entry goes only when it is complete, or its read has another number.
         """
-        self._timers: dict[int, Timer] = {}
+        self._timer_of: dict[int, Timer] = {}
 
     # ---- requests
 
     def requests_for(
-        self, leader: KnownServer, cluster: Cluster | None, number: int, read: Any, now_us: int
+        self, leader: KnownServer, cluster: Cluster | None, number: int, read: Request, now_us: int
     ) -> Sequence[Addressed]:
         """Return the messages for the first transmission of a linearizable read, whose request
         number is `number`. The first message has the read.
@@ -153,7 +168,7 @@ class ConfirmedReads:
             self._invited = None
             return (ordinary,)
 
-        check = next(self._requests.numbers)
+        check = next(self._numbers)
         term = invited.invitation.term
         due_us = now_us + invited.wait_us
         missing = set(invited.confirmers)
@@ -170,20 +185,20 @@ class ConfirmedReads:
     def _ask_for_invitation(self) -> InvitationRequest:
         self._pause_reads = min(2 * self._pause_reads, PAUSE_READS_MAXIMUM)
         self._reads_left = self._pause_reads
-        self._invitation_number = next(self._requests.numbers)
+        self._invitation_number = next(self._numbers)
         return InvitationRequest(self._invitation_number)
 
     def _ask_candidates(
         self, invited: _Invited, leader: KnownServer, number: int, now_us: int
     ) -> list[Addressed]:
         """Ask all followers for their term, to see which of them answer before the leader."""
-        roster = self._requests.roster
+        roster = self._roster
         addresses = [server.address for server in roster.servers.values() if server is not leader]
         addresses += [member.address for member in roster.unknown_members()]
 
         invited.trial_number = number
         invited.asked_us = now_us
-        invited.candidates = {next(self._requests.numbers): address for address in addresses}
+        invited.candidates = {next(self._numbers): address for address in addresses}
         return [(address, None, TermRequest(one)) for one, address in invited.candidates.items()]
 
     def _count_read(self, invited: _Invited) -> None:
@@ -197,9 +212,8 @@ class ConfirmedReads:
     def start_timer(self, number: int) -> None:
         """Limit the wait for the confirmers of the read with this number, if any are missing."""
         if confirmation := self.unconfirmed.get(number):
-            timers = self._requests.response_timers.timers
-            due_us = confirmation.due_us
-            self._timers[number] = timers.schedule(due_us, lambda _: self._fall_back(number))
+            timer = self._timers.schedule(confirmation.due_us, lambda _: self._fall_back(number))
+            self._timer_of[number] = timer
 
     # ---- answers
 
@@ -239,7 +253,7 @@ class ConfirmedReads:
 
     def _receive_candidate(self, source: AnswerSource, answer: TermAnswer, now_us: int) -> None:
         invited = self._invited
-        if invited is None or invited.trial_number not in self._requests.by_number:
+        if invited is None or invited.trial_number not in self._pending:
             return  # the leader has answered first
 
         invitation = invited.invitation
@@ -267,11 +281,11 @@ class ConfirmedReads:
         an answer with this one may come from a deposed leader.
         """
         self._invited = None
-        if request := self._requests.by_number.get(number):
+        if request := self._pending.get(number):
             request.ask_again()
         self._forget(number)
 
     def _forget(self, number: int) -> None:
         del self.unconfirmed[number]
-        if number in self._timers:
-            self._timers.pop(number).cancel()
+        if number in self._timer_of:
+            self._timer_of.pop(number).cancel()

@@ -53,7 +53,6 @@ class PendingRequests:
         self.complete = complete
 
         self.terms = Terms(roster)
-        self.confirmed_reads = ConfirmedReads(self)
         self.seen_keys = HighWaterMark()
         self.seen_machine = HighWaterMark()
         """The highest log index returned from the user's state machine, which has no revisions."""
@@ -67,6 +66,8 @@ class PendingRequests:
         checks them.
         """
 
+        timers = response_timers.timers
+        self.confirmed_reads = ConfirmedReads(numbers, roster, timers, self.by_number)
         self._windows: dict[object, RequestWindow[PendingRequest]] = {}
 
     def window_for(
