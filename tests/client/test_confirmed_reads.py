@@ -269,6 +269,27 @@ def test_an_unconfirmed_answer_stays_unused_when_another_call_ends_the_fast_path
 
 
 @BOTH_PATHS
+def test_the_refusal_of_a_deposed_leader_does_not_end_the_read(read: Reading) -> None:
+    network = Network()
+
+    async def work() -> None:
+        client = await network.invited_client()
+        old = await network.depose()
+        network.delay_s = lambda one: None if type(one) is TermAnswer else DELAY_S
+        reading = asyncio.ensure_future(read(client))
+        await asyncio.sleep(DELAY_S / 2)
+
+        (origin, _), (*_, sent) = network.latest(ConfirmedRead)
+        number = sent.gets[0].request if type(sent) is Read else sent.request
+        hint = old.replica.service.availability.leader
+        refusal = RequestRefused((number,), RefusalReason.RESTORING, hint)
+        network.cluster.receivers[origin](old, refusal)
+        assert await reading == b"new"
+
+    network.run(work())
+
+
+@BOTH_PATHS
 def test_a_replayed_confirmation_confirms_nothing(read: Reading) -> None:
     network = Network()
 

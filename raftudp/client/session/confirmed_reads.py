@@ -265,8 +265,10 @@ class ConfirmedReads:
             invited.wait_us = ROUND_TRIPS * (now_us - invited.asked_us) + SLACK_US
 
     def receive_refusal(self, number: int) -> None:
-        """Process the refusal of a request, which may belong to a confirmed read."""
-        if confirmation := self._confirmation_with(number):
+        """Repeat an unconfirmed read that was refused, or whose confirmation was. The refusal may
+        come from a deposed leader.
+        """
+        if confirmation := self.unconfirmed.get(number) or self._confirmation_with(number):
             self._fall_back(confirmation.read_number)
 
     def leader_changed(self) -> None:

@@ -89,6 +89,12 @@ def test_a_read_waits_until_its_index_is_applied() -> None:
     assert reads.receive_with_index(origin, GET, applied, cluster.now_us)
 
 
+def test_a_read_waits_until_the_revisions_have_advanced_after_a_recovery() -> None:
+    cluster, leader, followers = without_rounds(3)
+    leader.replica.service._keyspace.epoch += 1  # the store has yet to apply `AdvanceEpoch`
+    assert InMemoryClient(cluster).send(leader, confirmed(leader, followers)) == []
+
+
 def test_a_follower_refuses_a_confirmed_read() -> None:
     cluster, leader, (follower, other) = without_rounds(3)
     refusal = InMemoryClient(cluster).ask(follower, confirmed(leader, [other]), RequestRefused)
