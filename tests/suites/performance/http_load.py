@@ -3,15 +3,18 @@
 import asyncio
 import base64
 import json
+import time
 from collections.abc import Callable
-from functools import partial
 from itertools import cycle
 
 import httptools
+import uvloop
 
-from tests.suites.performance.api_loads import KEYS, VALUE, WARM_UP_S, Meter, Target, run
-from tests.suites.performance.comparison.group import Values
 from tests.suites.performance.measuring import AbsentError
+from tests.suites.performance.sides import KEY, VALUE, Etcd, Gateways
+
+KEYS = 10_000
+WARM_UP_S = 0.2
 
 
 class Load(asyncio.Protocol):
@@ -34,15 +37,18 @@ class Load(asyncio.Protocol):
         self._transport.write(self._next_request())
 
 
-def http_load(connections: int, target: Target, seconds: float) -> Values:
-    """PUTs of many keys."""
-    keys = [b"benchmark-%06d" % number for number in range(KEYS)]
-    port, token = target.http or (target.grpc_port(), None)
-    request = partial(gateway_request, token) if token else etcd_request
-    requests = cycle([request(key) for key in keys])
+def http_load(kind: str, connections: int, side: Etcd | Gateways, seconds: float) -> float:
+    """The rate of writes to many keys, or of reads of one. `kind` is `read` or `write`."""
+    keys = [KEY] if kind == "read" else [f"benchmark-{number:06}" for number in range(KEYS)]
+    if isinstance(side, Gateways):
+        port = side.http_port
+        requests = cycle([gateway_request(kind, key, side.token) for key in keys])
+    else:
+        port = side.grpc_port
+        requests = cycle([etcd_request(kind, key) for key in keys])
     statuses: list[int] = []
 
-    async def load() -> Values:
+    async def load() -> float:
         connect = asyncio.get_running_loop().create_connection
         opened = [
             await connect(lambda: Load(requests.__next__, statuses), "127.0.0.1", port)
@@ -50,18 +56,18 @@ def http_load(connections: int, target: Target, seconds: float) -> Values:
         ]
         try:
             await asyncio.sleep(WARM_UP_S)
-            meter = Meter(target)
+            began_s = time.monotonic()
             before = len(statuses)
             await asyncio.sleep(seconds)
-            return meter.result(len(statuses) - before)
+            return (len(statuses) - before) / (time.monotonic() - began_s)
         finally:
             for transport, _ in opened:
                 transport.close()
 
-    result = run(load())
+    rate_per_s = uvloop.run(load())
     if set(statuses) != {200}:
-        raise AbsentError(f"a write was answered with the statuses {sorted(set(statuses))}")
-    return result
+        raise AbsentError(f"the calls were answered with the statuses {sorted(set(statuses))}")
+    return rate_per_s
 
 
 def _request(line: str, header: str, body: bytes) -> bytes:
@@ -69,11 +75,17 @@ def _request(line: str, header: str, body: bytes) -> bytes:
     return head.encode() + body
 
 
-def etcd_request(key: bytes) -> bytes:
-    fields = {"key": key, "value": VALUE}
-    body = json.dumps({name: base64.b64encode(data).decode() for name, data in fields.items()})
-    return _request("POST /v3/kv/put", "Content-Type: application/json", body.encode())
+def etcd_request(kind: str, key: str) -> bytes:
+    fields = {"key": base64.b64encode(key.encode()).decode()}
+    line = "POST /v3/kv/range"
+    if kind == "write":
+        fields["value"] = base64.b64encode(VALUE).decode()
+        line = "POST /v3/kv/put"
+    return _request(line, "Content-Type: application/json", json.dumps(fields).encode())
 
 
-def gateway_request(token: str, key: bytes) -> bytes:
-    return _request(f"PUT /v1/keys/{key.decode()}", f"Authorization: Bearer {token}", VALUE)
+def gateway_request(kind: str, key: str, token: str) -> bytes:
+    header = f"Authorization: Bearer {token}"
+    if kind == "read":
+        return _request(f"GET /v1/keys/{key}", header, b"")
+    return _request(f"PUT /v1/keys/{key}", header, VALUE)

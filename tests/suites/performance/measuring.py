@@ -28,12 +28,6 @@ def processor_s(processes: Iterable[int]) -> float:
     return ticks / TICKS_PER_S
 
 
-def children_s() -> float:
-    """The processor time of all child processes that have ended."""
-    used = resource.getrusage(resource.RUSAGE_CHILDREN)
-    return used.ru_utime + used.ru_stime
-
-
 def resident_bytes(process: int | str = "self") -> int:
     return int(Path(f"/proc/{process}/statm").read_text().split()[1]) * resource.getpagesize()
 
@@ -56,16 +50,6 @@ def tell(text: str) -> None:
 def parser_for(text: str | None) -> argparse.ArgumentParser:
     formatter = argparse.RawDescriptionHelpFormatter
     return argparse.ArgumentParser(description=text, formatter_class=formatter)
-
-
-def program_options(text: str | None) -> argparse.Namespace:
-    """The options of a program that `Raftudp.run_program` starts."""
-    parser = parser_for(text)
-    parser.add_argument("--servers", required=True)
-    parser.add_argument("--key-file", type=Path)
-    parser.add_argument("--seconds", type=float, default=1)
-    parser.add_argument("processes", type=int, nargs="*", help="the servers' process IDs")
-    return parser.parse_args()
 
 
 def write_bytecode(*folders: Path) -> None:

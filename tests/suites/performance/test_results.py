@@ -1,206 +1,170 @@
-"""From the rounds of a comparison to the page with the results."""
+"""From the rounds of a comparison to the pages with the results."""
 
 import signal
-from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
+from collections.abc import Callable
 from itertools import count
 from pathlib import Path
 from random import Random
-from xml.etree import ElementTree
 
 import pytest
-from freezegun import freeze_time
 
-from tests.suites.performance import compare
-from tests.suites.performance.comparison.group import Group, Pair, Values, alternate
-from tests.suites.performance.locks.one_round import Turn, rate_per_s, tokens_rise
+from tests.suites.performance import circumstances, compare, ethernet, figures
+from tests.suites.performance.callers import Turn, rate_per_s, tokens_rise
+from tests.suites.performance.figures import ROOT, Measured, Run
 from tests.suites.performance.measuring import AbsentError
-from tests.suites.performance.report import data
-from tests.suites.performance.report.chart import chart_text
-from tests.suites.performance.report.data import Measured
-from tests.suites.performance.report.page import headlines_text, page_text
-from tests.suites.performance.report.rows import RATE, Compared
-from tests.suites.performance.report.sections import ROWS
-from tests.suites.performance.report.verdict import Verdict, student_t
-from tests.suites.released.sources import PREVIOUS
+from tests.suites.performance.ratios import Ratio, student_t
+from tests.suites.performance.report import headlines_text, page_text, ratio_of, summary_text
+from tests.suites.performance.rounds import RATE, Group, Load, LoadError, one_round
+from tests.suites.performance.sides import Side
 
 pytestmark = pytest.mark.release
 
 
-def measured(figure: str, ours: list[float], commit: str = "first") -> Measured:
-    return Measured(
-        {figure: ours * 3}, {figure: [10, 20] * 3}, 1, commit, f"{commit} machine", ["etcd 3"]
+class FakeSide(Side):
+    def __init__(self, speed: float, source: Path = ROOT) -> None:
+        super().__init__()
+        self.speed = speed
+        self.source = source
+
+    def start(self) -> None:
+        pass
+
+    def version(self) -> str:
+        return "fake"
+
+
+def group_of(speeds: Callable[[], float], *loads: Load) -> Group:
+    return Group(
+        "", "", lambda source: FakeSide(speeds(), source), lambda: FakeSide(speeds()), loads
     )
 
 
+def measured(ours: list[float], commit: str = "first") -> Measured:
+    run = Run(commit, f"{commit} machine", "CPython", 2)
+    return Measured({"ours": ours * 3, "peer": [10, 20] * 3}, {"peer": "etcd 3"}, run)
+
+
+SPEED = Load("write-1", "speed", RATE, lambda side, _: side.speed)
 RESULTS = {
-    "api-write-one": measured(RATE, [4, 8]),
-    "own-write-one": measured(RATE, [10.2, 20]),
-    "own-read-one": measured(RATE, [8, 25]),
-    "failover": measured("time_s", [4, 6], "second"),
+    "api-write-1": measured([5, 10]),
+    "read-1": measured([9, 30]),
+    "failover": measured([5, 10], "second"),
 }
 
 
-def test_a_lower_rate_is_worse_and_a_lower_time_is_better() -> None:
-    page = page_text(RESULTS)
-    assert "| 5.66/s (4 to 8) | 14.1/s (10 to 20) | 0.40 (0.40 to 0.40) | 6 | etcd |" in page
-    assert "**raftudp is better** in: pause after the leader dies." in page
-    slower = [line for line in page.splitlines() if line.startswith("- [")]
-    assert slower == ["- [Through a gateway](#through-a-gateway): **writes from one caller**."]
-    bars = [one.get("class") for one in ElementTree.fromstring(chart_text(RESULTS))][-11::3]
-    assert bars == ["better", "equal", "unclear", "worse"]
+@pytest.fixture(autouse=True)
+def _no_git(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(circumstances, "commit", lambda: "first")
 
 
-def test_equal_means_are_not_called_equal_if_the_rounds_vary() -> None:
-    table = headlines_text(RESULTS)
-    assert "| reads from one client | 14.1/s | etcd: 14.1/s | unclear |" in table
-    assert "| writes from one client | 14.3/s | etcd: 14.1/s | equal |" in table
+def test_a_lower_rate_is_worse_a_lower_time_is_better_and_an_interval_with_1_is_unclear() -> None:
+    rows = [line.split(" | ") for line in summary_text(RESULTS).splitlines()[-3:]]
+
+    assert [row[:2] for row in rows] == [
+        ["| raftudp", "pause after the leader dies"],
+        ["| etcd", "writes from 1 caller of etcd's API"],
+        ["| unclear", "reads from 1 client"],
+    ]
+
+
+def test_the_readme_has_ratios_and_their_machine() -> None:
+    text = " ".join(headlines_text(RESULTS, ["read-1"]).split())
+
+    assert text.endswith("--- | | reads from 1 client | 1.16 (0.86 to 1.56) | unclear |")
+    assert ": first machine." in text
+
+
+def test_a_load_that_was_measured_again_has_its_own_circumstances() -> None:
+    page = " ".join(page_text(RESULTS).split())
+
+    assert "on second machine. Versions: CPython, etcd 3. Only the loads failover." in page
+
+
+def test_an_interval_is_rounded_outwards() -> None:
+    assert Ratio(1.2, 0.999, 1.441).text() == "1.20 (0.99 to 1.45)"
 
 
 def test_the_quantiles_are_those_of_the_tables() -> None:
     assert list(map(student_t, (2, 5, 30))) == pytest.approx([4.303, 2.571, 2.042], rel=0.002)
 
 
-@pytest.mark.parametrize(
-    ("truth", "right"), [(1, Verdict.EQUAL), (1.07, Verdict.EQUAL), (0.8, Verdict.WORSE)]
-)
-def test_ending_at_the_first_verdict_seldom_gives_a_false_one(truth: float, right: Verdict) -> None:
-    """The ratios vary by 15%, as on a virtual machine. Equal clusters can differ by 7%."""
+def test_the_interval_covers_the_difference_between_clusters_of_the_same_code() -> None:
     noise = Random(0)
-    options = compare.parse_options(["--limit=1e6"])
+    group = group_of(lambda: noise.lognormvariate(0, 0.2), SPEED)
+    options = compare.parse_options([])
+    sides = compare.sides_of(group, options, None)
 
-    def one_round(mean: float, _seconds: float) -> Values:
-        return {RATE: mean * noise.lognormvariate(0, 0.1)}
+    ratios = [ratio_of(compare.measure(group, sides, options)[SPEED.name]) for _ in range(100)]
 
-    def verdict() -> Verdict:
-        is_enough = compare.stopping_rule("own-read-one", options)
-        return Compared.of(RATE, *alternate(Pair(truth, 1), one_round, is_enough, 1, 1e4)).verdict
-
-    assert sum(verdict() is not right for _ in range(200)) <= 10
+    assert 90 <= sum(ratio.low <= 1 <= ratio.high for ratio in ratios) < 100
 
 
-def test_a_load_without_a_verdict_ends_at_its_limit() -> None:
-    sides = RESULTS["own-read-one"][:2]
-    for limit, is_enough in ("1e6", False), ("0", True):
-        options = compare.parse_options([f"--limit={limit}"])
-        assert compare.stopping_rule("own-read-one", options)(*sides) == is_enough
+def test_the_previous_release_takes_turns_with_the_others(tmp_path: Path) -> None:
+    turns = count(1)
+    load = SPEED._replace(measure=lambda side, _: next(turns) + (side.source == tmp_path) / 2)
+    group = group_of(float, load)
+    options = compare.parse_options(["--rounds=2", "--previous"])
+
+    results = compare.measure(group, compare.sides_of(group, options, tmp_path), options)
+
+    assert results[load.name].rounds == {"peer": [1, 6], "ours": [2, 5], "previous": [3.5, 4.5]}
+    assert "| fake: 0.80 (" in page_text(results)
 
 
-@pytest.mark.parametrize(
-    ("load", "limit_s"), [("own-read-one", 300), ("release-jobs", 75), ("own-lease", 25)]
-)
-def test_the_rows_of_the_readme_get_most_time(load: str, limit_s: int) -> None:
-    unclear = RESULTS["own-read-one"][:2]
-    with freeze_time() as clock:
-        is_enough = compare.stopping_rule(load, compare.parse_options([]))
-        clock.tick(limit_s - 1)
-        assert not is_enough(*unclear)
-        clock.tick(2)
-        assert is_enough(*unclear)
+def test_a_failed_load_keeps_its_figures_and_the_others_get_new_clusters(tmp_path: Path) -> None:
+    def fail(*_: object) -> float:
+        raise AbsentError("no answer")
+
+    group = group_of(count(1).__next__, Load("failover", "", "", fail), SPEED)
+    file = tmp_path / "results"
+    figures.save(file, RESULTS)
+    options = compare.parse_options(["failover", "write-1", "--rounds=2", f"--output={file}"])
+
+    assert compare.run_groups([group], options) == ["failover"]
+    assert figures.read(file)["failover"] == RESULTS["failover"]
+    assert figures.read(file)["write-1"].rounds == {"peer": [3, 6], "ours": [4, 5]}
 
 
-def test_each_row_has_its_own_machine() -> None:
-    results = RESULTS | {"own-read-clients": measured(RATE, [1, 2], "third")}
-    page, table = (" ".join(text(results).split()) for text in (page_text, headlines_text))
-    assert "commit third with `--seconds 1` on third machine: reads from 64 clients." in page
-    assert "The rows are from different machines" in table
+def test_a_turn_ends_at_the_alarm_of_its_time_limit() -> None:
+    def hang(*_: object) -> float:
+        assert signal.getitimer(signal.ITIMER_REAL)[0] > 5_000
+        signal.raise_signal(signal.SIGALRM)
+        return 1
+
+    with pytest.raises(LoadError) as caught:
+        one_round({"ours": lambda: FakeSide(1)}, [SPEED._replace(measure=hang)], 1, 10_000)
+
+    assert "took longer" in str(caught.value.__cause__)
 
 
-def test_the_readme_names_its_one_machine() -> None:
-    table = " ".join(headlines_text({"failover": RESULTS["failover"]}).split())
-    assert "share one machine: second machine." in table
+def test_loss_is_refused_outside_its_own_namespace(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv(ethernet.OUTER_VARIABLE, raising=False)
+    monkeypatch.setenv("PATH", "")  # so a broken check can't change this machine's network
 
-
-def test_the_published_figures_are_complete_and_from_one_machine() -> None:
-    results = data.read()
-    assert [row for row in ROWS if row.compared(results) is None] == []
-    assert len({one.machine for one in results.values()}) == 1
-
-
-@pytest.mark.parametrize(
-    ("load", "names_it"), [("release-jobs", True), ("watch-delay", True), ("failover", False)]
-)
-def test_a_comparison_with_a_release_saves_its_version(load: str, names_it: bool) -> None:
-    pair = Pair(None, dict.fromkeys(compare.peers_of(load)))
-    group = Group(lambda _: nullcontext(pair), {load: lambda *_: {RATE: 1}})
-    [(_, one)] = compare.measure(group, compare.parse_options(["--rounds=1"]))
-    assert (f"baseline release {PREVIOUS}" in one.versions) == names_it
-
-
-def test_several_peers_take_turns_and_the_readme_has_the_fastest_other_system() -> None:
-    load = "lock-one-name-8"
-    order = []
-
-    def one_round(rate: float, _seconds: float) -> Values:
-        order.append(rate)
-        return {RATE: rate}
-
-    pair = Pair(2, {"two writes": 9, "etcd": 1, "ZooKeeper": 3, "baseline release": 4})
-    sides = alternate(pair, one_round, lambda *_: len(order) > 4, 1, 1e4, compare.peers_of(load))
-    assert order == [2, 1, 3, 4, 4, 3, 1, 2]
-    table = headlines_text({load: Measured(*sides, 1, "", "", []).only([RATE])})
-    assert table.endswith("- |\n| one lock, 8 callers in turn | 2/s | ZooKeeper: 3/s | ZooKeeper |")
+    with pytest.raises(AbsentError, match="namespace of its own"), ethernet.packet_loss():
+        pass
 
 
 def test_a_round_of_locks_counts_whole_turns_and_finds_a_stale_token() -> None:
     turns = [Turn(number / 4, number) for number in reversed(range(9))]
+
     assert rate_per_s(turns, 0.3, 0.9) == 4
     assert tokens_rise(turns)
     assert not tokens_rise([*turns, Turn(3, 8)])
 
 
-def test_rows_loads_and_saved_figures_agree() -> None:
-    """No figure is shown twice, and none that was saved is hidden."""
-    shown = {(row.load, data.key_of(row.figure, row.peer)) for row in ROWS}
-    assert len(shown) == len(ROWS)
-    assert sorted(compare.parse_options([]).loads) == sorted(compare.PUBLISHED)
-    assert {(name, figure) for name, one in data.read().items() for figure in one.theirs} <= shown
-
-
-@pytest.mark.parametrize("option", ["--rounds=5", "--seconds=0.4", "--scale=0.1"])
+@pytest.mark.parametrize(
+    "option", ["--rounds=4", "--rounds=7", "--seconds=1.9", "--scale=0.1", "--no-peer"]
+)
 def test_a_trial_is_not_published(option: str) -> None:
     compare.parse_options([option])
+
     with pytest.raises(SystemExit):
         compare.parse_options([option, "--save"])
 
 
-def test_a_failed_load_keeps_its_figures_and_the_next_gets_new_clusters(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    starts = count(1)
-    turns = count(1)
+def test_the_published_figures_are_complete_and_from_one_machine() -> None:
+    results = figures.read()
 
-    @contextmanager
-    def start(_scale: float) -> Iterator[Pair]:
-        number = next(starts)
-        yield Pair(number, number)
-
-    def fail(*_: object) -> Values:
-        raise AbsentError("no answer")
-
-    loads = {"failover": fail, "footprint": lambda side, _: {"start": side, "turn": next(turns)}}
-    monkeypatch.setattr(compare, "ROWS", [])
-    monkeypatch.setattr(compare, "GROUPS", [Group(start, loads)])
-    file = tmp_path / "results"
-    data.save(file, "failover", RESULTS["failover"])
-    options = compare.parse_options([*loads, "--rounds=3", f"--output={file}"])
-    assert compare.run(options) == ["failover"]
-    assert data.read(file)["failover"] == RESULTS["failover"]
-    assert data.read(file)["footprint"].ours == {"start": [2, 2, 2], "turn": [1, 4, 5]}
-
-
-def test_a_round_ends_at_the_alarm_of_its_time_limit() -> None:
-    def hang(*_: object) -> None:
-        assert signal.getitimer(signal.ITIMER_REAL)[0] > 5_000
-        signal.raise_signal(signal.SIGALRM)
-
-    with pytest.raises(AbsentError, match="took longer"):
-        alternate(Pair(None, None), hang, lambda *_: True, 1, limit_s=10_000)
-
-
-def test_a_load_that_is_measured_again_does_not_change_the_versions_of_others() -> None:
-    old = measured(RATE, [1, 2])._replace(versions=["baseline release 1"])
-    new = measured(RATE, [1, 2], "second")._replace(versions=["baseline release 2"])
-    page = " ".join(page_text({"release-write-one": old, "release-jobs": new}).split())
-    assert "on first machine. Versions: baseline release 1." in page
-    assert "on second machine: jobs of 8 workers. Versions: baseline release 2." in page
+    assert sorted(results) == sorted(compare.LOADS)
+    assert len({one.run.machine for one in results.values()}) == 1

@@ -1,64 +1,99 @@
-"""A cluster and a TCP stream on the test hosts."""
+"""Clusters on test hosts, whose links have delay and loss."""
 
 import secrets
-import subprocess
 import sys
-from typing import Any
+import time
+from contextlib import ExitStack
+from statistics import fmean
 
-from tests.suites.performance.links.hosts import FAST, Hosts, Link, address_of
+from tests.suites.performance.etcd_members import member_command
+from tests.suites.performance.figures import ROOT
+from tests.suites.performance.links.hosts import Hosts, Link, address_of, build_emulator
+from tests.suites.performance.sides import TIMEOUT_S, Side, etcd_version, raftudp_version
 
-REPLICAS = (0, 1, 2)
+SERVERS = (0, 1, 2)
 CLIENT = 3
-ETCD_MEMBERS = (4, 5, 6)
-SECOND_CLIENT = 7
-HOSTS = 8
-PORT = 6000
-MB = 1_000_000
+LINK = Link(30, 100)
+WRITERS = 16
 
 
-class Cluster:
-    """Three replicas with default settings, and a client on a fourth host."""
+class DistantSide(Side):
+    """Three servers with disks, and their clients on a fourth host."""
 
-    def __init__(self, hosts: Hosts, *, on_disk: bool = False) -> None:
-        self.hosts = hosts
-        self._on_disk = on_disk
-        key_file = hosts.directory / "key"
+    place: dict[str, object]
+    """The arguments of a client."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._stack = ExitStack()
+
+    def create_hosts(self) -> None:
+        hosts = Hosts(build_emulator(self.directory), CLIENT + 1, self.directory, TIMEOUT_S)
+        self.hosts = self._stack.enter_context(hosts)
+
+    def stop(self) -> None:
+        self._stack.close()
+
+
+class DistantRaftudp(DistantSide):
+    system = "raftudp"
+
+    def version(self) -> str:
+        return raftudp_version(ROOT)
+
+    def start(self) -> None:
+        self.create_hosts()
+        key_file = self.directory / "key"
         key_file.write_text(secrets.token_hex(32))
         key_file.chmod(0o600)
-        self.servers = [f"{address_of(host)}:{PORT}" for host in REPLICAS]
-        self._place = {"servers": self.servers, "key_file": str(key_file)}
-        named = ",".join(f"ss-{host}={self.servers[host]}" for host in REPLICAS)
-        marker = hosts.directory / "marker"
-        self._options = (f"--servers={named}", f"--key-file={key_file}", f"--marker={marker}")
-        self.processes = [self._start(host) for host in REPLICAS]
-        hosts.start(CLIENT, sys.executable, "-m", "raftudp", "init", "--in-memory", *self._options)
-        self.run("leader")
+        servers = [f"{address_of(host)}:6000" for host in SERVERS]
+        self.place = {"servers": servers, "key_file": str(key_file)}
 
-    def _start(self, host: int) -> subprocess.Popen[bytes]:
-        words = ["serve", f"--name=ss-{host}", f"--listen={self.servers[host]}", *self._options]
-        if self._on_disk:
-            words.append(f"--data-directory={self.hosts.directory / f'data-{host}'}")
-        return self.hosts.start(host, sys.executable, "-m", "raftudp", *words)
+        named = ",".join(f"ss-{host}={servers[host]}" for host in SERVERS)
+        marker = self.directory / "marker"
+        options = (f"--servers={named}", f"--key-file={key_file}", f"--marker={marker}")
+        raftudp = (sys.executable, "-m", "raftudp")
+        for host in SERVERS:
+            own = (f"--name=ss-{host}", f"--listen={servers[host]}")
+            disk = f"--data-directory={self.directory / f'data-{host}'}"
+            self.hosts.start(host, *raftudp, "serve", *own, disk, *options)
 
-    def begin(self, task: str, **arguments: Any) -> subprocess.Popen[bytes]:
-        """Start a task that uses this cluster."""
-        return self.hosts.begin_task(CLIENT, task, place=self._place, **arguments)
-
-    def run(self, task: str, **arguments: Any) -> Any:
-        """The first result of a task."""
-        return self.hosts.result_of(self.begin(task, **arguments))
-
-    def fill(self, size_bytes: int, link: Link) -> None:
-        """Write data on fast links, and then change to this link."""
-        self.hosts.set_links(FAST)
-        self.run("fill", size_bytes=size_bytes)
-        self.run("leader")
-        self.hosts.set_links(link)
+        self.hosts.start(CLIENT, *raftudp, "init", *options)
+        self.hosts.result_of(self.hosts.begin_task(CLIENT, "leader", place=self.place))
 
 
-def tcp_time_s(hosts: Hosts, size_bytes: int) -> float:
-    """The time of one TCP stream with so many bytes."""
-    hosts.result_of(hosts.begin_task(ETCD_MEMBERS[0], "tcp_sender"))
-    sender = address_of(ETCD_MEMBERS[0])
-    task = hosts.begin_task(SECOND_CLIENT, "tcp_receiver", sender=sender, size_bytes=size_bytes)
-    return float(hosts.result_of(task))
+class DistantEtcd(DistantSide):
+    system = "etcd"
+
+    def version(self) -> str:
+        return etcd_version()
+
+    def start(self) -> None:
+        self.create_hosts()
+        peers = [f"{address_of(host)}:2380" for host in SERVERS]
+        members = [f"{address_of(host)}:2379" for host in SERVERS]
+        for host in SERVERS:
+            self.hosts.start(host, *member_command(host, members, peers, self.directory))
+
+        task = self.hosts.begin_task(CLIENT, "etcd_leader", servers=members)
+        self.place = {"servers": self.hosts.result_of(task)}
+
+
+def slowest_writes_ms(side: DistantSide, seconds: float) -> float:
+    """The mean of the slowest 5% at 1% loss.
+
+    The clients connect without loss, so that a lost handshake does not set their timeouts.
+    """
+    hosts = side.hosts
+    hosts.set_links(LINK)
+    task = hosts.begin_task(
+        CLIENT, "small_writes", system=side.system, place=side.place, clients=WRITERS
+    )
+    hosts.result_of(task)
+
+    hosts.set_links(LINK._replace(loss_percent=1))
+    hosts.tell(task)
+    time.sleep(seconds)
+    hosts.tell(task)
+    sorted_s = hosts.result_of(task)
+    return fmean(sorted_s[len(sorted_s) * 95 // 100 :]) * 1e3

@@ -1,11 +1,11 @@
 """The results of the benchmarks."""
 
-from tests.suites.performance.report import data
-from tests.suites.performance.report.page import page_text
+from tests.suites.performance import figures
+from tests.suites.performance.report import page_text
 from tests.suites.repository.generated import ROOT
 
 PAGE = ROOT / "tests/suites/performance/RESULTS.md"
 
 
 def page() -> str:
-    return page_text(data.read())
+    return page_text(figures.read())

@@ -1,20 +1,18 @@
-"""What is saved with each measurement: the commit, the machine and the versions."""
+"""What is saved with each measurement: the commit, the machine and the version of Python."""
 
 import os
 import platform
 import re
 import sysconfig
-from contextlib import suppress
 from pathlib import Path
 
-from tests.suites.performance.etcd_members import etcd_program
 from tests.suites.performance.measuring import AbsentError
 from tests.suites.performance.sides import output_of
 
 
 def commit() -> str:
     """The latest one that changed code."""
-    code = ("--", "*.py", "*.c", "*.h")
+    code = ("--", "*.py", "*.c")
     try:
         name = output_of(["git", "log", "-1", "--format=%h", *code]).strip()
         changes = output_of(["git", "status", "--porcelain", *code])
@@ -35,10 +33,3 @@ def python() -> str:
     if "--enable-optimizations" not in str(sysconfig.get_config_var("CONFIG_ARGS")):
         name += " (built without optimisations)"
     return name
-
-
-def versions() -> list[str]:
-    found = [python()]
-    with suppress(AbsentError):
-        found.append(f"etcd {output_of([etcd_program(), '--version']).split()[2]}")
-    return found

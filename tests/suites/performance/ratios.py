@@ -1,33 +1,20 @@
-"""Decides which side is better, from the ratios of the rounds.
+"""The ratio of two sides, with its confidence interval.
 
 The ratios vary by a factor, so the calculation uses their logarithms.
 """
 
 from bisect import bisect
 from collections.abc import Sequence
-from enum import Enum, auto
 from functools import cache
 from itertools import accumulate
-from math import cos, exp, inf, log, pi, sqrt, tan
+from math import ceil, cos, exp, floor, inf, log, pi, sqrt, tan
 from statistics import fmean, stdev
 from typing import NamedTuple
 
 CONFIDENCE = 0.95
-ROUNDS_MINIMUM = 6
-"""Fewer rounds agree by chance too often."""
-MARGIN = 1.15
-"""Two clusters of the same code can differ by nearly this factor, however many rounds they run. So
-a verdict needs the whole interval on one side of it. test_results.py counts the false verdicts."""
 
 
-class Verdict(Enum):
-    BETTER = auto()
-    EQUAL = auto()
-    UNCLEAR = auto()
-    WORSE = auto()
-
-
-class Estimate(NamedTuple):
+class Ratio(NamedTuple):
     """The geometric mean of ratios, and its confidence interval."""
 
     mean: float
@@ -35,7 +22,7 @@ class Estimate(NamedTuple):
     high: float
 
     @classmethod
-    def of(cls, ours: Sequence[float], theirs: Sequence[float]) -> Estimate:
+    def of(cls, ours: Sequence[float], theirs: Sequence[float]) -> Ratio:
         """Divides round by round, because the speed of the machine affects both sides of one."""
         logs = [log(our / their) for our, their in zip(ours, theirs, strict=True)]
         mean = fmean(logs)
@@ -43,19 +30,14 @@ class Estimate(NamedTuple):
         error = student_t(rounds - 1) * stdev(logs) / sqrt(rounds) if rounds > 1 else inf
         return cls(exp(mean), exp(mean - error), exp(mean + error))
 
-    @property
-    def verdict(self) -> Verdict:
-        """If above 1 is better."""
-        if self.low > MARGIN:
-            return Verdict.BETTER
-        if self.high < 1 / MARGIN:
-            return Verdict.WORSE
-        if self.low >= 1 / MARGIN and self.high <= MARGIN:
-            return Verdict.EQUAL
-        return Verdict.UNCLEAR
-
     def text(self) -> str:
-        return f"{self.mean:.2f} ({self.low:.2f} to {self.high:.2f})"
+        """The interval is rounded outwards, so that it never seems to exclude 1 by mistake."""
+        if self.high == inf:
+            return f"{self.mean:.2f}"
+
+        low = floor(self.low * 100) / 100
+        high = ceil(self.high * 100) / 100
+        return f"{self.mean:.2f} ({low:.2f} to {high:.2f})"
 
 
 @cache
