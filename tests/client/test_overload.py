@@ -37,7 +37,7 @@ from raftudp.formats.wire.client_messages import (
     renewal_of,
 )
 from raftudp.limits import LIST_ITEMS_MAXIMUM, LONG_CALLS_AT_A_TIME
-from tests.client.busy_world import BusyWorld
+from tests.client.load import busy, done_since, errors, keep_running, offer, world_with_slow_lists
 from tests.client.world import CLUSTER, MS, SECOND, expect, for_kind, opened, refuses
 
 pytestmark = pytest.mark.thorough
@@ -50,23 +50,23 @@ WATCH = ReadChanges(b"quiet", CLUSTER, 2, 1_000)
 @pytest.mark.parametrize("patience_s", [0, 2])
 @pytest.mark.parametrize(("operation", "rate"), [(PUT, 30), (PUT, 200), (GET, 30)])
 def test_ten_times_the_load_completes_most_of_the_best_rate(
-    operation: ClientOperation, rate: int, patience_s: float
+    operation: ClientOperation, rate: int, patience_s: int
 ) -> None:
     """Also long after the first timeouts, and if callers cancel their calls before the timeout."""
-    world = BusyWorld(rate)
-    world.offer(operation, 10 * rate, 12, patience_s)
+    world = busy(rate)
+    offer(world, operation, 10 * rate, 12, patience_s)
     since_us = world.now_us
-    world.offer(operation, 10 * rate, 12, patience_s)
-    assert world.done_since(since_us) >= 0.7 * 12 * rate
+    offer(world, operation, 10 * rate, 12, patience_s)
+    assert done_since(world, since_us) >= 0.7 * 12 * rate
 
 
 @pytest.mark.parametrize("operation", [PUT, GET])
 def test_new_calls_do_not_wait_for_the_backlog(operation: ClientOperation) -> None:
     """Two seconds after an overload. The backlog would take until its timeouts."""
-    world = BusyWorld(1_000)
-    world.offer(operation, 5_000, 2)
-    world.offer(operation, 100, 2)
-    later = world.offer(operation, 100, 1)
+    world = busy(1_000)
+    offer(world, operation, 5_000, 2)
+    offer(world, operation, 100, 2)
+    later = offer(world, operation, 100, 1)
     world.run_for(2 * SECOND)
     assert not any(isinstance(world.completed[handle], ClientError) for handle in later)
     assert max(world.ended_us[handle] - began_us for handle, began_us in later.items()) < 2 * SECOND
@@ -82,7 +82,7 @@ def test_new_calls_do_not_wait_for_the_backlog(operation: ClientOperation) -> No
 )
 def test_long_writes_are_sent_a_few_at_a_time(long_write: ClientOperation) -> None:
     """A small write is sent at once, and in another message."""
-    world = BusyWorld(1_000)
+    world = busy(1_000)
     assert isinstance(world.ask(Transaction((), ((b"a", b""),), ())), Transacted)
     writes: list[list[int]] = []
 
@@ -103,15 +103,15 @@ def test_long_writes_are_sent_a_few_at_a_time(long_write: ClientOperation) -> No
 
 def test_callers_that_wait_for_their_answers_all_get_them() -> None:
     """Those that were just served do not keep the others from their turn."""
-    world = BusyWorld(1_000)
-    world.keep_running(PUT, 4_000, 15)
-    assert not world.errors
-    assert world.done_since(0) >= 14_000
+    world = busy(1_000)
+    keep_running(world, PUT, 4_000, 15)
+    assert not errors(world)
+    assert done_since(world, 0) >= 14_000
 
 
 def test_a_burst_is_sent_in_its_order() -> None:
     """Also if it takes seconds."""
-    world = BusyWorld(1_000, delay_us=(300, 300))
+    world = busy(1_000, delay_us=(300, 300))
     handles = [world.submit(Put(b"a", b"%d" % number)) for number in range(4_000)]
     world.run(lambda: len(world.ended_us) == len(handles))
     assert list(world.completed)[1:] == handles
@@ -140,7 +140,7 @@ def test_a_call_that_was_never_sent_names_the_overload(
     operation: ClientOperation, kind: type
 ) -> None:
     """For a write, the caller knows that it is not done."""
-    world = BusyWorld(10)
+    world = busy(10)
     handles = [world.submit(operation) for _ in range(2_000)]
     expect(world.outcome(handles[-1]), kind, "the cluster is overloaded", "Make fewer calls")
 
@@ -148,7 +148,7 @@ def test_a_call_that_was_never_sent_names_the_overload(
 @pytest.mark.parametrize("operation", [PUT, GET, ListKeys(b"a"), WATCH])
 def test_the_pause_after_a_refusal_for_overload_grows(operation: ClientOperation) -> None:
     """The pauses are random. The error names the overload."""
-    world = BusyWorld(0)
+    world = busy(0)
     world.change(script=refuses(RefusalReason.OVERLOADED, Write, Read, RangePages, Watch))
     expect(world.ask(operation), ClientError, "is overloaded, and refused the request")
     times_us = sorted({time_us for time_us, _ in world.sent})
@@ -161,25 +161,25 @@ def test_the_pause_after_a_refusal_for_overload_grows(operation: ClientOperation
 @pytest.mark.parametrize("operation", [PUT, GET, ListKeys(b"a"), WATCH])
 def test_a_long_round_trip_causes_few_repetitions(operation: ClientOperation) -> None:
     """It takes a second."""
-    world = BusyWorld(10_000, delay_us=(500 * MS, 510 * MS))
+    world = busy(10_000, delay_us=(500 * MS, 510 * MS))
     for _ in range(5):
         world.ask(operation)
     world.sent.clear()
     for _ in range(20):
         world.ask(operation)
-    assert not world.errors
+    assert not errors(world)
     assert len(world.sent) <= 20 * 4
 
 
 def test_a_slow_disk_does_not_shrink_the_window() -> None:
     """Each write takes three seconds, however many there are."""
-    world = BusyWorld(10_000)
-    serve = world._serve
-    world._serve = lambda *write: world._at(world.now_us + 3 * SECOND, lambda: serve(*write))
-    world.keep_running(PUT, 500, 20)
-    assert not world.errors
-    assert world.done_since(0) >= 500 * 5
-    assert sum(len(write.commands) for write in world.received(Write)) < 4 * world.done_since(0)
+    world = busy(10_000)
+    serve = world.serve
+    world.serve = lambda *write: world.after(3 * SECOND, lambda: serve(*write))
+    keep_running(world, PUT, 500, 20)
+    assert not errors(world)
+    assert done_since(world, 0) >= 500 * 5
+    assert sum(len(write.commands) for write in world.received(Write)) < 4 * done_since(world, 0)
 
 
 def test_a_new_leader_gets_all_requests_at_once() -> None:
@@ -206,7 +206,7 @@ class Value(bytes):
 @pytest.mark.parametrize("has_leader", [True, False])
 def test_a_cancelled_call_is_not_sent_and_is_freed(has_leader: bool) -> None:
     """Also while an older call still waits."""
-    world = BusyWorld(0)
+    world = busy(0)
     if not has_leader:
         world.stop_all()
     for _ in range(1_100):
@@ -223,14 +223,14 @@ def test_a_cancelled_call_is_not_sent_and_is_freed(has_leader: bool) -> None:
     world.rate = 10_000
     world.change(is_up=True)
     world.run_for(3 * SECOND)
-    assert world.done_since(0) == 1_100
+    assert done_since(world, 0) == 1_100
     assert world.state.machine.get(b"cancelled") is None
 
 
 @pytest.mark.parametrize("backlog", [100, 1_024, 5_000])
 def test_renewals_go_first_and_alone(backlog: int) -> None:
     """No other write is answered, so the session gets no room for more."""
-    world = BusyWorld(0)
+    world = busy(0)
     written = expect(world.ask(calls.put("lock", "", ttl=10)), Written)
     for _ in range(backlog):
         world.submit(PUT, 60 * SECOND)
@@ -246,7 +246,7 @@ def test_renewals_go_first_and_alone(backlog: int) -> None:
 
 def test_a_lost_renewal_does_not_wait_for_other_repetitions() -> None:
     """They have used up the credits."""
-    world = BusyWorld(0)
+    world = busy(0)
     written = expect(world.ask(calls.put("lock", "", ttl=10)), Written)
     for _ in range(400):
         world.submit(PUT)
@@ -273,20 +273,20 @@ def test_renewals_of_leases_do_not_wait_for_other_questions() -> None:
 
 def test_thousands_of_watches_are_sent_in_small_bursts_and_seldom() -> None:
     """They only wait."""
-    world = BusyWorld(20_000)
-    world.keep_running(WATCH, 5_000, 3)
+    world = busy(20_000)
+    keep_running(world, WATCH, 5_000, 3)
     assert max(Counter(time_us // (10 * MS) for time_us, _ in world.sent).values()) < 300
     world.sent.clear()
-    world.keep_running(WATCH, 0, 5)
-    world.keep_running(WATCH, 5_000, 10)
-    assert not world.errors
+    keep_running(world, WATCH, 0, 5)
+    keep_running(world, WATCH, 5_000, 10)
+    assert not errors(world)
     assert len(world.sent) < 10 * 1_800
 
 
 @pytest.mark.parametrize("count", [1, 5_000])
 def test_watches_stay_with_a_replica_that_answers_nothing_but_its_status(count: int) -> None:
     """They repeat slowly, do not fail at their timeout, and continue when the replica does."""
-    world = BusyWorld(20_000)
+    world = busy(20_000)
     if count > 1:  # a single watch would ask the leader, with which many do not stay
         world.session._search.leader = None
     world.ask(WATCH)
@@ -309,7 +309,7 @@ def test_watches_stay_with_a_replica_that_answers_nothing_but_its_status(count: 
 @pytest.mark.parametrize(("count", "seconds"), [(1, 1.5), (5_000, 6.5)])
 def test_watches_leave_a_replica_that_has_died(count: int, seconds: float) -> None:
     """Soon after the time for which they may wait there."""
-    world = BusyWorld(20_000)
+    world = busy(20_000)
     world.ask(WATCH)
     world.by_address[world.sent[0][1]].is_up = False
     handles = [world.submit(WATCH) for _ in range(count)]
@@ -319,7 +319,7 @@ def test_watches_leave_a_replica_that_has_died(count: int, seconds: float) -> No
 
 def test_watches_fail_if_no_replica_answers() -> None:
     """The error does not blame an overload."""
-    world = BusyWorld(20_000)
+    world = busy(20_000)
     world.ask(WATCH)
     world.stop_all()
     world.run_for(MS)
@@ -329,24 +329,12 @@ def test_watches_fail_if_no_replica_answers() -> None:
         expect(world.completed[handle], NoAnswer, reason="silent")
 
 
-def world_with_slow_lists() -> tuple[BusyWorld, list[RangePages]]:
-    """2,500 keys, and replicas that answer 100 pages in a second. Also gives the requests."""
-    world = BusyWorld(100)
-    asked = []
-    puts = tuple((b"many/%04d" % number, b"") for number in range(2_500))
-    assert isinstance(world.ask(Transaction((), puts, ())), Transacted)
-    for replica in world.replicas.values():
-        replica.body_bytes = 60_000
-    world.on_list = asked.append
-    return world, asked
-
-
 def test_long_lists_take_turns_and_all_end() -> None:
     """Together they take much longer than the timeout. A short list does not wait for them."""
-    world, asked = world_with_slow_lists()
+    world = world_with_slow_lists()
     handles = [world.submit(ListKeys(b"many/"), SECOND) for _ in range(80)]
     world.run_for(SECOND // 20)
-    firsts = [one for one in asked if one.fetch.key == b"many/"]
+    firsts = [one for one in world.received(RangePages) if one.fetch.key == b"many/"]
     whole = {one.request for one in firsts if one.fetch.limit in (None, LIST_ITEMS_MAXIMUM)}
     assert len(whole) == LONG_CALLS_AT_A_TIME
     world.run_for(SECOND)
@@ -360,7 +348,7 @@ def test_long_lists_take_turns_and_all_end() -> None:
 
 def test_lists_that_wait_end_at_their_timeout_if_none_makes_progress() -> None:
     """They do not wait for one timeout after the other."""
-    world, _ = world_with_slow_lists()
+    world = world_with_slow_lists()
     handles = [world.submit(ListKeys(b"many/"), SECOND) for _ in range(80)]
     world.run_for(SECOND)
     world.rate = 0

@@ -3,8 +3,9 @@ clock that jumps from one event to the next.
 """
 
 import heapq
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import count
 from random import Random
 from typing import Any
@@ -44,6 +45,7 @@ from raftudp.formats.wire.admin_messages import (
     StartMachine,
 )
 from raftudp.formats.wire.client_messages import (
+    NO_PROCESS,
     PROTOCOL,
     AddressAnswer,
     AddressRequest,
@@ -90,6 +92,9 @@ from tests.core.store.applying import changes_of
 PARTS_IN_FLIGHT = 32
 MS = 1_000
 SECOND = 1_000_000
+WORK_STEP_US = 10 * MS
+KEPT_US = 2_500 * MS
+"""A busy replica drops a request that waits this long without being repeated."""
 CLUSTER = Cluster(b"c" * 16, 1, b"e" * 16)
 RECOVERED = CLUSTER._replace(epoch=2, epoch_id=b"f" * 16)
 FOREIGN = Cluster(b"x" * 16, 1, b"y" * 16)
@@ -507,6 +512,44 @@ class Replica:
         )
 
 
+class RequestQueue:
+    """The writes, gets, watches and pages of lists that wait at a busy replica."""
+
+    def __init__(self, now_us: Callable[[], int]) -> None:
+        self._now_us = now_us
+        self._waiting: dict[object, tuple[int, Request]] = {}
+        self._credit = 0
+
+    def add(self, request: Request) -> list[Answer] | None:
+        """The replica's script. A Write with one command that is no put does not wait."""
+        now_us = self._now_us()
+        if isinstance(request, Write):
+            if request.process == NO_PROCESS:  # a replica ignores probes while writes wait
+                return [] if self._waiting else None
+            commands = [decode_command(data) for data in request.commands]
+            if len(commands) == 1 and type(commands[0].operation) is not Put:
+                return None
+            for command, data in zip(commands, request.commands, strict=True):
+                self._waiting[command[:3]] = (now_us, request._replace(commands=(data,)))
+        elif isinstance(request, Read):
+            for get in request.gets:
+                self._waiting[get.request] = (now_us, request._replace(gets=(get,)))
+        elif isinstance(request, Watch | RangePages):
+            self._waiting[request.request] = (now_us, request)
+        else:
+            return None
+        return []
+
+    def take(self, rate: int) -> Iterator[Request]:
+        """The requests that the replica serves in `WORK_STEP_US`."""
+        self._credit = self._credit % SECOND + rate * WORK_STEP_US
+        while self._waiting and self._credit >= SECOND:
+            arrived_us, request = self._waiting.pop(next(iter(self._waiting)))
+            if self._now_us() - arrived_us < KEPT_US:
+                self._credit -= SECOND
+                yield request
+
+
 class SessionWorld:
     """A session, the replicas, and the network between them."""
 
@@ -535,10 +578,13 @@ class SessionWorld:
         self.delay_us = delay_us
         self.random = Random(seed)
         self.completed: dict[int, Value | ClientError] = {}
+        self.ended_us: dict[int, int] = {}
         self.datagrams = 0
+        self.sent: list[tuple[int, str]] = []
+        """The time and the receiver of each datagram."""
         self.recovered: list[int] = []
         """Epochs that the session told of."""
-        self._events: list[tuple[int, int, Callable[[], None]]] = []
+        self._events: list[tuple[int, int, Callable[[], object]]] = []
         self._order = count()
         self.session = self.session_class(
             configured or tuple(self.by_address),
@@ -586,10 +632,41 @@ class SessionWorld:
         )
         self[name].membership = Membership(tuple(members))
 
+    def limit_rate(self, rate: int) -> None:
+        """From now on, requests wait in queues, and each replica serves `self.rate` in a second.
+
+        Replicas let their clients take turns. So with a low rate, this is one of many clients.
+        """
+        self.rate = rate
+        for replica in self.replicas.values():
+            queue = RequestQueue(lambda: self.now_us)
+            replica.script = queue.add
+            self._work(replica, queue)
+
+    def _work(self, replica: Replica, queue: RequestQueue) -> None:
+        self.after(WORK_STEP_US, partial(self._work, replica, queue))
+        if replica.is_up:
+            for request in queue.take(self.rate):
+                self.serve(replica, request)
+
+    def serve(self, replica: Replica, request: Request) -> None:
+        """Answer a request that has waited in a queue."""
+
+        def send(answer: Answer) -> None:
+            if replica.is_up:
+                self._travel_back(replica.source(), encode_message(answer))
+
+        answers = replica._answer(request)
+        for answer in answers:
+            send(answer)
+        if isinstance(request, Watch) and not answers:
+            quiet = watch_page(request.request, (), replica.applied, replica.applied)
+            self.after(request.wait_ms * MS, partial(send, quiet))
+
     def run_for(self, duration_us: int) -> None:
         """Let time pass."""
         end_us = self.now_us + duration_us
-        self._at(end_us, lambda: None)
+        self.after(duration_us, lambda: None)
         self.run(lambda: self.now_us >= end_us)
 
     def run(self, is_done: Callable[[], bool]) -> None:
@@ -617,20 +694,22 @@ class SessionWorld:
         for handle, value in self.session.take_completions():
             assert handle not in self.completed
             self.completed[handle] = value
+            self.ended_us[handle] = self.now_us
 
-    def _at(self, when_us: int, action: Callable[[], None]) -> None:
-        heapq.heappush(self._events, (when_us, next(self._order), action))
+    def after(self, delay_us: int, action: Callable[[], object]) -> None:
+        heapq.heappush(self._events, (self.now_us + delay_us, next(self._order), action))
 
     def _travel(self, action: Callable[[], None]) -> None:
         """Deliver a datagram after a while, perhaps twice, or lose it."""
         times = 2 if self.random.random() < self.doubling else 1
         for _ in range(times):
             if self.random.random() >= self.loss:
-                self._at(self.now_us + self.random.randint(*self.delay_us), action)
+                self.after(self.random.randint(*self.delay_us), action)
 
     def _send(self, server: str, body: bytes, cluster: Cluster | None) -> None:
         self.datagrams += 1
         number = self.datagrams
+        self.sent.append((self.now_us, server))
         self._travel(lambda: self._arrive(server, number, body, cluster))
 
     def _arrive(self, server: str, number: int, body: bytes, cluster: Cluster | None) -> None:
