@@ -1,4 +1,4 @@
-"""Replicas and gateways start from fork servers, also those of a `LocalCluster`."""
+"""The fixture `local`, and the fork servers from which all replicas and gateways start."""
 
 import atexit
 import os
@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from raftudp import LocalCluster
 from raftudp.client.connection import pytest_run
 from raftudp.operations.local import replica_processes
 from tests.suites.fork_server import LAUNCHER
@@ -41,3 +42,21 @@ def real_commands(_forked_local_clusters: pytest.MonkeyPatch) -> None:
     """No forks in this file: it tests the start of a process, or measures its memory."""
     _forked_local_clusters.undo()
     _forked_local_clusters.setattr(LAUNCHER, "may_fork", False)
+
+
+@pytest.fixture(scope="module")
+def local(request: pytest.FixtureRequest) -> Iterator[LocalCluster]:
+    """One cluster for the tests of a file. By default it is empty, and has three replicas.
+
+    The mark `local_cluster` in the file's `pytestmark` has arguments of `LocalCluster`, and the
+    `keys` to begin with.
+    """
+    mark = request.node.get_closest_marker("local_cluster")
+    options = dict(mark.kwargs) if mark else {}
+    keys = options.pop("keys", None)
+
+    with LocalCluster(**options) as cluster:
+        if keys:
+            with cluster.client(timeout=60) as client:
+                client.transact(put=keys)
+        yield cluster

@@ -31,19 +31,13 @@ pytestmark = pytest.mark.timeout(300)
 
 
 @pytest.fixture(scope="module")
-def cluster() -> Iterator[LocalCluster]:
-    with LocalCluster() as started:
-        yield started
+def client(local: LocalCluster) -> Client:
+    return local.client(timeout=60)
 
 
 @pytest.fixture(scope="module")
-def client(cluster: LocalCluster) -> Client:
-    return cluster.client(timeout=60)
-
-
-@pytest.fixture(scope="module")
-def gateway(cluster: LocalCluster) -> Iterator[LocalGateway]:
-    with gateway_with_buttons(cluster) as started:
+def gateway(local: LocalCluster) -> Iterator[LocalGateway]:
+    with gateway_with_buttons(local) as started:
         yield started
 
 
@@ -210,10 +204,10 @@ def test_a_slow_read_leaves_an_editor_alone(
 
 
 def test_a_missing_right_is_named(
-    page: Page, cluster: LocalCluster, gateway: LocalGateway, client: Client
+    page: Page, local: LocalCluster, gateway: LocalGateway, client: Client
 ) -> None:
     client.put("theirs", "1")
-    token = access(cluster, "add", "partial", "--read", "theirs", "--write", "mine/")
+    token = access(local, "add", "partial", "--read", "theirs", "--write", "mine/")
     sign_in(page, gateway.url, token)
     press(page, "Allow changes")
     press(page, "theirs")
@@ -230,11 +224,11 @@ def test_a_missing_right_is_named(
 
 
 def test_hidden_locks_and_keys_are_not_denied_to_exist(
-    page: Page, cluster: LocalCluster, gateway: LocalGateway, client: Client
+    page: Page, local: LocalCluster, gateway: LocalGateway, client: Client
 ) -> None:
     client.put("narrow/a", "1")
     with client.lock("hidden", ttl=120):
-        sign_in(page, gateway.url, access(cluster, "add", "narrow", "--read", "narrow/"))
+        sign_in(page, gateway.url, access(local, "add", "narrow", "--read", "narrow/"))
         expect(page.locator("#locks-state")).to_contain_text("is held")
         assert page.inner_text("#locks-state") == "No lock that you may see is held."
 
@@ -323,11 +317,11 @@ def test_the_text_outlives_the_session(page: Page, gateway: LocalGateway, client
 
 @pytest.mark.parametrize(("name", "prefix"), [("stranger", "other/"), ("colleague", "secret/")])
 def test_the_text_is_kept_only_for_a_reader(
-    page: Page, cluster: LocalCluster, gateway: LocalGateway, client: Client, name: str, prefix: str
+    page: Page, local: LocalCluster, gateway: LocalGateway, client: Client, name: str, prefix: str
 ) -> None:
     """Another person signs in after the session has ended."""
     client.put("secret/a", "old")
-    token = access(cluster, "add", name, "--read", prefix)
+    token = access(local, "add", name, "--read", prefix)
     open_folder(page, gateway, "secret/")
     press(page, "Allow changes")
     press(page, "a")
@@ -437,7 +431,7 @@ def test_markup_stays_text(page: Page, gateway: LocalGateway, client: Client) ->
     page.unroute_all(behavior="wait")
 
 
-def test_rights(page: Page, cluster: LocalCluster, gateway: LocalGateway, client: Client) -> None:
+def test_rights(page: Page, local: LocalCluster, gateway: LocalGateway, client: Client) -> None:
     """A token sees only what it may read, has no buttons, and loses the page when it is removed."""
     view = f"{gateway.url}/page/cluster"
     actions = f"{gateway.url}/page/actions"
@@ -445,7 +439,7 @@ def test_rights(page: Page, cluster: LocalCluster, gateway: LocalGateway, client
     assert page.request.get(view).status == page.request.post(actions).status == 401
     sign_in(page, gateway.url, "wrong")
     expect(page.locator("#sign-in-error")).to_contain_text("token")
-    sign_in(page, gateway.url, access(cluster, "add", "reader", "--read", "public/"))
+    sign_in(page, gateway.url, access(local, "add", "reader", "--read", "public/"))
     expect(page.locator("#keys button")).to_have_text(["public/"])
     expect(page.locator(":is(#summary, #allow, #new-key):visible")).to_have_count(0)
     assert page.request.get(view).status == 403
@@ -453,12 +447,12 @@ def test_rights(page: Page, cluster: LocalCluster, gateway: LocalGateway, client
         assert page.request.get(f"{gateway.url}/page/time-to-live?key={key}").status == status
     press(page, "Sign out")
     expect(page.locator("#sign-in")).to_be_visible()
-    sign_in(page, gateway.url, access(cluster, "add", "viewer", "--allow", "status"))
+    sign_in(page, gateway.url, access(local, "add", "viewer", "--allow", "status"))
     expect(page.locator("#leader")).to_contain_text("ss-")
     expect(page.locator("#servers button:visible")).to_have_count(0)
     assert page.request.get(view).json()["why"] is None
     assert page.request.post(actions, data={"action": "kill", "servers": ["ss-0"]}).status == 403
-    access(cluster, "remove", "viewer")
+    access(local, "remove", "viewer")
     expect(page.locator("#sign-in-error")).to_contain_text("Your session has ended")
 
 
@@ -481,7 +475,7 @@ def password_dialogs(page: Page) -> list[str]:
     return urls
 
 
-def test_a_user_signs_in_with_a_password(page: Page, cluster: LocalCluster, tmp_path: Path) -> None:
+def test_a_user_signs_in_with_a_password(page: Page, local: LocalCluster, tmp_path: Path) -> None:
     """The password may have any characters, also spaces at its ends. The browser's own dialog for
     a password never opens.
     """
@@ -491,7 +485,7 @@ def test_a_user_signs_in_with_a_password(page: Page, cluster: LocalCluster, tmp_
     create_token_file(token)
     (port,) = free_ports(1, socket.SOCK_STREAM)
     options = ("--listen", f"127.0.0.1:{port}", "--token-file", token, "--users-file", users)
-    with running("http", *cluster_options(cluster), *options, address=r"http://[\d.]+:\d+") as url:
+    with running("http", *cluster_options(local), *options, address=r"http://[\d.]+:\d+") as url:
         dialogs = password_dialogs(page)
         page.goto(url)
         page.get_by_text("Use a password").click()
@@ -509,7 +503,7 @@ def test_a_user_signs_in_with_a_password(page: Page, cluster: LocalCluster, tmp_
         assert not dialogs
 
 
-def test_wrong_actions(page: Page, cluster: LocalCluster, gateway: LocalGateway) -> None:
+def test_wrong_actions(page: Page, local: LocalCluster, gateway: LocalGateway) -> None:
     """They are refused with a reason. A cluster that works is not recovered."""
     for action, servers, status in (
         ("kill", "ss-0", 400),
@@ -525,4 +519,4 @@ def test_wrong_actions(page: Page, cluster: LocalCluster, gateway: LocalGateway)
             headers={"Authorization": f"Bearer {gateway.token}"},
         )
         assert answer.status == status and answer.json()["error"]
-    assert cluster.processes.running() == cluster.names
+    assert local.processes.running() == local.names

@@ -22,7 +22,7 @@ pytestmark = pytest.mark.timeout(300)
 
 
 @pytest.fixture
-def cluster(page: Page) -> Iterator[LocalCluster]:
+def local(page: Page) -> Iterator[LocalCluster]:
     with LocalCluster(has_disks=True) as started, gateway_with_buttons(started) as gateway:
         page.goto(gateway.sign_in_url())
         leader_of_all(page)
@@ -30,13 +30,13 @@ def cluster(page: Page) -> Iterator[LocalCluster]:
         yield started
 
 
-def test_a_lesson_waits_for_its_own_write(page: Page, cluster: LocalCluster) -> None:
+def test_a_lesson_waits_for_its_own_write(page: Page, local: LocalCluster) -> None:
     """Other writes, such as the renewals of a lock, do not end its step."""
     page.get_by_text("A minority can't commit", exact=True).click()
     expect(page.locator("#lesson-next")).to_have_text("Write")
     entries = page.locator(".server:has(.leader) + .log [title*='of a client, committed']")
     count = entries.count()
-    cluster.client(timeout=60).put("other", "1", ttl=600)
+    local.client(timeout=60).put("other", "1", ttl=600)
     expect(entries).not_to_have_count(count)
     assert "1 of 4" in page.text_content("#lesson-title")
 
@@ -45,32 +45,32 @@ def test_a_lesson_waits_for_its_own_write(page: Page, cluster: LocalCluster) -> 
 
 
 def test_a_slow_start(
-    page: Page, cluster: LocalCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    page: Page, local: LocalCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The process waits for a file, as if it read a large data directory."""
     gate = tmp_path / "gate"
     waiting = f"import os, time\nwhile not os.path.exists({str(gate)!r}): time.sleep(0.05)"
     (tmp_path / "sitecustomize.py").write_text(waiting)
     monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
-    card = server(page, cluster.names[0])
+    card = server(page, local.names[0])
     press(card, "Kill")
     press(card, "Start")
     try:
         expect(card.get_by_role("button", name="Kill")).to_be_visible()
         assert "starting" in card.inner_text()
-        assert f"{cluster.names[0]} is starting." in page.inner_text("#problem")
+        assert f"{local.names[0]} is starting." in page.inner_text("#problem")
     finally:
         gate.touch()
 
     leader_of_all(page)
 
 
-def test_revisions_after_a_recovery_are_whole(page: Page, cluster: LocalCluster) -> None:
-    cluster.wipe("ss-0", "ss-1")
+def test_revisions_after_a_recovery_are_whole(page: Page, local: LocalCluster) -> None:
+    local.wipe("ss-0", "ss-1")
     press(page, "Recover from ss-2")
     confirm(page)
     leader_of_all(page)
-    revision = cluster.client(timeout=60).put("a", "1").revision
+    revision = local.client(timeout=60).put("a", "1").revision
 
     page.click("#keys-link")
     cell = page.locator("#keys .figure").first
@@ -80,7 +80,7 @@ def test_revisions_after_a_recovery_are_whole(page: Page, cluster: LocalCluster)
         assert cell.evaluate("cell => cell.scrollWidth - cell.clientWidth") == 0
 
 
-def test_the_keyboard_stays_on_the_main_button(page: Page, cluster: LocalCluster) -> None:
+def test_the_keyboard_stays_on_the_main_button(page: Page, local: LocalCluster) -> None:
     main = page.locator("#lesson-next")
     lesson = page.locator("#lesson-list button").first
     page.keyboard.press("Tab")
@@ -94,7 +94,7 @@ def test_the_keyboard_stays_on_the_main_button(page: Page, cluster: LocalCluster
     expect(lesson).to_be_focused()
 
 
-def test_a_double_click_is_one_step(page: Page, cluster: LocalCluster) -> None:
+def test_a_double_click_is_one_step(page: Page, local: LocalCluster) -> None:
     main = page.locator("#lesson-next")
     page.get_by_text("An election", exact=True).click()
     main.click()
@@ -107,7 +107,7 @@ def test_a_double_click_is_one_step(page: Page, cluster: LocalCluster) -> None:
     assert not actions
 
 
-def test_the_dashed_entry_stays_in_view(page: Page, cluster: LocalCluster) -> None:
+def test_the_dashed_entry_stays_in_view(page: Page, local: LocalCluster) -> None:
     """The majority commits more entries than the page has columns."""
     text = page.locator("#lesson-text")
     page.get_by_text("A minority can't commit", exact=True).click()
@@ -117,7 +117,7 @@ def test_the_dashed_entry_stays_in_view(page: Page, cluster: LocalCluster) -> No
     if "stays dashed" not in text.inner_text():
         pytest.skip("on a busy machine, the write comes after the leader has stepped down")
 
-    client = cluster.client(timeout=60)
+    client = local.client(timeout=60)
     for _ in range(30):
         client.put("renewed", "1")
     expect(page.locator("#indexes span").last).to_have_text(re.compile(r"^[3-9]\d$"))

@@ -14,7 +14,7 @@ from tests.suites.integration.replicas import TIMEOUT_S, RealCluster
 
 
 @pytest.fixture(scope="session")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealCluster]:
+def real(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealCluster]:
     with RealCluster(tmp_path_factory.mktemp("shared"), 1, options=["--machine", NOTES]) as cluster:
         yield cluster
 
@@ -31,9 +31,9 @@ def done() -> Iterator[Any]:
 
 
 @pytest.fixture
-def other(cluster: RealCluster) -> Iterator[Client]:
+def other(real: RealCluster) -> Iterator[Client]:
     """A blocking client. The cluster has no keys and no leases of earlier tests."""
-    with cluster.client(timeout=TIMEOUT_S) as client:
+    with real.client(timeout=TIMEOUT_S) as client:
         for lease in client.leases():
             with suppress(LeaseNotFound):  # it has just expired
                 client.revoke_lease(lease)
@@ -42,7 +42,7 @@ def other(cluster: RealCluster) -> Iterator[Client]:
 
 
 @pytest.fixture(params=[Client, AsyncClient])
-def client(request: Any, cluster: RealCluster, other: Client, done: Any) -> Iterator[Any]:
-    client = request.param(cluster.servers, key_file=cluster.key_file, timeout=TIMEOUT_S)
+def client(request: Any, real: RealCluster, other: Client, done: Any) -> Iterator[Any]:
+    client = request.param(real.servers, key_file=real.key_file, timeout=TIMEOUT_S)
     yield client
     done(client.close())

@@ -115,8 +115,8 @@ def test_each_form_of_an_address_works_while_replicas_fail(
                 list(pool.map(check, clients, [running] * len(clients)))
 
 
-def test_a_replica_that_is_listed_under_two_names_appears_once(cluster: RealCluster) -> None:
-    with client_at(cluster, *DNS) as client:
+def test_a_replica_that_is_listed_under_two_names_appears_once(real: RealCluster) -> None:
+    with client_at(real, *DNS) as client:
         assert [report.name for report in client.status(timeout=TIMEOUT_S)] == ["ss-0"]
 
 
@@ -132,8 +132,8 @@ def test_the_shell_lists_a_silent_replica_once_at_its_given_address(tmp_path: Pa
             )
 
 
-def test_a_port_is_closed_only_if_no_address_of_its_name_is_open(cluster: RealCluster) -> None:
-    running = cluster.addresses["ss-0"]
+def test_a_port_is_closed_only_if_no_address_of_its_name_is_open(real: RealCluster) -> None:
+    running = real.addresses["ss-0"]
     stopped = f"localhost:{free_ports(1)[0]}"
     ips = DNS["dead-first.test"]
     assert listening_at({running: ips, stopped: ips}) == {running: True, stopped: False}

@@ -25,9 +25,9 @@ from tests.suites.integration.replicas import STABLE_LEADER, TIMEOUT_S, RealClus
     ServerReport="cause",
     StatusAnswer="incarnation",
 )
-def test_what_a_server_reports(client: Any, cluster: RealCluster, done: Any) -> None:
+def test_what_a_server_reports(client: Any, real: RealCluster, done: Any) -> None:
     revision = done(client.put("a", "1")).revision
-    address = cluster.addresses["ss-0"]
+    address = real.addresses["ss-0"]
     (report,) = done(client.status(timeout=TIMEOUT_S))
     assert isinstance(report, raftudp.ServerReport) and not report.cause
     assert isinstance(answer := report.answer, raftudp.StatusAnswer) and answer.incarnation
@@ -188,9 +188,9 @@ def test_the_steps_of_imports_backups_and_restores() -> None:
             client.put("a", "2")
 
 
-def test_administrative_steps_spare_a_working_cluster(cluster: RealCluster, other: Client) -> None:
+def test_administrative_steps_spare_a_working_cluster(real: RealCluster, other: Client) -> None:
     steps = AdminSteps(other)
-    address = cluster.addresses["ss-0"]
+    address = real.addresses["ss-0"]
     answer = other.status(timeout=TIMEOUT_S)[0].answer
     assert answer is not None and answer.cluster is not None and answer.membership is not None
     foreign = answer.cluster._replace(cluster_id=b"x" * 16)

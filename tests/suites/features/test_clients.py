@@ -159,7 +159,7 @@ def test_a_leader_runs_with_the_lock(client: Any, other: Client, done: Any) -> N
 
 
 @tries(Held="ask_to_stop client_closed", AsyncHeld="client_closed", AsyncLock="take")
-def test_locks_that_outlast_their_use(cluster: RealCluster, other: Client, done: Any) -> None:
+def test_locks_that_outlast_their_use(real: RealCluster, other: Client, done: Any) -> None:
     with other.lock("stopping", ttl=LONG_S) as held:
         held.ask_to_stop()
         assert held.lost.is_set() and other.holder("stopping")
@@ -173,7 +173,7 @@ def test_locks_that_outlast_their_use(cluster: RealCluster, other: Client, done:
         taken.client_closed()
         assert taken.lost.is_set()
 
-    done(inside(AsyncClient(cluster.servers, key_file=cluster.key_file), take))
+    done(inside(AsyncClient(real.servers, key_file=real.key_file), take))
 
 
 @tries(
@@ -293,7 +293,7 @@ def test_errors_have_a_common_base(client: Any, done: Any) -> None:
     assert "the reason" in str(error.because("the reason"))
 
 
-def test_compare_and_set_compares_no_bytes_with_a_number(cluster: RealCluster) -> None:
+def test_compare_and_set_compares_no_bytes_with_a_number(real: RealCluster) -> None:
     """`python -bb` raises BytesWarning for that."""
     program = """
 import sys
@@ -305,7 +305,7 @@ with Client(sys.argv[1], key_file=sys.argv[2], timeout=60) as client:
     assert client.compare_and_set("a", "blue", "green", ttl=600)
     assert client.delete("a")
 """
-    command = [sys.executable, "-bb", "-c", program, cluster.servers, str(cluster.key_file)]
+    command = [sys.executable, "-bb", "-c", program, real.servers, str(real.key_file)]
     subprocess.run(command, check=True)
 
 

@@ -23,8 +23,8 @@ def counter(request: Any, client: Any) -> Any:
 
 
 @pytest.fixture
-def new_client(cluster: RealCluster, other: Client) -> AsyncClient:
-    return AsyncClient(cluster.servers, key_file=cluster.key_file, timeout=10 * TIMEOUT_S)
+def new_client(real: RealCluster, other: Client) -> AsyncClient:
+    return AsyncClient(real.servers, key_file=real.key_file, timeout=10 * TIMEOUT_S)
 
 
 def test_a_counter_takes_any_integer(counter: Any, other: Client, done: Any) -> None:
@@ -103,7 +103,7 @@ def test_a_busy_counter_expires(counter: Any, other: Client, done: Any) -> None:
     wait_until(have_expired)
 
 
-def test_a_subclass_sees_the_values_of_a_counter(cluster: RealCluster, other: Client) -> None:
+def test_a_subclass_sees_the_values_of_a_counter(real: RealCluster, other: Client) -> None:
     class Prefixed(Client):
         def get(self, key: Any, **options: Any) -> Any:
             return super().get(f"own/{key}", **options)
@@ -111,7 +111,7 @@ def test_a_subclass_sees_the_values_of_a_counter(cluster: RealCluster, other: Cl
         def compare_and_set(self, key: Any, *values: Any, **options: Any) -> Any:
             return super().compare_and_set(f"own/{key}", *values, **options)
 
-    with Prefixed(cluster.servers, key_file=cluster.key_file, timeout=TIMEOUT_S) as client:
+    with Prefixed(real.servers, key_file=real.key_file, timeout=TIMEOUT_S) as client:
         assert [client.increment("n", ttl=600) for _ in range(2)] == [1, 2]
     assert [item[:2] for item in other.list()] == [(b"own/n", b"2")]
 

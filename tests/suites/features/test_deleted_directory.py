@@ -93,12 +93,10 @@ def test_a_directory_that_exists_is_not_blamed(
         Path("absent").read_text()
 
 
-def test_an_export_replaces_a_file_with_an_absolute_path(
-    tmp_path: Path, cluster: RealCluster
-) -> None:
+def test_an_export_replaces_a_file_with_an_absolute_path(tmp_path: Path, real: RealCluster) -> None:
     file = tmp_path / "keys"
     file.write_text("earlier")
-    connection = ["--servers", cluster.servers, "--key-file", str(cluster.key_file)]
+    connection = ["--servers", real.servers, "--key-file", str(real.key_file)]
 
     done = run_without_directory(
         tmp_path, shlex.join(["export", "--file", str(file), "--yes", *connection])

@@ -14,9 +14,9 @@ from tests.suites.integration.replicas import TIMEOUT_S, RealCluster
 pytestmark = pytest.mark.every_python
 
 
-def test_a_relay_cannot_read_an_answer(cluster: RealCluster, other: Client) -> None:
+def test_a_relay_cannot_read_an_answer(real: RealCluster, other: Client) -> None:
     """A status has the addresses of the members as text."""
-    address = cluster.addresses["ss-0"]
+    address = real.addresses["ss-0"]
     seen = b""
     replica = ("127.0.0.1", int(address.partition(":")[2]))
     with socket.socket(type=socket.SOCK_DGRAM) as relay, ThreadPoolExecutor() as pool:
@@ -34,9 +34,9 @@ def test_a_relay_cannot_read_an_answer(cluster: RealCluster, other: Client) -> N
     assert address in str(asked.result()[own]) and address.encode() not in seen
 
 
-def test_another_key_gets_no_answer(cluster: RealCluster, tmp_path: Path) -> None:
+def test_another_key_gets_no_answer(real: RealCluster, tmp_path: Path) -> None:
     file = tmp_path / "key"
     file.write_text(new_key_text())
     file.chmod(0o600)
-    with Client(cluster.servers, key_file=file) as client, pytest.raises(NoAnswer):
+    with Client(real.servers, key_file=file) as client, pytest.raises(NoAnswer):
         client.get("a", timeout=0.5)

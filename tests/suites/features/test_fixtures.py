@@ -149,10 +149,10 @@ def test_each_fixture(tmp_path: Path) -> None:
 
 
 def test_overwritten_variables_do_not_lead_to_the_real_cluster(
-    tmp_path: Path, cluster: RealCluster, other: Client
+    tmp_path: Path, real: RealCluster, other: Client
 ) -> None:
     other.put("real", "1")
-    (tmp_path / "test_shop.py").write_text(OVERWRITTEN.format(real=variables_of(cluster)))
+    (tmp_path / "test_shop.py").write_text(OVERWRITTEN.format(real=variables_of(real)))
 
     output = run_pytest(tmp_path, {}, "-p", "raftudp.testing")
 
@@ -167,21 +167,21 @@ def test_overwritten_variables_do_not_lead_to_the_real_cluster(
 )
 @pytest.mark.usefixtures("other")
 def test_a_request_before_the_plugin_ends_the_run(
-    tmp_path: Path, cluster: RealCluster, use: str, expected: str
+    tmp_path: Path, real: RealCluster, use: str, expected: str
 ) -> None:
     (tmp_path / "conftest.py").write_text(LATE_PLUGIN.format(use=use))
     (tmp_path / "test_shop.py").write_text("def test_it(): pass")
 
-    assert expected in run_pytest(tmp_path, variables_of(cluster))
+    assert expected in run_pytest(tmp_path, variables_of(real))
 
 
 def test_a_test_without_the_fixture_does_not_reach_the_real_cluster(
-    tmp_path: Path, cluster: RealCluster, other: Client
+    tmp_path: Path, real: RealCluster, other: Client
 ) -> None:
     other.put("real", "1")
     (tmp_path / "test_shop.py").write_text(FORGOTTEN)
 
-    output = run_pytest(tmp_path, variables_of(cluster), "-x", "-p", "raftudp.testing")
+    output = run_pytest(tmp_path, variables_of(real), "-x", "-p", "raftudp.testing")
 
     assert [item.key for item in other.list()] == [b"real"]
     assert "11 passed" in output, output

@@ -38,10 +38,10 @@ for number in range(int(sys.argv[4])):
 
 @pytest.mark.parametrize("function", ["with_client", "with_async_client"])
 def test_a_forked_child_that_ends_after_the_block_leaves_no_lock(
-    cluster: RealCluster, other: Client, function: str
+    real: RealCluster, other: Client, function: str
 ) -> None:
     """Like a child of `multiprocessing`, it closes no client and runs no exit handler."""
-    arguments = [cluster.servers, str(cluster.key_file), function, str(CHILDREN)]
+    arguments = [real.servers, str(real.key_file), function, str(CHILDREN)]
 
     subprocess.run([sys.executable, "-c", PROGRAM, *arguments], check=True, timeout=TIMEOUT_S)
 

@@ -13,7 +13,7 @@ from tests.suites.integration.replicas import TIMEOUT_S, RealCluster
 
 
 def test_sync_waits_for_the_writes_of_another_client(
-    cluster: RealCluster, monkeypatch: pytest.MonkeyPatch
+    real: RealCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     seen: list[dict[str, int]] = []
 
@@ -23,8 +23,8 @@ def test_sync_waits_for_the_writes_of_another_client(
 
     monkeypatch.setattr(watches, "BUSY_WAIT_MS", watches.WAIT_MS)
     with (
-        cluster.client(timeout=TIMEOUT_S) as client,
-        cluster.client(timeout=TIMEOUT_S) as writer,
+        real.client(timeout=TIMEOUT_S) as client,
+        real.client(timeout=TIMEOUT_S) as writer,
         client.view("sync/", int).mirror(on_change=slowly) as mirror,
     ):
         for number in range(5):
@@ -40,7 +40,7 @@ def test_sync_waits_for_the_writes_of_another_client(
         mirror.sync()
 
 
-def test_sync_fails_in_on_change_and_while_it_blocks(cluster: RealCluster) -> None:
+def test_sync_fails_in_on_change_and_while_it_blocks(real: RealCluster) -> None:
     refused = threading.Event()
     go_on = threading.Event()
 
@@ -52,7 +52,7 @@ def test_sync_fails_in_on_change_and_while_it_blocks(cluster: RealCluster) -> No
             go_on.wait()
 
     with (
-        cluster.client(timeout=TIMEOUT_S) as client,
+        real.client(timeout=TIMEOUT_S) as client,
         client.mirror("blocks/", on_change=on_change) as mirror,
     ):
         client.put("blocks/a", "")
@@ -63,11 +63,9 @@ def test_sync_fails_in_on_change_and_while_it_blocks(cluster: RealCluster) -> No
         mirror.sync()
 
 
-def test_sync_with_asyncio(cluster: RealCluster) -> None:
+def test_sync_with_asyncio(real: RealCluster) -> None:
     async def main() -> None:
-        async with AsyncClient(
-            cluster.servers, key_file=cluster.key_file, timeout=TIMEOUT_S
-        ) as client:
+        async with AsyncClient(real.servers, key_file=real.key_file, timeout=TIMEOUT_S) as client:
             mirror = client.view("async/", int).mirror()
             for number in range(5):
                 await client.put("async/a", str(number))
@@ -81,13 +79,13 @@ def test_sync_with_asyncio(cluster: RealCluster) -> None:
     asyncio.run(main())
 
 
-def test_sync_follows_a_new_cluster_with_lower_revisions(cluster: RealCluster) -> None:
+def test_sync_follows_a_new_cluster_with_lower_revisions(real: RealCluster) -> None:
     with LocalCluster(1) as old, old.client(timeout=TIMEOUT_S) as client:
-        with cluster.client(timeout=TIMEOUT_S) as writer:
+        with real.client(timeout=TIMEOUT_S) as writer:
             revision = writer.put("new/a", "new").revision
         while client.put("new/b", "old").revision <= revision:
             pass
         with client.mirror("new/") as mirror:
-            client._raftudp_switch(ConnectionSettings(cluster.servers, cluster.key_file, None))
+            client._raftudp_switch(ConnectionSettings(real.servers, real.key_file, None))
             mirror.sync()
             assert mirror.copy() == {b"new/a": b"new"}

@@ -1,7 +1,6 @@
 """The OpenAPI description has each field of the real answers. A generated client knows no other."""
 
 import json
-from collections.abc import Iterator
 from typing import Any
 
 import pytest
@@ -14,6 +13,8 @@ from raftudp.gateways.http.local_gateway import LocalGateway
 from raftudp.gateways.http.routes.openapi import DESCRIPTION
 from tests.suites.integration.http_gateway.callers import TIMEOUT_S, Http
 
+# Only a leader with followers has all fields.
+pytestmark = pytest.mark.local_cluster(replicas=2)
 JSON_TYPES = {
     "null": (type(None),),
     "boolean": (bool,),
@@ -53,15 +54,8 @@ def undescribed(value: Any, schema: Any, path: str = "$") -> list[str]:
     return found
 
 
-@pytest.fixture(scope="module")
-def replicas() -> Iterator[LocalCluster]:
-    """Only a leader with followers has all fields."""
-    with LocalCluster(2) as cluster:
-        yield cluster
-
-
-def test_the_answers_of_a_gateway(replicas: LocalCluster) -> None:
-    with LocalGateway(replicas, port=0) as gateway:
+def test_the_answers_of_a_gateway(local: LocalCluster) -> None:
+    with LocalGateway(local, port=0) as gateway:
         http = Http(gateway.port, gateway.token)
 
         def checked(request: str, body: object = None, **in_path: str) -> Any:
@@ -97,9 +91,9 @@ def test_the_answers_of_a_gateway(replicas: LocalCluster) -> None:
         assert any("followers" in server for server in checked("GET /v1/status")["servers"])
 
 
-def test_the_rare_fields_of_a_server(replicas: LocalCluster) -> None:
+def test_the_rare_fields_of_a_server(local: LocalCluster) -> None:
     """These are the fields of a removed server, of a restore, and of a server that is silent."""
-    with replicas.client() as client:
+    with local.client() as client:
         report = client.status(timeout=TIMEOUT_S)[0]
     restore = RestoreReport("monday", 50, is_interrupted=True, is_closed=False)
     figures = tuple(map(Figure._make, restore.figures().items()))

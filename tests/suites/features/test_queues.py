@@ -178,10 +178,10 @@ def test_a_job_whose_start_was_undone_runs_again(other: Client) -> None:
 
 
 @pytest.mark.thorough
-def test_a_claim_that_comes_back_does_not_stop_its_job(cluster: RealCluster, other: Client) -> None:
+def test_a_claim_that_comes_back_does_not_stop_its_job(real: RealCluster, other: Client) -> None:
     """A restore or a recovery does that to the lease of a worker that is idle by then."""
     seen: list[int] = []
-    with ThreadPoolExecutor() as pool, cluster.client(timeout=TIMEOUT_S) as client:
+    with ThreadPoolExecutor() as pool, real.client(timeout=TIMEOUT_S) as client:
         pool.submit(client.queue("q/", int, ttl=LONG_S).work, lambda job: seen.append(job.attempt))
         wait_until(lambda: other.count("q/idle/"))
         other.put("q/claims/a", "host:1 0123", lease=other.leases()[0])
@@ -191,13 +191,13 @@ def test_a_claim_that_comes_back_does_not_stop_its_job(cluster: RealCluster, oth
 
 @pytest.mark.parametrize("is_taken", [False, True])
 def test_a_job_can_be_finished_after_its_lease_unless_it_was_claimed(
-    cluster: RealCluster, other: Client, is_taken: bool
+    real: RealCluster, other: Client, is_taken: bool
 ) -> None:
     def run(job: Any) -> None:
         other.revoke_lease(job._lease.id)
         job._lease._until_us = 0  # as if the process had stood still
         if is_taken:
-            with cluster.client(timeout=TIMEOUT_S) as rival:
+            with real.client(timeout=TIMEOUT_S) as rival:
                 drain(
                     rival.queue("q/", int, ttl=LONG_S),
                     lambda again: again.finish(put={"second": ""}),
@@ -240,7 +240,7 @@ def test_a_job_that_was_told_of_its_loss_runs_again(
 
 @pytest.mark.thorough
 def test_a_job_that_swallows_the_cancellation_of_its_loss_runs_again(
-    cluster: RealCluster, other: Client
+    real: RealCluster, other: Client
 ) -> None:
     """The cluster can't be reached when the lease ends, and no other worker takes the job."""
     seen = []
@@ -256,7 +256,7 @@ def test_a_job_that_swallows_the_cancellation_of_its_loss_runs_again(
             await asyncio.Future()
 
     async def main() -> None:
-        async with async_client(cluster) as client:
+        async with async_client(real) as client:
             await client.queue("q/", int, ttl=LONG_S).work(run, until_empty=True)
 
     other.put("q/waiting/a", "1")
@@ -268,13 +268,13 @@ def test_a_job_that_swallows_the_cancellation_of_its_loss_runs_again(
 
 @pytest.mark.thorough
 def test_an_invalid_job_is_put_aside_when_the_busy_workers_have_left_it(
-    cluster: RealCluster, other: Client
+    real: RealCluster, other: Client
 ) -> None:
     busy_worker = other.grant_lease(LONG_S)
     other.put("q/claims/valid", "host:1 0123", lease=busy_worker)
     other.transact(put={"q/running/valid": "1", "q/running/invalid": '"text"'})
 
-    with ThreadPoolExecutor() as pool, cluster.client(timeout=TIMEOUT_S) as client:
+    with ThreadPoolExecutor() as pool, real.client(timeout=TIMEOUT_S) as client:
         queue = client.queue("q/", int, attempts=2, retry_delay=0, ttl=LONG_S)
         worker = pool.submit(queue.work, print, until_empty=True)
         wait_until(lambda: other.count("q/idle/"))
@@ -286,11 +286,11 @@ def test_an_invalid_job_is_put_aside_when_the_busy_workers_have_left_it(
 
 @pytest.mark.thorough
 def test_an_old_version_leaves_the_next_attempt_to_a_new_one(
-    cluster: RealCluster, other: Client
+    real: RealCluster, other: Client
 ) -> None:
     """The old worker is idle, and the new one has a backlog that outlasts all delays."""
     seen: list[int] = []
-    with ThreadPoolExecutor() as pool, cluster.client(timeout=TIMEOUT_S) as client:
+    with ThreadPoolExecutor() as pool, real.client(timeout=TIMEOUT_S) as client:
 
         def run(job: Any) -> None:
             seen.append(job.attempt)
@@ -345,14 +345,12 @@ def test_jobs_run_at_the_same_time_and_a_stop_lets_them_finish(
     assert "get a new object from `client.queue`" in caplog.text
 
 
-def test_a_closed_client_keeps_the_claim_of_a_running_job(
-    cluster: RealCluster, other: Client
-) -> None:
+def test_a_closed_client_keeps_the_claim_of_a_running_job(real: RealCluster, other: Client) -> None:
     started = threading.Event()
     may_end = threading.Event()
     other.put("q/waiting/a", "1")
     with ThreadPoolExecutor() as pool:
-        with cluster.client(timeout=TIMEOUT_S) as client:
+        with real.client(timeout=TIMEOUT_S) as client:
             queue = client.queue("q/", int, ttl=LONG_S)
             worker = pool.submit(queue.work, lambda _: started.set() or may_end.wait(TIMEOUT_S))
             assert started.wait(TIMEOUT_S)
@@ -363,10 +361,10 @@ def test_a_closed_client_keeps_the_claim_of_a_running_job(
         client.get("a")
 
 
-def test_many_workers_run_each_job_once(cluster: RealCluster, other: Client) -> None:
+def test_many_workers_run_each_job_once(real: RealCluster, other: Client) -> None:
     """Closing the client ends them."""
     seen: list[int] = []
-    with ThreadPoolExecutor(10) as pool, cluster.client(timeout=TIMEOUT_S) as client:
+    with ThreadPoolExecutor(10) as pool, real.client(timeout=TIMEOUT_S) as client:
         queue = client.queue("q/", int, ttl=LONG_S)
         workers = [pool.submit(queue.work, lambda job: seen.append(job.value)) for _ in range(10)]
         wait_until(lambda: other.count("q/idle/") == 10)
@@ -375,10 +373,10 @@ def test_many_workers_run_each_job_once(cluster: RealCluster, other: Client) -> 
     assert sorted(seen) == list(range(100)) and not any(worker.result() for worker in workers)
 
 
-def test_an_idle_worker_only_watches(cluster: RealCluster, other: Client) -> None:
+def test_an_idle_worker_only_watches(real: RealCluster, other: Client) -> None:
     with (
         ThreadPoolExecutor() as pool,
-        cluster.client(timeout=TIMEOUT_S) as client,
+        real.client(timeout=TIMEOUT_S) as client,
         patch.object(client, "_result_of", wraps=client._result_of) as calls,
     ):
         pool.submit(client.queue("q/", int, ttl=LONG_S).work, print)
@@ -401,8 +399,8 @@ with Client(sys.argv[1], key_file=sys.argv[2], timeout=60) as client:
 """
 
 
-def test_sigterm_waits_for_the_job_and_a_death_counts(cluster: RealCluster, other: Client) -> None:
-    command = [sys.executable, "-c", WORKER, cluster.servers, str(cluster.key_file)]
+def test_sigterm_waits_for_the_job_and_a_death_counts(real: RealCluster, other: Client) -> None:
+    command = [sys.executable, "-c", WORKER, real.servers, str(real.key_file)]
     queue = other.queue("q/", int, attempts=1)
     queue.put(15)
     fatal = queue.put(9)
@@ -415,9 +413,9 @@ def test_sigterm_waits_for_the_job_and_a_death_counts(cluster: RealCluster, othe
 
 @pytest.mark.thorough
 def test_sigterm_waits_for_a_job_that_has_come_to_an_idle_worker(
-    cluster: RealCluster, other: Client
+    real: RealCluster, other: Client
 ) -> None:
-    command = [sys.executable, "-c", WORKER, cluster.servers, str(cluster.key_file)]
+    command = [sys.executable, "-c", WORKER, real.servers, str(real.key_file)]
     queue = other.queue("q/", int)
 
     with subprocess.Popen(command) as worker:
@@ -446,10 +444,10 @@ has_started.wait()
 
 @pytest.mark.thorough
 def test_the_end_of_the_program_keeps_the_claim_of_a_running_job(
-    cluster: RealCluster, other: Client
+    real: RealCluster, other: Client
 ) -> None:
     """The job's thread runs until the process is gone, so no other worker may have it yet."""
-    command = [sys.executable, "-c", LEAVING_WORKER, cluster.servers, str(cluster.key_file)]
+    command = [sys.executable, "-c", LEAVING_WORKER, real.servers, str(real.key_file)]
     other.put("q/waiting/a", "1")
 
     subprocess.run(command, check=True, timeout=TIMEOUT_S)
@@ -475,9 +473,9 @@ with Client(sys.argv[1], key_file=sys.argv[2], timeout=60) as client:
 
 @pytest.mark.thorough
 def test_the_child_of_a_job_in_a_thread_has_its_exit_status(
-    cluster: RealCluster, other: Client
+    real: RealCluster, other: Client
 ) -> None:
-    command = [sys.executable, "-c", FORKING_WORKER, cluster.servers, str(cluster.key_file)]
+    command = [sys.executable, "-c", FORKING_WORKER, real.servers, str(real.key_file)]
     other.put("q/waiting/a", "1")
 
     printed = subprocess.check_output(command, text=True, timeout=TIMEOUT_S)
@@ -497,7 +495,7 @@ def test_an_interrupted_job_keeps_its_place(other: Client) -> None:
 
 
 def test_a_job_that_blocks_the_loop_beyond_its_lease_is_finished(
-    cluster: RealCluster, other: Client
+    real: RealCluster, other: Client
 ) -> None:
     async def run(job: Any) -> None:
         seen.append(job.attempt)
@@ -505,7 +503,7 @@ def test_a_job_that_blocks_the_loop_beyond_its_lease_is_finished(
         await asyncio.sleep(0.3)
 
     async def main() -> None:
-        async with async_client(cluster) as client:
+        async with async_client(real) as client:
             await client.queue("q/", int, ttl=LONG_S).work(run, until_empty=True)
 
     seen: list[int] = []
@@ -531,14 +529,14 @@ def test_a_close_during_a_claim_costs_no_attempt(client: Any, done: Any, other: 
 
 
 def test_a_job_that_returns_during_a_cancellation_is_finished(
-    cluster: RealCluster, other: Client
+    real: RealCluster, other: Client
 ) -> None:
     async def main() -> None:
         async def run(_: object) -> None:
             worker.cancel()
             await asyncio.sleep(0)
 
-        async with async_client(cluster) as client:
+        async with async_client(real) as client:
             worker = asyncio.create_task(client.queue("q/", int, ttl=LONG_S).work(run))
             await asyncio.wait([worker])
 
@@ -547,14 +545,14 @@ def test_a_job_that_returns_during_a_cancellation_is_finished(
     assert not other.list()
 
 
-def test_a_job_that_awaits_a_cancelled_task_has_failed(cluster: RealCluster, other: Client) -> None:
+def test_a_job_that_awaits_a_cancelled_task_has_failed(real: RealCluster, other: Client) -> None:
     async def run(_: object) -> None:
         task = asyncio.create_task(asyncio.Event().wait())
         task.cancel()
         await task
 
     async def main() -> None:
-        async with async_client(cluster) as client:
+        async with async_client(real) as client:
             await client.queue("q/", int, attempts=1, ttl=LONG_S).work(run, until_empty=True)
 
     other.put("q/waiting/a", "1")
@@ -563,13 +561,13 @@ def test_a_job_that_awaits_a_cancelled_task_has_failed(cluster: RealCluster, oth
     assert failure.id == "a"
 
 
-def test_a_cancelled_worker_returns_its_job(cluster: RealCluster, other: Client) -> None:
+def test_a_cancelled_worker_returns_its_job(real: RealCluster, other: Client) -> None:
     async def main() -> None:
         async def run(_: object) -> None:
             worker.cancel()
             await asyncio.Future()
 
-        async with async_client(cluster) as client:
+        async with async_client(real) as client:
             worker = asyncio.create_task(client.queue("q/", int, ttl=LONG_S).work(run))
             await asyncio.wait([worker])
 
@@ -581,7 +579,7 @@ def test_a_cancelled_worker_returns_its_job(cluster: RealCluster, other: Client)
 @pytest.mark.every_python
 @pytest.mark.parametrize("end", ["cancel", "close"])
 def test_a_job_that_waits_for_a_thread_is_cancelled(
-    cluster: RealCluster, other: Client, end: str
+    real: RealCluster, other: Client, end: str
 ) -> None:
     async def main() -> None:
         async def run(job: Any) -> None:
@@ -589,7 +587,7 @@ def test_a_job_that_waits_for_a_thread_is_cancelled(
             await asyncio.to_thread(has_returned.wait, TIMEOUT_S)
 
         started = asyncio.Event()
-        async with async_client(cluster) as client:
+        async with async_client(real) as client:
             worker = asyncio.create_task(client.queue("q/", int, ttl=LONG_S).work(run))
             await started.wait()
             await client.close() if end == "close" else worker.cancel()
@@ -619,10 +617,10 @@ with Client(sys.argv[1], key_file=sys.argv[2], timeout=60) as client:
 
 @pytest.mark.parametrize("kind", ["1", *thorough("3", "asyncio")])
 def test_ctrl_c_shows_no_code_of_an_idle_worker(
-    cluster: RealCluster, other: Client, kind: str
+    real: RealCluster, other: Client, kind: str
 ) -> None:
     program = "import signal; signal.signal(2, signal.default_int_handler)" + IDLE_WORKER
-    command = [sys.executable, "-c", program, cluster.servers, str(cluster.key_file), kind]
+    command = [sys.executable, "-c", program, real.servers, str(real.key_file), kind]
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as worker:
         try:
             wait_until(lambda: other.count("q/idle/") == 1)
@@ -634,8 +632,8 @@ def test_ctrl_c_shows_no_code_of_an_idle_worker(
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["1", "3", "asyncio"])
-def test_sigterm_ends_an_idle_worker(cluster: RealCluster, other: Client, kind: str) -> None:
-    command = [sys.executable, "-c", IDLE_WORKER, cluster.servers, str(cluster.key_file), kind]
+def test_sigterm_ends_an_idle_worker(real: RealCluster, other: Client, kind: str) -> None:
+    command = [sys.executable, "-c", IDLE_WORKER, real.servers, str(real.key_file), kind]
 
     with subprocess.Popen(command) as worker:
         try:
@@ -676,7 +674,7 @@ def test_a_worker_that_gets_no_thread_ends_the_others(other: Client) -> None:
     [(Client, SystemExit), (Client, asyncio.CancelledError), (AsyncClient, SystemExit)],
 )
 def test_a_job_that_ends_its_worker_uses_an_attempt(
-    cluster: RealCluster,
+    real: RealCluster,
     other: Client,
     caplog: pytest.LogCaptureFixture,
     kind: type,
@@ -690,7 +688,7 @@ def test_a_job_that_ends_its_worker_uses_an_attempt(
         raise error
 
     async def main() -> None:
-        async with async_client(cluster) as client:
+        async with async_client(real) as client:
             await drain(client.queue("q/", int, ttl=LONG_S), run)
 
     queue = other.queue("q/", int, ttl=LONG_S)
@@ -863,10 +861,10 @@ finally:
     ("same_stop_s", "status", "lines"), [("600", 0, "finished cleaned"), ("0", -signal.SIGTERM, "")]
 )
 def test_only_a_later_signal_cuts_off_a_job(
-    cluster: RealCluster, other: Client, style: str, same_stop_s: str, status: int, lines: str
+    real: RealCluster, other: Client, style: str, same_stop_s: str, status: int, lines: str
 ) -> None:
     other.put("q/waiting/a", "1")
-    command = [sys.executable, "-c", SIGNALLED_WORKER, cluster.servers, str(cluster.key_file)]
+    command = [sys.executable, "-c", SIGNALLED_WORKER, real.servers, str(real.key_file)]
     ended = subprocess.run(
         [*command, style, same_stop_s], capture_output=True, text=True, check=False, timeout=60
     )

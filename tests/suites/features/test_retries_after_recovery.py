@@ -12,11 +12,7 @@ from raftudp.client.requests import Get
 from raftudp.client.steps import AdminSteps
 from tests.suites.integration.replicas import TIMEOUT_S
 
-
-@pytest.fixture(scope="module")
-def local() -> Iterator[LocalCluster]:
-    with LocalCluster(1) as local:
-        yield local
+pytestmark = pytest.mark.local_cluster(replicas=1)
 
 
 @pytest.fixture

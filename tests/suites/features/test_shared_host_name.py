@@ -30,23 +30,23 @@ SHARED = "all.test"
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[RealCluster]:
+def real(tmp_path: Path) -> Iterator[RealCluster]:
     with RealCluster(tmp_path, 3) as cluster:
         yield cluster
 
 
 @pytest.fixture
-def client(cluster: RealCluster, monkeypatch: pytest.MonkeyPatch) -> Iterator[Client]:
+def client(real: RealCluster, monkeypatch: pytest.MonkeyPatch) -> Iterator[Client]:
     """A client that was given only the shared name, and has reached ss-0 there."""
     # The replicas differ by port and not by IP address, because `cut_off` filters by port.
-    places = [parse_host_port(address) for address in cluster.addresses.values()]
+    places = [parse_host_port(address) for address in real.addresses.values()]
 
     def look_up(family: int, host: str, port: int) -> list[SocketAddress]:
         wanted = places if host == SHARED else [(host, port)]
         return [found for place in wanted for found in look_up_for(family)(*place)]
 
     monkeypatch.setattr(link, "look_up_for", lambda family: partial(look_up, family))
-    with Client(f"{SHARED}:6000", key_file=cluster.key_file, timeout=TIMEOUT_S) as client:
+    with Client(f"{SHARED}:6000", key_file=real.key_file, timeout=TIMEOUT_S) as client:
         assert client.status()[0].server == f"{SHARED}:6000"
         yield client
 
@@ -61,57 +61,55 @@ def answering(cluster: RealCluster) -> list[str | None]:
         return [report.name for report in client.status(timeout=EXPIRING_S) if report.answer]
 
 
-def test_calls_for_a_dead_replica_reach_no_other(cluster: RealCluster, client: Client) -> None:
-    cluster.kill("ss-0")
+def test_calls_for_a_dead_replica_reach_no_other(real: RealCluster, client: Client) -> None:
+    real.kill("ss-0")
 
     with pytest.raises(NotDone):
         client.stop("ss-0", timeout=EXPIRING_S)
     with pytest.raises(NoAnswer):
         client.store("ss-0", timeout=1)
 
-    assert answering(cluster) == ["ss-1", "ss-2"]
+    assert answering(real) == ["ss-1", "ss-2"]
 
 
 @pytest.mark.parametrize("command", ["stop ss-0 --yes", "store ss-0"])
 def test_commands_for_a_dead_replica_reach_no_other(
-    cluster: RealCluster, client: Client, command: str
+    real: RealCluster, client: Client, command: str
 ) -> None:
     shell = Shell(client, stdout=io.StringIO())
     shell.onecmd("status")
-    cluster.kill("ss-0")
+    real.kill("ss-0")
     move_the_name(client)
 
     with redirect_stderr(io.StringIO()):
         shell.onecmd(command)
 
     assert shell.exit_status != 0
-    assert answering(cluster) == ["ss-1", "ss-2"]
+    assert answering(real) == ["ss-1", "ss-2"]
 
 
-def test_a_replica_is_found_after_the_name_has_left_it(
-    cluster: RealCluster, client: Client
-) -> None:
+def test_a_replica_is_found_after_the_name_has_left_it(real: RealCluster, client: Client) -> None:
     """The listing is large, so the acknowledgements of its parts must reach ss-0 too."""
     for number in range(8):
         client.put(f"key-{number}", bytes(500_000))
-    cluster.pause("ss-0")
+    real.pause("ss-0")
     move_the_name(client)
-    cluster.resume("ss-0")
+    real.resume("ss-0")
 
     wait_until(lambda: len(client.store("ss-0").items) == 8)
     client.stop("ss-0")
 
-    assert cluster.wait_until_ended("ss-0") == 0
+    assert real.wait_until_ended("ss-0") == 0
 
 
 def test_a_backup_does_not_continue_at_another_replica(
-    cluster: RealCluster, client: Client, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    real: RealCluster, client: Client, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     fetch = AdminSteps.fetch_backup
 
     def fetch_after_failure(*arguments: Any, **options: Any) -> object:
-        if "ss-0" in cluster.running():
-            cluster.kill("ss-0")
+        if "ss-0" in real.running():
+            real.kill("ss-0")
         return fetch(*arguments, **options)
 
     monkeypatch.setattr(AdminSteps, "fetch_backup", fetch_after_failure)
@@ -122,9 +120,9 @@ def test_a_backup_does_not_continue_at_another_replica(
     assert not file.exists()
 
 
-def test_a_client_leaves_a_replica_that_is_cut_off(cluster: RealCluster, client: Client) -> None:
-    with cluster.cut_off("ss-0"):
-        wait_for_state(cluster, "ss-0", "no-quorum")
-        with Client(f"{SHARED}:6000", key_file=cluster.key_file, timeout=TIMEOUT_S) as new:
+def test_a_client_leaves_a_replica_that_is_cut_off(real: RealCluster, client: Client) -> None:
+    with real.cut_off("ss-0"):
+        wait_for_state(real, "ss-0", "no-quorum")
+        with Client(f"{SHARED}:6000", key_file=real.key_file, timeout=TIMEOUT_S) as new:
             revision = new.put("a", "1").revision
         assert client.put("a", "2").revision > revision

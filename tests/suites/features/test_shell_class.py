@@ -146,14 +146,14 @@ def test_the_loop_calls_its_hooks(other: Client) -> None:
 
 
 def test_the_example_of_the_guide_at_a_terminal(
-    cluster: RealCluster, other: Client, tmp_path: Path
+    real: RealCluster, other: Client, tmp_path: Path
 ) -> None:
     other.put("colour", "red")
     asking = "    def do_name(self, _):\n        print(input('name? ').upper())\n\n    def do_greet"
     program = block("guides/use/shell.md", "class MyShell").text.replace("    def do_greet", asking)
     settings = clean_environment() | {
-        "RAFTUDP_SERVERS": cluster.servers,
-        "RAFTUDP_KEY_FILE": str(cluster.key_file),
+        "RAFTUDP_SERVERS": real.servers,
+        "RAFTUDP_KEY_FILE": str(real.key_file),
         "HOME": str(tmp_path),
         "TERM": "xterm",
     }

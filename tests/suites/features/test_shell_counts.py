@@ -54,7 +54,7 @@ def test_the_count_is_that_of_the_list(client: Client, capsys: Captured, prefix:
 
 
 def test_the_errors_are_those_of_the_list(
-    cluster: RealCluster, client: Client, capsys: Captured, tmp_path: Path
+    real: RealCluster, client: Client, capsys: Captured, tmp_path: Path
 ) -> None:
     earlier = client.put("a/3", "1").revision
     latest = client.put("a/3", "2").revision
@@ -63,8 +63,8 @@ def test_the_errors_are_those_of_the_list(
     check_error(Shell(client, capsys), f"a/ --revision {latest + 1_000}")
 
     key_file = tmp_path / "key"
-    key_file.write_text(application_key_text(cluster.key_file.read_text()))
-    with Client(cluster.servers, key_file=key_file, timeout=TIMEOUT_S) as application:
+    key_file.write_text(application_key_text(real.key_file.read_text()))
+    with Client(real.servers, key_file=key_file, timeout=TIMEOUT_S) as application:
         check_count(Shell(application, capsys), "''")
         check_error(Shell(application, capsys), "raftudp/system/")
 

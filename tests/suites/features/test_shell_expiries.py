@@ -64,7 +64,7 @@ def test_keep_lease_does_not_bring_an_expired_key_back(
 @pytest.mark.parametrize("is_from_backup", [False, True])
 def test_an_exported_key_does_not_become_permanent(
     other: Client,
-    cluster: RealCluster,
+    real: RealCluster,
     tmp_path: Path,
     capsys: pytest.CaptureFixture[str],
     is_from_backup: bool,
@@ -77,7 +77,7 @@ def test_an_exported_key_does_not_become_permanent(
     export = "export app/"
     if is_from_backup:
         backup = [sys.executable, "-m", "raftudp", "backup", str(tmp_path / "monday")]
-        backup += ["--servers", cluster.servers, "--key-file", str(cluster.key_file)]
+        backup += ["--servers", real.servers, "--key-file", str(real.key_file)]
         subprocess.run(backup, env=clean_environment(), check=True)
         export += f" --from '{tmp_path}/monday'"
     Shell(other).onecmd(f"{export} --file '{tmp_path}/all'")

@@ -30,8 +30,8 @@ sys.exit(shell.exit_status)
 
 
 @pytest.fixture
-def settings(cluster: RealCluster) -> dict[str, str]:
-    found = {"RAFTUDP_SERVERS": cluster.servers, "RAFTUDP_KEY_FILE": str(cluster.key_file)}
+def settings(real: RealCluster) -> dict[str, str]:
+    found = {"RAFTUDP_SERVERS": real.servers, "RAFTUDP_KEY_FILE": str(real.key_file)}
     return clean_environment() | found
 
 

@@ -27,16 +27,14 @@ KEY = "k" * 2_000
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[RealCluster]:
+def real(tmp_path: Path) -> Iterator[RealCluster]:
     """The etcd gateway leaves its address in the store, where other tests would list it."""
     with RealCluster(tmp_path, 1) as own:
         yield own
 
 
 @pytest.mark.parametrize("api", ["http", "etcd"])
-def test_no_audit_line_vanishes(
-    cluster: RealCluster, other: Client, tmp_path: Path, api: str
-) -> None:
+def test_no_audit_line_vanishes(real: RealCluster, other: Client, tmp_path: Path, api: str) -> None:
     lease = other.grant_lease(600).id
     if api == "http":
         write = ("PUT", f"/v1/keys/{KEY}", "1")
@@ -50,7 +48,7 @@ def test_no_audit_line_vanishes(
     (port,) = free_ports(1, SOCK_STREAM)
     (tmp_path / "token").write_text(TOKEN)
     command = [sys.executable, "-m", "raftudp", api, f"--listen=127.0.0.1:{port}"]
-    command += [f"--servers={cluster.servers}", f"--key-file={cluster.key_file}"]
+    command += [f"--servers={real.servers}", f"--key-file={real.key_file}"]
     command += [f"--token-file={tmp_path / 'token'}", "--timeout=3"]
 
     def status(*request: str) -> int:

@@ -34,6 +34,8 @@ from tests.suites.integration.http_gateway.callers import Http, write_certificat
 from tests.suites.integration.replicas import TIMEOUT_S, clean_environment, free_ports, wait_until
 from tests.system.kubernetes.api_server import ApiServer, running_api_server
 
+pytestmark = pytest.mark.local_cluster(replicas=1)
+
 
 class Program:
     """Runs `raftudp` in a directory, with the settings of a cluster."""
@@ -95,12 +97,6 @@ def runs(*commands: str) -> Callable[[Test], Test]:
         return checked
 
     return decorate
-
-
-@pytest.fixture(scope="module")
-def local() -> Iterator[LocalCluster]:
-    with LocalCluster(1) as cluster:
-        yield cluster
 
 
 @pytest.fixture

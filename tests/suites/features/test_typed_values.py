@@ -117,14 +117,14 @@ def test_an_error_shows_how_to_type_json(other: Client) -> None:
     [(date, "2026-12-31", date(2026, 12, 31)), (str | None, "text", "text")],
 )
 def test_the_advice_works_in_our_shell_and_in_sh(
-    cluster: RealCluster, other: Client, kind: Any, text: str, value: object
+    real: RealCluster, other: Client, kind: Any, text: str, value: object
 ) -> None:
     view = other.view("v/", kind)
     other.put("v/a", text)
     with pytest.raises(InvalidValue) as raised:
         view.get("a")
     word = str(raised.value).partition("In a shell, type ")[2]
-    options = ["--servers", cluster.servers, "--key-file", str(cluster.key_file)]
+    options = ["--servers", real.servers, "--key-file", str(real.key_file)]
     shell = shlex.join([sys.executable, "-m", "raftudp", "shell", *options])
     subprocess.run(
         ["sh", "-c", f"{shell} && {shell} put v/sh {word}"],
@@ -221,19 +221,19 @@ def test_mirrors_explain_a_key_of_the_wrong_form(
     assert "Use b'n/a'" in full and "Use 'a'" in short
 
 
-def test_a_mirror_for_asyncio_must_be_started(cluster: RealCluster, done: Any) -> None:
-    client = AsyncClient(cluster.servers, key_file=cluster.key_file)
+def test_a_mirror_for_asyncio_must_be_started(real: RealCluster, done: Any) -> None:
+    client = AsyncClient(real.servers, key_file=real.key_file)
     with pytest.raises(ClientError, match="async with"):
         client.view("n/", int).mirror().get("a", 1)
     done(client.close())
 
 
-def test_a_subclass_keeps_its_names_and_its_encryption(cluster: RealCluster, other: Client) -> None:
+def test_a_subclass_keeps_its_names_and_its_encryption(real: RealCluster, other: Client) -> None:
     class Own(Client):
         def put(self, key: bytes, value: bytes, timeout: float) -> Any:
             return super().put(key, value.upper(), timeout=timeout)
 
-    with Own(cluster.servers, key_file=cluster.key_file, timeout=TIMEOUT_S) as own:
+    with Own(real.servers, key_file=real.key_file, timeout=TIMEOUT_S) as own:
         own.view = own.queue = own.count = own.increment = None
         Client.view(own, "v/", str).put("a", "b")
         queue = Client.queue(own, "q/", int)
@@ -312,7 +312,7 @@ print(*queue.counts(), "asyncio" in sys.modules)
 """
 
 
-def test_a_forked_child_has_everything_but_the_job(cluster: RealCluster, other: Client) -> None:
-    command = [sys.executable, "-u", "-c", FORKING, cluster.servers, str(cluster.key_file)]
+def test_a_forked_child_has_everything_but_the_job(real: RealCluster, other: Client) -> None:
+    command = [sys.executable, "-u", "-c", FORKING, real.servers, str(real.key_file)]
     lines = subprocess.check_output(command, text=True, timeout=100).splitlines()
     assert lines == ["{'a': 1, 'b': 2}", "True", "7", "0 0 0 False"]

@@ -79,15 +79,15 @@ def test_a_watch_with_a_start_revision_reads_nothing_on_entering(
 
 
 def test_the_first_read_raises_the_error_of_the_start(
-    client: Any, other: Client, done: Any, cluster: RealCluster
+    client: Any, other: Client, done: Any, real: RealCluster
 ) -> None:
     """The replica is back by then, but the program must learn that its watch had not begun."""
     other.put("a", "1")
-    cluster.pause("ss-0")
+    real.pause("ss-0")
     try:
         watch = done(entered(client.watch("a", timeout=0.3)))
     finally:
-        cluster.resume("ss-0")
+        real.resume("ss-0")
 
     with pytest.raises(NoAnswer, match="could not begin with its `with` block") as raised:
         done(following(watch))

@@ -1,4 +1,4 @@
-"""Fixtures that several files share. Many files have a `cluster` and a `client` of their own.
+"""Fixtures that several files share. Many files have a `client` of their own.
 
 The longest files run first, so that all workers end at about the same time.
 """
@@ -36,32 +36,31 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealCluster]:
-    with RealCluster(tmp_path_factory.mktemp("leases"), 1) as cluster:
+def real(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealCluster]:
+    """One replica for the tests of a file."""
+    with RealCluster(tmp_path_factory.mktemp("cluster"), 1) as cluster:
         yield cluster
 
 
 @pytest.fixture
-def client(cluster: RealCluster) -> Iterator[Client]:
+def client(real: RealCluster) -> Iterator[Client]:
     """Each test leaves no lease and no key."""
-    with cluster.client(timeout=TIMEOUT_S) as client:
+    with real.client(timeout=TIMEOUT_S) as client:
         yield client
         assert client.leases() == client.list() == []
 
 
 @pytest.fixture(scope="module")
-def advanced_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealCluster]:
-    """Its revisions are far above its log indexes, as after a restore."""
-    with RealCluster(tmp_path_factory.mktemp("shell"), 1) as cluster:
-        with cluster.client(timeout=TIMEOUT_S) as client:
-            client.advance_revision(10**9, timeout=TIMEOUT_S)
-        yield cluster
+def high_revisions(real: RealCluster) -> None:
+    """The revisions are far above the log indexes, as after a restore."""
+    with real.client(timeout=TIMEOUT_S) as client:
+        client.advance_revision(10**9, timeout=TIMEOUT_S)
 
 
 @pytest.fixture
-def emptied_client(cluster: RealCluster, tmp_path: Path) -> Iterator[Client]:
+def emptied_client(real: RealCluster, tmp_path: Path) -> Iterator[Client]:
     """A client of the emptied cluster, in an empty working directory."""
-    with chdir(tmp_path), cluster.client(timeout=TIMEOUT_S) as client:
+    with chdir(tmp_path), real.client(timeout=TIMEOUT_S) as client:
         yield client
         client.delete_prefix("")
         for lease in client.leases():
@@ -96,11 +95,11 @@ def start(client: Client, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> It
 
 
 @pytest.fixture
-def file(cluster: RealCluster, client: Client) -> str:
+def file(real: RealCluster, client: Client) -> str:
     """A backup, after which the key `a` was changed."""
     client.put("large", LARGE)
     client.put("a", "saved")
-    path = str(cluster.directory / "backup")
-    assert on(cluster, "backup", path).returncode == 0
+    path = str(real.directory / "backup")
+    assert on(real, "backup", path).returncode == 0
     client.put("a", "later")
     return path

@@ -2,7 +2,6 @@
 
 import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -29,36 +28,30 @@ def python(*arguments: object, cwd: Path) -> subprocess.CompletedProcess[str]:
 
 
 @pytest.fixture(scope="module")
-def cluster() -> Iterator[LocalCluster]:
-    with LocalCluster() as cluster:
-        yield cluster
-
-
-@pytest.fixture(scope="module")
-def key_file(cluster: LocalCluster, tmp_path_factory: pytest.TempPathFactory) -> Path:
+def key_file(local: LocalCluster, tmp_path_factory: pytest.TempPathFactory) -> Path:
     file = tmp_path_factory.mktemp("application") / "key"
-    arguments = ("keygen", "--application", "--key-file", cluster.key_file, file)
+    arguments = ("keygen", "--application", "--key-file", local.key_file, file)
     assert python("-m", "raftudp", *arguments, cwd=file.parent).returncode == 0
     assert file.stat().st_mode & 0o077 == 0
     return file
 
 
-def test_an_application_does_its_work(cluster: LocalCluster, key_file: Path) -> None:
+def test_an_application_does_its_work(local: LocalCluster, key_file: Path) -> None:
     """It knows only the leader, and continues when that fails. It sees no key of the system."""
-    with cluster.client(timeout=TIMEOUT_S) as administrator:
+    with local.client(timeout=TIMEOUT_S) as administrator:
         administrator.put("raftudp/system/hidden", "x")
-    leader = cluster.leader()
-    with Client(cluster.addresses[leader], key_file=key_file, timeout=TIMEOUT_S) as client:
+    leader = local.leader()
+    with Client(local.addresses[leader], key_file=key_file, timeout=TIMEOUT_S) as client:
         with client.lock("job", ttl=60):
             assert client.transact(put={"large": "x" * 500_000})
         for call in (client.get, client.delete, lambda key: next(iter(client.watch(key)))):
             with pytest.raises(NotDone, match=REFUSED):
                 call("raftudp/system/hidden")
-        cluster.kill(leader)
+        local.kill(leader)
         assert not list(client.list("raftudp/"))
         assert client.get("large").value == b"x" * 500_000
-    cluster.start(leader)
-    cluster.wait_until_ready()
+    local.start(leader)
+    local.wait_until_ready()
 
 
 @pytest.mark.parametrize(
@@ -69,33 +62,33 @@ def test_an_application_does_its_work(cluster: LocalCluster, key_file: Path) -> 
     ],
 )
 def test_commands_for_administrators_name_the_key(
-    cluster: LocalCluster, key_file: Path, command: str, tmp_path: Path
+    local: LocalCluster, key_file: Path, command: str, tmp_path: Path
 ) -> None:
     """They fail, and don't call the servers silent."""
-    servers = ",".join(f"{name}={address}" for name, address in cluster.addresses.items())
+    servers = ",".join(f"{name}={address}" for name, address in local.addresses.items())
     options = ("--servers", servers, "--key-file", key_file)
     ended = python("-m", "raftudp", *command.split(), *options, cwd=tmp_path)
     assert ended.returncode != 0
     assert REFUSED in " ".join((ended.stdout + ended.stderr).split())
 
 
-def test_why_shows_what_the_client_sees(cluster: LocalCluster, key_file: Path) -> None:
+def test_why_shows_what_the_client_sees(local: LocalCluster, key_file: Path) -> None:
     """It finds the members that it was not given."""
-    leader = cluster.leader()
-    stopped = next(name for name in cluster.names if name != leader)
-    options = ("--servers", cluster.addresses[leader], "--key-file", key_file)
-    cluster.kill(stopped)
+    leader = local.leader()
+    stopped = next(name for name in local.names if name != leader)
+    options = ("--servers", local.addresses[leader], "--key-file", key_file)
+    local.kill(stopped)
     shown = python("-m", "raftudp", "why", *options, cwd=key_file.parent).stdout
-    cluster.start(stopped)
-    cluster.wait_until_ready()
-    assert "A read works" in shown and f"{cluster.addresses[stopped]} refuses UDP" in shown
+    local.start(stopped)
+    local.wait_until_ready()
+    assert "A read works" in shown and f"{local.addresses[stopped]} refuses UDP" in shown
 
 
-def test_du_counts_only_visible_keys(cluster: LocalCluster, key_file: Path, tmp_path: Path) -> None:
+def test_du_counts_only_visible_keys(local: LocalCluster, key_file: Path, tmp_path: Path) -> None:
     """The keys of the system stay hidden."""
-    options = ("--servers", ",".join(cluster.addresses.values()), "--key-file", key_file)
+    options = ("--servers", ",".join(local.addresses.values()), "--key-file", key_file)
     keys = {"raftudp/system/du": "", "raftudp/visible/du": ""}
-    with cluster.client(timeout=30) as client:
+    with local.client(timeout=30) as client:
         client.transact(put=keys)
         shown = python("-m", "raftudp", "du", "raftudp/", *options, cwd=tmp_path).stdout
         client.transact(delete=list(keys))
@@ -112,7 +105,7 @@ def test_it_is_no_cluster_key(key_file: Path, command: str, tmp_path: Path) -> N
     assert "the cluster key is needed" in ended.stdout + ended.stderr
 
 
-def test_released_clients_use_both_keys(cluster: LocalCluster, key_file: Path) -> None:
+def test_released_clients_use_both_keys(local: LocalCluster, key_file: Path) -> None:
     """So programs need no update, and can get their key in any order."""
     program = """
 import sys, raftudp
@@ -122,6 +115,6 @@ for key_file in sys.argv[2:]:
         print(client.get("old").value.decode())
 """
     source = released_source(PREVIOUS)
-    servers = ",".join(cluster.addresses.values())
-    ended = python("-c", program, servers, cluster.key_file, key_file, cwd=source)
+    servers = ",".join(local.addresses.values())
+    ended = python("-c", program, servers, local.key_file, key_file, cwd=source)
     assert ended.stdout.split() == [str(source / "raftudp" / "__init__.py")] * 2, ended.stderr

@@ -4,7 +4,6 @@ import json
 import shlex
 import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -17,24 +16,18 @@ from tests.suites.integration.backup_commands import backup, where
 from tests.suites.integration.replicas import ROOT, clean_environment
 from tests.suites.manual import block
 
-pytestmark = pytest.mark.timeout(180)
-
-
-@pytest.fixture(scope="module")
-def running() -> Iterator[LocalCluster]:
-    with LocalCluster(1) as cluster:
-        yield cluster
+pytestmark = [pytest.mark.timeout(180), pytest.mark.local_cluster(replicas=1)]
 
 
 @pytest.fixture
-def cluster(running: LocalCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> LocalCluster:
+def local(local: LocalCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> LocalCluster:
     """Its key `colour` is `red`. In the backup `monday` in the working directory, it is `blue`."""
     monkeypatch.chdir(tmp_path)
-    with running.client(timeout=60) as client:
+    with local.client(timeout=60) as client:
         client.put("colour", "blue")
-        assert backup("monday", *where(running)).exit_code == 0
+        assert backup("monday", *where(local)).exit_code == 0
         client.put("colour", "red")
-    return running
+    return local
 
 
 def run(cluster: LocalCluster, script: str) -> subprocess.CompletedProcess[str]:
@@ -76,20 +69,20 @@ def present_colour(cluster: LocalCluster) -> bytes:
         "RAFTUDP_DATA_DIR=misspelt raftudp backup - 2>&1 | cat > saved",
     ],
 )
-def test_a_backup_leaves_out_its_messages(cluster: LocalCluster, script: str) -> None:
-    assert run(cluster, script).returncode == 0
+def test_a_backup_leaves_out_its_messages(local: LocalCluster, script: str) -> None:
+    assert run(local, script).returncode == 0
     assert saved_colour("saved") == b"red"
 
 
-def test_a_backup_to_a_named_file_keeps_its_messages(cluster: LocalCluster) -> None:
-    done = run(cluster, "RAFTUDP_DATA_DIR=misspelt raftudp backup saved 2>&1")
+def test_a_backup_to_a_named_file_keeps_its_messages(local: LocalCluster) -> None:
+    done = run(local, "RAFTUDP_DATA_DIR=misspelt raftudp backup saved 2>&1")
 
     assert done.stdout.count("Warning: RAFTUDP_DATA_DIR is no setting") == 1
     assert "Saved 1 key" in done.stdout
 
 
-def test_a_failed_backup_gives_its_messages_and_status(cluster: LocalCluster) -> None:
-    done = run(cluster, "RAFTUDP_DATA_DIR=misspelt raftudp backup - --json --from-directory . 2>&1")
+def test_a_failed_backup_gives_its_messages_and_status(local: LocalCluster) -> None:
+    done = run(local, "RAFTUDP_DATA_DIR=misspelt raftudp backup - --json --from-directory . 2>&1")
 
     warning, result, error, *_ = done.stdout.splitlines()
     assert done.returncode == 1
@@ -97,8 +90,8 @@ def test_a_failed_backup_gives_its_messages_and_status(cluster: LocalCluster) ->
     assert json.loads(result)["error"].startswith(error.removeprefix("Error: "))
 
 
-def test_a_backup_refuses_a_file_that_has_text(cluster: LocalCluster) -> None:
-    done = run(cluster, "(echo 'nohup: ignoring input' >&2; raftudp backup -) > saved 2>&1")
+def test_a_backup_refuses_a_file_that_has_text(local: LocalCluster) -> None:
+    done = run(local, "(echo 'nohup: ignoring input' >&2; raftudp backup -) > saved 2>&1")
 
     assert done.returncode == 2
     assert "already has text" in Path("saved").read_text()
@@ -106,14 +99,14 @@ def test_a_backup_refuses_a_file_that_has_text(cluster: LocalCluster) -> None:
 
 @pytest.mark.parametrize("redirection", ["> saved 2>&1", "2>&1 | cat > saved"])
 def test_a_restore_refuses_to_save_among_its_messages(
-    cluster: LocalCluster, redirection: str
+    local: LocalCluster, redirection: str
 ) -> None:
-    done = run(cluster, f"raftudp restore monday --yes $id --save-current - {redirection}")
+    done = run(local, f"raftudp restore monday --yes $id --save-current - {redirection}")
 
     assert done.returncode == 1
     assert "Nothing was changed. The present data can't be saved" in Path("saved").read_text()
-    assert present_colour(cluster) == b"red"
-    assert run(cluster, "raftudp put colour green").returncode == 0
+    assert present_colour(local) == b"red"
+    assert run(local, "raftudp put colour green").returncode == 0
 
 
 @pytest.mark.parametrize(
@@ -127,12 +120,12 @@ def test_a_restore_refuses_to_save_among_its_messages(
     ids=["dry run", "nothing to save", "discarded", "separate"],
 )
 def test_a_restore_works_if_no_saved_data_gets_damaged(
-    cluster: LocalCluster, earlier: str, ending: str, colour: bytes
+    local: LocalCluster, earlier: str, ending: str, colour: bytes
 ) -> None:
-    done = run(cluster, f"{earlier} && raftudp restore monday --yes $id --save-current - {ending}")
+    done = run(local, f"{earlier} && raftudp restore monday --yes $id --save-current - {ending}")
 
     assert done.returncode == 0
-    assert present_colour(cluster) == colour
+    assert present_colour(local) == colour
 
 
 @pytest.mark.usefixtures("capfd")
@@ -151,7 +144,7 @@ def test_dev_stdout_is_standard_output() -> None:
     ids=["failed", "cut off", "complete"],
 )
 def test_the_guide_replaces_a_backup_only_with_a_complete_one(
-    cluster: LocalCluster, exec_command: str, colour: bytes
+    local: LocalCluster, exec_command: str, colour: bytes
 ) -> None:
     kubectl = f"""
         kubectl() {{
@@ -161,6 +154,6 @@ def test_the_guide_replaces_a_backup_only_with_a_complete_one(
         }}
     """
 
-    run(cluster, kubectl + block("guides/operate/back-up.md", "> monday").text)
+    run(local, kubectl + block("guides/operate/back-up.md", "> monday").text)
 
     assert saved_colour("monday") == colour

@@ -63,11 +63,11 @@ def test_decorated_calls_can_overlap(client: Client) -> None:
     client.revoke_lease(existing)
 
 
-def test_decorators_work_with_asyncio(cluster: RealCluster, client: Client) -> None:
+def test_decorators_work_with_asyncio(real: RealCluster, client: Client) -> None:
     """Wrong arguments are refused where the function is defined."""
 
     async def main() -> None:
-        async with AsyncClient(cluster.servers, key_file=cluster.key_file) as own:
+        async with AsyncClient(real.servers, key_file=real.key_file) as own:
 
             @own.keep_lease_alive(existing)
             @own.lease(LONG_S)
@@ -96,25 +96,25 @@ def test_an_object_is_for_one_block(client: Client) -> None:
 
 @pytest.mark.parametrize("name", BLOCKS)
 def test_a_dropped_client_ends_with_its_block(
-    cluster: RealCluster, client: Client, name: str, without_collector: None
+    real: RealCluster, client: Client, name: str, without_collector: None
 ) -> None:
     """Not before, and not only at the next collection of cycles."""
     threads = set(threading.enumerate())
-    with dropping_client(), BLOCKS[name](cluster.client(timeout=TIMEOUT_S)):
+    with dropping_client(), BLOCKS[name](real.client(timeout=TIMEOUT_S)):
         assert is_kept(client)
     assert not is_kept(client)
     wait_until(lambda: set(threading.enumerate()) <= threads)
 
 
 def test_a_dropped_client_ends_after_a_refused_lock(
-    cluster: RealCluster, client: Client, without_collector: None
+    real: RealCluster, client: Client, without_collector: None
 ) -> None:
     """The error and its traceback must not form a cycle with it."""
     with (
         client.lock("n", ttl=LONG_S),
         dropping_client(),
         suppress(LockHeld),
-        cluster.client(timeout=TIMEOUT_S).lock("n", wait=False),
+        real.client(timeout=TIMEOUT_S).lock("n", wait=False),
     ):
         pytest.fail("the lock is taken")
 
@@ -145,8 +145,8 @@ def test_only_exit_ends_a_block(client: Client, name: str) -> None:
     blocks[0].__exit__(None, None, None)
 
 
-def test_a_dropped_block_goes_on(cluster: RealCluster) -> None:
-    with cluster.client(timeout=TIMEOUT_S) as own:
+def test_a_dropped_block_goes_on(real: RealCluster) -> None:
+    with real.client(timeout=TIMEOUT_S) as own:
         lease = own.lease(LONG_S).__enter__()
         gc.collect()
         assert own.leases() == [lease.id]
@@ -163,8 +163,8 @@ def test_a_decorator_covers_a_generator(client: Client, name: str) -> None:
 
 
 @pytest.mark.parametrize("kind", [Client, AsyncClient])
-def test_a_decorator_covers_an_async_def(cluster: RealCluster, client: Client, kind: type) -> None:
-    own = kind(cluster.servers, key_file=cluster.key_file, timeout=TIMEOUT_S)
+def test_a_decorator_covers_an_async_def(real: RealCluster, client: Client, kind: type) -> None:
+    own = kind(real.servers, key_file=real.key_file, timeout=TIMEOUT_S)
     seen = []
 
     @own.present("k", "", ttl=LONG_S)

@@ -15,6 +15,7 @@ from tests.suites.integration.recipes import Start, paused
 from tests.suites.integration.replicas import TIMEOUT_S, wait_until
 from tests.suites.manual import DOCS, blocks
 
+pytestmark = pytest.mark.local_cluster(replicas=1)
 PAGE = "guides/python/django.md"
 URLS = """
 from django.urls import include, path
@@ -61,18 +62,12 @@ assert connection.connection is None, "the worker has kept its connection"
 """
 
 
-@pytest.fixture(scope="module")
-def cluster() -> Iterator[LocalCluster]:
-    with LocalCluster(1) as running:
-        yield running
-
-
 @pytest.fixture
-def client(cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch) -> Iterator[Client]:
+def client(local: LocalCluster, monkeypatch: pytest.MonkeyPatch) -> Iterator[Client]:
     """A client of the site's real cluster."""
-    monkeypatch.setenv("RAFTUDP_SERVERS", ",".join(cluster.addresses.values()))
-    monkeypatch.setenv("RAFTUDP_KEY_FILE", str(cluster.key_file))
-    with cluster.client(timeout=TIMEOUT_S) as client:
+    monkeypatch.setenv("RAFTUDP_SERVERS", ",".join(local.addresses.values()))
+    monkeypatch.setenv("RAFTUDP_KEY_FILE", str(local.key_file))
+    with local.client(timeout=TIMEOUT_S) as client:
         client.put("settings/greeting", "real")
         yield client
 
@@ -108,10 +103,10 @@ def test_a_build_needs_no_cluster(
     assert "no servers given" in run(start, "python manage.py work", 1)
 
 
-def test_gunicorn_replaces_a_worker_during_an_outage(start: Start, cluster: LocalCluster) -> None:
+def test_gunicorn_replaces_a_worker_during_an_outage(start: Start, local: LocalCluster) -> None:
     server = start("gunicorn --bind 127.0.0.1:0 --threads 8 project.wsgi")
     assert server.fetch() == b"real"
-    with paused(cluster), ThreadPoolExecutor(8) as pool:
+    with paused(local), ThreadPoolExecutor(8) as pool:
         assert server.fetch() == b"real"
         os.kill(int(server.expect(r"worker with pid: (\d+)")), signal.SIGKILL)
         server.expect("worker with pid", times=2)

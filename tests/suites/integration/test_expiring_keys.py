@@ -19,13 +19,8 @@ from tests.shell.fakes import as_at_a_terminal
 from tests.suites.integration.captured_shell import Shell
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, clean_environment
 
-pytestmark = pytest.mark.timeout(120)
+pytestmark = [pytest.mark.timeout(120), pytest.mark.usefixtures("high_revisions")]
 Call = Callable[..., Any]
-
-
-@pytest.fixture(scope="module")
-def cluster(advanced_cluster: RealCluster) -> RealCluster:
-    return advanced_cluster
 
 
 @pytest.fixture
@@ -34,13 +29,11 @@ def client(emptied_client: Client) -> Client:
 
 
 @pytest.fixture(params=["blocking", "asyncio"])
-def call(request: pytest.FixtureRequest, cluster: RealCluster, client: Client) -> Call:
+def call(request: pytest.FixtureRequest, real: RealCluster, client: Client) -> Call:
     """Calls a method of each kind of client, by its name."""
 
     async def awaited(name: str, *values: Any, **options: Any) -> Any:
-        async with AsyncClient(
-            cluster.servers, key_file=cluster.key_file, timeout=TIMEOUT_S
-        ) as other:
+        async with AsyncClient(real.servers, key_file=real.key_file, timeout=TIMEOUT_S) as other:
             return await getattr(other, name)(*values, **options)
 
     if request.param == "blocking":
@@ -152,12 +145,10 @@ def test_an_import_finds_each_time_to_live_with_few_questions(
     }
 
 
-def test_keep_alive_says_that_it_has_outlived_its_script(
-    cluster: RealCluster, client: Client
-) -> None:
+def test_keep_alive_says_that_it_has_outlived_its_script(real: RealCluster, client: Client) -> None:
     """It goes on, because `nohup` has this purpose."""
     lease = client.grant_lease(9)
-    options = ["--servers", cluster.servers, "--key-file", str(cluster.key_file)]
+    options = ["--servers", real.servers, "--key-file", str(real.key_file)]
     command = [sys.executable, "-m", "raftudp", "lease", "keep-alive", f"{lease.id:x}", *options]
     pipes: Any = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
     words = ["sh", "-c", '"$@" & read line', "sh", *command]

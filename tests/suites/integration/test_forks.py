@@ -227,22 +227,22 @@ with Client(servers, key_file=os.environ["RAFTUDP_KEY_FILE"], timeout=30) as cli
 
 @pytest.mark.parametrize("fork", ["os.fork", pytest.param("in C", marks=pytest.mark.every_python)])
 @pytest.mark.parametrize("name", PROGRAMS)
-def test_a_program_that_forks(cluster: RealCluster, name: str, fork: str, tmp_path: Path) -> None:
-    with cluster.client() as client:
+def test_a_program_that_forks(real: RealCluster, name: str, fork: str, tmp_path: Path) -> None:
+    with real.client() as client:
         client.delete_prefix("")
     function = FORKS[fork]
     environment = clean_environment() | {
-        "RAFTUDP_SERVERS": cluster.servers,
-        "RAFTUDP_KEY_FILE": shutil.copy(cluster.key_file, str(tmp_path)),
+        "RAFTUDP_SERVERS": real.servers,
+        "RAFTUDP_KEY_FILE": shutil.copy(real.key_file, str(tmp_path)),
     }
     command = [sys.executable, "-Wignore", "-c", HEAD.replace("FORK", function) + PROGRAMS[name]]
     ended = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
     assert (ended.returncode, ended.stderr) == (0, ""), ended.stderr
 
 
-def test_nothing_is_imported_once_a_client_has_a_thread(cluster: RealCluster) -> None:
+def test_nothing_is_imported_once_a_client_has_a_thread(real: RealCluster) -> None:
     """Neither by its threads nor by calls. A fork would leave the module locked in the child."""
-    variables = {"RAFTUDP_SERVERS": cluster.servers, "RAFTUDP_KEY_FILE": str(cluster.key_file)}
+    variables = {"RAFTUDP_SERVERS": real.servers, "RAFTUDP_KEY_FILE": str(real.key_file)}
     command = [sys.executable, "-Wignore", "-c", FIRST_CALLS]
     environment = clean_environment() | variables
     ended = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)

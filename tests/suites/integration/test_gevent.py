@@ -70,14 +70,14 @@ def run(program: str, cluster: RealCluster) -> None:
 
 
 @pytest.mark.parametrize("first", ["", PRELOAD], ids=["patched first", "imported first"])
-def test_greenlets_share_a_client(cluster: RealCluster, first: str) -> None:
+def test_greenlets_share_a_client(real: RealCluster, first: str) -> None:
     """They take turns. A killed one releases what it holds, and a forked child does not.
 
     `gunicorn --preload -k gevent` patches after the import.
     """
-    run(first + PROGRAM, cluster)
+    run(first + PROGRAM, real)
 
 
-def test_a_client_from_before_the_patch_works(cluster: RealCluster) -> None:
+def test_a_client_from_before_the_patch_works(real: RealCluster) -> None:
     """Its thread is a real one. It stays open: with gevent, such a thread ends with a KeyError."""
-    run(PRELOAD + EARLY_CLIENT, cluster)
+    run(PRELOAD + EARLY_CLIENT, real)

@@ -1,7 +1,7 @@
 """The calls for etcd's API, on real replicas."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable
 from typing import Any
 
 import pytest
@@ -37,12 +37,6 @@ ALL = (b"\0", b"\0")
 Check = Callable[[Keyspace, AsyncClient], Awaitable[None]]
 
 
-@pytest.fixture(scope="module")
-def cluster() -> Iterator[LocalCluster]:
-    with LocalCluster() as cluster:
-        yield cluster
-
-
 def run(cluster: LocalCluster, check: Check) -> None:
     """Run a check with a new client. It sees no keys at first."""
 
@@ -64,7 +58,7 @@ async def events_of(watch: RangeWatch, count: int) -> list[KeyChange]:
     return events
 
 
-def test_both_kinds_of_clients_share_the_keys(cluster: LocalCluster) -> None:
+def test_both_kinds_of_clients_share_the_keys(local: LocalCluster) -> None:
     """Each sees and counts the writes of the other. raftudp's own keys are hidden."""
 
     async def check(space: Keyspace, client: AsyncClient) -> None:
@@ -82,10 +76,10 @@ def test_both_kinds_of_clients_share_the_keys(cluster: LocalCluster) -> None:
             await space.put(PutKey(b"b", keeps_value=True))
         assert not (await space.range(Range(b"a" * 5_000, b"b" * 5_000))).total
 
-    run(cluster, check)
+    run(local, check)
 
 
-def test_the_options_of_a_range(cluster: LocalCluster) -> None:
+def test_the_options_of_a_range(local: LocalCluster) -> None:
     """The count ignores the limit and the filters."""
 
     async def check(space: Keyspace, _: AsyncClient) -> None:
@@ -106,10 +100,10 @@ def test_the_options_of_a_range(cluster: LocalCluster) -> None:
             assert (b"".join(item.key for item in found.items), *found[2:]) == (keys, more, 3)
             assert all(bool(item.value) != wanted.keys_only for item in found.items)
 
-    run(cluster, check)
+    run(local, check)
 
 
-def test_reads_in_a_transaction_see_its_earlier_steps(cluster: LocalCluster) -> None:
+def test_reads_in_a_transaction_see_its_earlier_steps(local: LocalCluster) -> None:
     """Comparisons see the state before it, and a failed read undoes all."""
 
     async def check(space: Keyspace, _: AsyncClient) -> None:
@@ -133,10 +127,10 @@ def test_reads_in_a_transaction_see_its_earlier_steps(cluster: LocalCluster) -> 
             await space.watch(b"a", after=old - 1).read()
         assert raised.value.revision == new == await space.revision()
 
-    run(cluster, check)
+    run(local, check)
 
 
-def test_a_lease_ends_with_all_its_keys(cluster: LocalCluster) -> None:
+def test_a_lease_ends_with_all_its_keys(local: LocalCluster) -> None:
     """They are deleted at one revision, except a key that was written without the lease since."""
 
     async def check(space: Keyspace, client: AsyncClient) -> None:
@@ -161,10 +155,10 @@ def test_a_lease_ends_with_all_its_keys(cluster: LocalCluster) -> None:
             with pytest.raises(LeaseNotFound):
                 await call
 
-    run(cluster, check)
+    run(local, check)
 
 
-def test_results_can_be_larger_than_a_message(cluster: LocalCluster) -> None:
+def test_results_can_be_larger_than_a_message(local: LocalCluster) -> None:
     """Ranges, previous values and the changes of one revision are read in pages."""
 
     async def check(space: Keyspace, client: AsyncClient) -> None:
@@ -184,10 +178,10 @@ def test_results_can_be_larger_than_a_message(cluster: LocalCluster) -> None:
         events = await events_of(watch, 1 + len(items))
         assert tuple(event.previous for event in events[1:]) == items
 
-    run(cluster, check)
+    run(local, check)
 
 
-def test_an_async_client_deletes_a_prefix(cluster: LocalCluster) -> None:
+def test_an_async_client_deletes_a_prefix(local: LocalCluster) -> None:
     """All its keys are deleted at one revision, and no other key."""
 
     async def check(space: Keyspace, client: AsyncClient) -> None:
@@ -196,10 +190,10 @@ def test_an_async_client_deletes_a_prefix(cluster: LocalCluster) -> None:
         assert deleted[:2] == (2, await space.revision())
         assert [item.key for item in await client.list()] == [b"a", b"a0"]
 
-    run(cluster, check)
+    run(local, check)
 
 
-def test_the_keys_of_a_lease_are_read_in_pages(cluster: LocalCluster) -> None:
+def test_the_keys_of_a_lease_are_read_in_pages(local: LocalCluster) -> None:
     """Each key comes once."""
 
     async def check(space: Keyspace, _: AsyncClient) -> None:
@@ -210,7 +204,7 @@ def test_the_keys_of_a_lease_are_read_in_pages(cluster: LocalCluster) -> None:
         assert list((await space.time_to_live(lease, with_keys=True)).keys) == keys
         await space.revoke(lease)
 
-    run(cluster, check)
+    run(local, check)
 
 
 class Forgetful:
@@ -239,7 +233,7 @@ async def write_pages(space: Keyspace) -> list[bytes]:
 
 
 def test_a_transaction_that_reads_begins_again_if_its_revision_is_lost(
-    cluster: LocalCluster,
+    local: LocalCluster,
 ) -> None:
     """All pages are of one revision. It does not begin again for ever."""
 
@@ -257,10 +251,10 @@ def test_a_transaction_that_reads_begins_again_if_its_revision_is_lost(
         with pytest.raises(NoAnswer, match="Read a smaller range"):
             await busy.txn(Txn((), (commands.GetRange(*wanted[:2]),)))
 
-    run(cluster, check)
+    run(local, check)
 
 
-def test_a_write_whose_result_is_lost_is_not_repeated(cluster: LocalCluster) -> None:
+def test_a_write_whose_result_is_lost_is_not_repeated(local: LocalCluster) -> None:
     """It was executed, so the error must not say "not done"."""
 
     async def check(space: Keyspace, client: AsyncClient) -> None:
@@ -271,12 +265,12 @@ def test_a_write_whose_result_is_lost_is_not_repeated(cluster: LocalCluster) -> 
         items = (await space.range(Range(b"k", b"p"))).items
         assert [(item.key, item.version) for item in items] == [(b"once", 1)]
 
-    run(cluster, check)
+    run(local, check)
 
 
-def test_the_blocking_client_makes_the_same_calls(cluster: LocalCluster) -> None:
+def test_the_blocking_client_makes_the_same_calls(local: LocalCluster) -> None:
     """It needs no event loop."""
-    with cluster.client() as client:
+    with local.client() as client:
         written = blocking(keyspace_of(client).put(PutKey(b"blocking", b"v")))
         (item,) = blocking(keyspace_of(client).range(Range(b"bl", b"bm"))).items
         assert (item.value, item.mod_revision) == (b"v", written.revision)

@@ -1,6 +1,5 @@
 """Commands that first have to find a server use their whole timeout for that."""
 
-from collections.abc import Iterator
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -12,12 +11,7 @@ from raftudp.operations.administration.command_skipping import skip_command
 from tests.suites.integration.backup_commands import backup, where
 from tests.suites.integration.replicas import TIMEOUT_S
 
-
-@pytest.fixture(scope="module")
-def cluster() -> Iterator[LocalCluster]:
-    with LocalCluster(2) as cluster:
-        cluster.client(timeout=TIMEOUT_S).put("key", "")
-        yield cluster
+pytestmark = pytest.mark.local_cluster(replicas=2, keys={"key": ""})
 
 
 def miss_first_status(cluster: LocalCluster, patch: pytest.MonkeyPatch, names: list[str]) -> None:
@@ -37,25 +31,25 @@ def miss_first_status(cluster: LocalCluster, patch: pytest.MonkeyPatch, names: l
 
 @pytest.mark.parametrize("late", [["ss-0"], ["ss-0", "ss-1"]])
 def test_a_backup_of_a_member(
-    cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, late: list[str]
+    local: LocalCluster, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, late: list[str]
 ) -> None:
-    miss_first_status(cluster, monkeypatch, late)
-    done = backup(tmp_path / "rescued", "--from=ss-0", *where(cluster))
+    miss_first_status(local, monkeypatch, late)
+    done = backup(tmp_path / "rescued", "--from=ss-0", *where(local))
     assert done.exit_code == 0, done.stderr
     assert verify(tmp_path / "rescued").keys == 1
 
 
-def test_a_wrong_name_is_refused_without_waiting(cluster: LocalCluster, tmp_path: Path) -> None:
-    done = backup(tmp_path / "rescued", "--from=ss-9", "--timeout=3600", *where(cluster))
+def test_a_wrong_name_is_refused_without_waiting(local: LocalCluster, tmp_path: Path) -> None:
+    done = backup(tmp_path / "rescued", "--from=ss-9", "--timeout=3600", *where(local))
     assert "ss-9 does not answer, only ss-" in done.stderr
 
 
-def test_a_call_that_names_a_server(cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    miss_first_status(cluster, monkeypatch, cluster.names)
-    assert cluster.client(timeout=TIMEOUT_S).store("ss-1").name == "ss-1"
+def test_a_call_that_names_a_server(local: LocalCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    miss_first_status(local, monkeypatch, local.names)
+    assert local.client(timeout=TIMEOUT_S).store("ss-1").name == "ss-1"
 
 
-def test_skip(cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    miss_first_status(cluster, monkeypatch, cluster.names)
+def test_skip(local: LocalCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    miss_first_status(local, monkeypatch, local.names)
     with pytest.raises(NotDone, match="no replica has stopped at index 700"):
-        skip_command(cluster.client(), 700, Mock(), timeout=TIMEOUT_S, force=False)
+        skip_command(local.client(), 700, Mock(), timeout=TIMEOUT_S, force=False)

@@ -82,10 +82,10 @@ def test_a_lease_is_lost_by_the_clock_if_no_server_answers(tmp_path: Path) -> No
 
 @pytest.mark.parametrize("do_blocks_end", [False, True])
 def test_close_revokes_the_leases_of_other_threads(
-    cluster: RealCluster, client: Client, do_blocks_end: bool
+    real: RealCluster, client: Client, do_blocks_end: bool
 ) -> None:
     """Also if their blocks end at the same moment, because they were told."""
-    holder = cluster.client()
+    holder = real.client()
     entered = threading.Barrier(9)
     may_end = threading.Event()
 
@@ -136,21 +136,21 @@ with Client(*arguments, key_file=key) as client, client.lease(600) as lease:
 
 @pytest.mark.usefixtures("client")
 @pytest.mark.parametrize("name", PROGRAMS)
-def test_the_end_of_a_program_revokes_its_leases(cluster: RealCluster, name: str) -> None:
+def test_the_end_of_a_program_revokes_its_leases(real: RealCluster, name: str) -> None:
     """The end of a forked child does not."""
     head = "import asyncio, os, sys, threading, time\nfrom raftudp import *\n"
     program = f"{head}key, *arguments = sys.argv[1:]{PROGRAMS[name]}"
-    command = [sys.executable, "-Wignore", "-c", program, cluster.key_file, cluster.servers]
+    command = [sys.executable, "-Wignore", "-c", program, real.key_file, real.servers]
     ended = subprocess.run(command, env=clean_environment(), capture_output=True, check=False)
     assert (ended.returncode, ended.stderr) == (0, b"")
 
 
 def test_the_application_key_reaches_no_key_of_raftudp_by_a_lease(
-    cluster: RealCluster, client: Client
+    real: RealCluster, client: Client
 ) -> None:
     """It has all lease calls. But no such key can get a lease, which would list or delete it."""
-    key = application_key_text(cluster.key_file.read_text())
-    with Client(cluster.servers, key=key) as application, application.lease(LONG_S) as lease:
+    key = application_key_text(real.key_file.read_text())
+    with Client(real.servers, key=key) as application, application.lease(LONG_S) as lease:
         application.put("k", "1", lease=lease)
         for name in (b"raftudp/system/tokens/a", b"raftudp/lock/raftudp-restore"):
             for each in (application, client):

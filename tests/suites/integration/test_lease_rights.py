@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable
 from typing import Any
 
 import pytest
@@ -46,12 +46,6 @@ class Observed:
             await asyncio.gather(*(self.keys.put(put, within=OWN) for put in puts))
 
 
-@pytest.fixture(scope="module")
-def cluster() -> Iterator[LocalCluster]:
-    with LocalCluster() as cluster:
-        yield cluster
-
-
 def connect(cluster: LocalCluster) -> AsyncClient:
     return AsyncClient(cluster.addresses, key_file=cluster.key_file, timeout=TIMEOUT_S)
 
@@ -69,22 +63,22 @@ async def lose_the_race(client: AsyncClient, observed: Observed, lease: int) -> 
     await observed.keys.revoke(lease, within=OWN)
 
 
-def test_a_key_that_joins_a_lease_at_the_last_moment_is_protected(cluster: LocalCluster) -> None:
+def test_a_key_that_joins_a_lease_at_the_last_moment_is_protected(local: LocalCluster) -> None:
     """Also from the first call of a new client."""
 
     async def main() -> None:
-        async with connect(cluster) as client, connect(cluster) as new:
+        async with connect(local) as client, connect(local) as new:
             await keyspace_of(client).grant(600, 1)
             await lose_the_race(client, Observed(new), 1)
 
     asyncio.run(main())
 
 
-def test_a_put_with_a_lease_is_one_request(cluster: LocalCluster) -> None:
+def test_a_put_with_a_lease_is_one_request(local: LocalCluster) -> None:
     """However many keys the lease has."""
 
     async def main() -> None:
-        async with connect(cluster) as client:
+        async with connect(local) as client:
             observed = Observed(client)
             await keyspace_of(client).grant(600, 2)
             await observed.put_many(2, PUTS)
@@ -100,9 +94,9 @@ def lease_of(client: Client, key: str) -> int:
     return blocking(keyspace_of(client).range(Range(key.encode()))).items[0].lease
 
 
-def test_a_put_sets_keeps_or_drops_a_lease(cluster: LocalCluster) -> None:
+def test_a_put_sets_keeps_or_drops_a_lease(local: LocalCluster) -> None:
     """`keep_lease` also keeps a time to live."""
-    client = cluster.client(timeout=TIMEOUT_S)
+    client = local.client(timeout=TIMEOUT_S)
     blocking(keyspace_of(client).grant(600, 3))
     written = client.put("a", "1", lease=3)
     assert client.get("a") == (b"a", b"1", written.revision) and lease_of(client, "a") == 3
@@ -117,11 +111,11 @@ def test_a_put_sets_keeps_or_drops_a_lease(cluster: LocalCluster) -> None:
         client.put("a", "4", lease=4)
 
 
-def test_a_compare_and_set_with_a_lease_has_all_conditions(cluster: LocalCluster) -> None:
+def test_a_compare_and_set_with_a_lease_has_all_conditions(local: LocalCluster) -> None:
     """Absence, a value and a revision."""
 
     async def main() -> None:
-        async with connect(cluster) as client:
+        async with connect(local) as client:
             await keyspace_of(client).grant(600, 5)
             assert not await client.compare_and_set("c", "", "1", lease=5)
             first = await client.compare_and_set("c", None, "1", lease=5)

@@ -18,7 +18,7 @@ from tests.suites.integration.up_process import replicas_of, wait_until_gone
 from tests.suites.manual import block
 from tests.suites.terminal_process import TerminalProcess
 
-pytestmark = pytest.mark.timeout(120)
+pytestmark = [pytest.mark.timeout(120), pytest.mark.usefixtures("high_revisions")]
 SCRIPT = block("guides/use/shell.md", "raftudp lease run").text
 SHELLS = ("dash", "bash")
 WORKER = """#!/bin/sh
@@ -30,11 +30,6 @@ exit $status
 """
 """Its background process ignores Ctrl-C."""
 PATH = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
-
-
-@pytest.fixture(scope="module")
-def cluster(advanced_cluster: RealCluster) -> RealCluster:
-    return advanced_cluster
 
 
 @pytest.fixture
@@ -79,10 +74,10 @@ def handle_signals() -> None:
     {"exit": 7, "Ctrl-C": 130, "TERM": 143, "HUP": 129, "supervisor": 137, "worker": 137}.items(),
 )
 def test_the_key_ends_with_the_script(
-    cluster: RealCluster, client: Client, name: str, how: str, status: int
+    real: RealCluster, client: Client, name: str, how: str, status: int
 ) -> None:
     """At once: the lease is too long to expire."""
-    with started(cluster, name, 600) as (script, (worker, _)):
+    with started(real, name, 600) as (script, (worker, _)):
         assert client.get(f"workers/{name}")
         if how == "exit":
             script.sendline("7")
@@ -96,11 +91,11 @@ def test_the_key_ends_with_the_script(
         assert not client.list() and not client.leases() and not wait_until_gone([worker])
 
 
-def test_a_killed_script_and_a_lost_lease(cluster: RealCluster, client: Client) -> None:
+def test_a_killed_script_and_a_lost_lease(real: RealCluster, client: Client) -> None:
     """All processes end, and so do the keys. The cases share their waiting time."""
-    with started(cluster, "dash", 6) as (revoked, processes):
+    with started(real, "dash", 6) as (revoked, processes):
         client.revoke_lease(client.get("workers/dash").lease)
-        with started(cluster, "bash", 6) as bash, started(cluster, "dash", 6) as dash:
+        with started(real, "bash", 6) as bash, started(real, "dash", 6) as dash:
             for script, others in (bash, dash):
                 script.kill(signal.SIGKILL)
                 processes.extend(others)
@@ -116,10 +111,10 @@ def run(*words: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
 
 
-def test_the_command_gets_the_cluster_and_its_own_options(cluster: RealCluster) -> None:
+def test_the_command_gets_the_cluster_and_its_own_options(real: RealCluster) -> None:
     """Options of `raftudp` can be before and after `lease run`, but not after the command."""
     done = run(
-        *("--servers", cluster.servers, "lease", "run", "--key-file", str(cluster.key_file)),
+        *("--servers", real.servers, "lease", "run", "--key-file", str(real.key_file)),
         *("sh", "-c", 'raftudp lease show "$RAFTUDP_LEASE"; echo "$0"', "--timeout"),
     )
     assert (done.returncode, done.stderr) == (0, "")
@@ -130,9 +125,9 @@ def test_the_command_gets_the_cluster_and_its_own_options(cluster: RealCluster) 
     ("words", "status", "text"),
     [("--ttl 1.5 true", 2, "whole number"), ("./missing", 127, "lease run: can't run")],
 )
-def test_wrong_usage(cluster: RealCluster, words: str, status: int, text: str) -> None:
+def test_wrong_usage(real: RealCluster, words: str, status: int, text: str) -> None:
     """The error says why."""
-    done = run("lease", "run", "--servers", cluster.servers, *words.split())
+    done = run("lease", "run", "--servers", real.servers, *words.split())
     assert done.returncode == status and text in done.stderr
 
 
@@ -150,16 +145,16 @@ def test_the_prompt_names_the_command_for_a_terminal(shell: Shell) -> None:
         ("lock --marker file name", ""),
     ],
 )
-def test_the_options_of_other_commands_work(cluster: RealCluster, words: str, marker: str) -> None:
+def test_the_options_of_other_commands_work(real: RealCluster, words: str, marker: str) -> None:
     """A script can give the same ones to all. Standard output has only that of the command."""
-    connection = ("--servers", cluster.servers, "--key-file", str(cluster.key_file))
+    connection = ("--servers", real.servers, "--key-file", str(real.key_file))
     done = run(*words.split(), *connection, "--", "sh", "-c", 'printf %s "$RAFTUDP_MARKER"')
     assert (done.returncode, done.stderr, done.stdout) == (0, "", marker.format(Path.cwd()))
 
 
-def test_a_failure_as_json(cluster: RealCluster) -> None:
+def test_a_failure_as_json(real: RealCluster) -> None:
     """Without the key, the cluster does not answer."""
-    done = run("lease", "run", "--json", "--servers", cluster.servers, "--timeout", "0.1", "true")
+    done = run("lease", "run", "--json", "--servers", real.servers, "--timeout", "0.1", "true")
     error = done.stderr.removeprefix("raftudp lease run: ").rstrip()
     assert done.returncode == 125
     assert json.loads(done.stdout) == {"operation": "lease run", "error": error}

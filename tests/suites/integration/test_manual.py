@@ -38,12 +38,11 @@ TESTED_ELSEWHERE = {
 
 
 @pytest.fixture(scope="module")
-def cluster() -> Iterator[LocalCluster]:
+def local(local: LocalCluster) -> Iterator[LocalCluster]:
     """One cluster for all programs. `Client()` finds it as that of `raftudp up`."""
-    with LocalCluster() as running:
-        servers = ",".join(running.addresses.values())
-        with recorded(servers, running.key_file, running.marker_file):
-            yield running
+    servers = ",".join(local.addresses.values())
+    with recorded(servers, local.key_file, local.marker_file):
+        yield local
 
 
 def adapted(program: str, cluster: LocalCluster) -> str:
@@ -199,14 +198,14 @@ def test_each_program_of_the_manual_is_tested() -> None:
 
 
 @pytest.mark.parametrize("text", CHECKS)
-def test_a_program_of_the_manual_does_what_the_page_says(text: str, cluster: LocalCluster) -> None:
+def test_a_program_of_the_manual_does_what_the_page_says(text: str, local: LocalCluster) -> None:
     """It ends without an error, and its effect is checked."""
     (program,) = [program for program in MANUAL if text in program]
-    with cluster.client(timeout=TIMEOUT_S) as client:
-        CHECKS[text](adapted(program, cluster), client)
+    with local.client(timeout=TIMEOUT_S) as client:
+        CHECKS[text](adapted(program, local), client)
 
 
-def test_the_tutorial_prints_what_it_shows(cluster: LocalCluster) -> None:
+def test_the_tutorial_prints_what_it_shows(local: LocalCluster) -> None:
     """Its programs and its writes at the prompt run in order. Only the revisions may differ."""
     hello, visit, follow = (program.text for program in blocks(TUTORIAL, "python"))
     shown = "".join(session.text for session in blocks("tutorials/python.md", ""))
@@ -220,30 +219,30 @@ def test_the_tutorial_prints_what_it_shows(cluster: LocalCluster) -> None:
     assert answer.startswith(count.output.partition("(")[0])
     command = [sys.executable, "-u", "-c", follow]
     with (
-        cluster.client(timeout=TIMEOUT_S) as client,
+        local.client(timeout=TIMEOUT_S) as client,
         subprocess.Popen(
             command, stdout=subprocess.PIPE, text=True, env=clean_environment()
         ) as watcher,
     ):
         try:
             printed += [watcher.stdout.readline().strip() for _ in client.list("shop/")]
-            leader = cluster.leader()
+            leader = local.leader()
             for verb, arguments in re.findall(r"(?m)^raftudp> (put|stop) (.*)", shown):
                 if verb == "put":
                     client.put(*arguments.split())
                 else:
-                    cluster.kill(leader)
+                    local.kill(leader)
             assert watcher.wait(TIMEOUT_S) == 0
             printed += watcher.stdout.read().splitlines()
         finally:
             watcher.kill()
-    cluster.start(leader)
-    cluster.wait_until_ready()
+    local.start(leader)
+    local.wait_until_ready()
     expected = re.findall(r"(?m)^b'.*'|^None$", shown)
     assert [re.sub(r" \d+$", "", line) for line in printed] == expected
 
 
-def test_the_addresses_of_a_cluster_are_those_of_a_client(cluster: LocalCluster) -> None:
+def test_the_addresses_of_a_cluster_are_those_of_a_client(local: LocalCluster) -> None:
     """`addresses` has names too, and `Client` accepts it as it is."""
-    with Client(cluster.addresses, key_file=cluster.key_file, timeout=TIMEOUT_S) as client:
+    with Client(local.addresses, key_file=local.key_file, timeout=TIMEOUT_S) as client:
         assert client.put("a", "1").revision

@@ -31,7 +31,7 @@ LOCK = b"raftudp/lock/a"
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
+def local(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
     directory = tmp_path_factory.mktemp("bank")
     (directory / "bank.py").write_text(BANK)
     with pytest.MonkeyPatch.context() as patch:
@@ -42,9 +42,9 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
 
 
 @pytest.fixture
-def client(cluster: LocalCluster, tmp_path: Path) -> Iterator[Client]:
+def client(local: LocalCluster, tmp_path: Path) -> Iterator[Client]:
     """A client of the emptied cluster, in an empty working directory."""
-    with chdir(tmp_path), cluster.client(timeout=30) as client:
+    with chdir(tmp_path), local.client(timeout=30) as client:
         assert shell(client, "del --prefix '' --yes") == 0
         client.transact(delete=[TOKEN, LOCK])
         yield client
@@ -127,9 +127,9 @@ def test_an_import_leaves_a_worker_its_claim(client: Client) -> None:
         assert [client.lifetime(key) is not None for key in keys] == [True, True, False]
 
 
-def test_a_small_import_needs_little_address_space(cluster: LocalCluster, client: Client) -> None:
+def test_a_small_import_needs_little_address_space(local: LocalCluster, client: Client) -> None:
     """No room is reserved for the largest possible file."""
-    options = ("--servers", ",".join(cluster.addresses.values()), "--key-file", cluster.key_file)
+    options = ("--servers", ",".join(local.addresses.values()), "--key-file", local.key_file)
     limited = ("sh", "-c", 'ulimit -v 300000; exec "$@"', "sh", sys.executable, "-m", "raftudp")
     subprocess.run([*limited, "import", "-", "--yes", *options], input=b"a=1", check=True)
     assert contents(client) == {b"a": b"1"}
@@ -213,7 +213,7 @@ def test_keys_of_the_system_need_their_own_prefix(client: Client, capsys: Captur
 
 
 def test_no_command_prints_the_record_of_a_token(
-    cluster: LocalCluster, client: Client, capsys: Captured
+    local: LocalCluster, client: Client, capsys: Captured
 ) -> None:
     """Not even if the user names its key."""
     revision = client.put(TOKEN, b"secret").revision
@@ -221,7 +221,7 @@ def test_no_command_prints_the_record_of_a_token(
     for line in (
         *(f"{word} {key}" for word in ("get", "ls", "history", "export")),
         f"ls {key} --values",
-        f"store {cluster.names[0]} {key}",
+        f"store {local.names[0]} {key}",
         f"watch {key} --count 1",
         f"revert {key} {revision}",
     ):
@@ -232,12 +232,12 @@ def test_no_command_prints_the_record_of_a_token(
 
 
 def test_a_command_with_the_application_key_fails_without_a_traceback(
-    cluster: LocalCluster, tmp_path: Path, capsys: Captured
+    local: LocalCluster, tmp_path: Path, capsys: Captured
 ) -> None:
     """After a failure the shell asks for the status, which this key does not allow."""
     key_file = tmp_path / "key"
-    key_file.write_text(application_key_text(cluster.key_file.read_text()))
-    with Client(list(cluster.addresses.values()), key_file=key_file, timeout=30) as application:
+    key_file.write_text(application_key_text(local.key_file.read_text()))
+    with Client(list(local.addresses.values()), key_file=key_file, timeout=30) as application:
         assert shell(application, "get k", "status") == 1
     assert "the application key does not allow this" in capsys.readouterr().err
 
@@ -309,11 +309,11 @@ def test_call_and_ask(client: Client, capsys: Captured) -> None:
     assert "ann has only 9" in error
 
 
-def test_the_keys_of_a_backup(cluster: LocalCluster, client: Client) -> None:
+def test_the_keys_of_a_backup(local: LocalCluster, client: Client) -> None:
     """`inspect --keys` shows them without a cluster."""
     client.transact(put={b"a": b"1", TOKEN: b"secret"})
     program = (sys.executable, "-m", "raftudp")
-    options = ("--servers", ",".join(cluster.addresses.values()), "--key-file", cluster.key_file)
+    options = ("--servers", ",".join(local.addresses.values()), "--key-file", local.key_file)
     subprocess.run([*program, "backup", *options, "f"], check=True)
     lines = subprocess.check_output([*program, "inspect", "f", "--keys", "--json"]).splitlines()
     assert [(each["key"], each["value"]) for each in map(json.loads, lines[1:])] == [("a", "1")]

@@ -39,7 +39,7 @@ PANELS = {panel["title"]: panel for panel in DASHBOARD["panels"]}
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealCluster]:
+def real(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealCluster]:
     """Three replicas with disks."""
     directory = tmp_path_factory.mktemp("monitored")
     disks = {f"ss-{number}": directory / f"data-{number}" for number in range(3)}
@@ -62,29 +62,29 @@ class FullDisk(InMemory):
         raise OSError(28, "No space left on device")
 
 
-def test_only_a_backup_that_was_saved_counts(cluster: RealCluster, tmp_path: Path) -> None:
+def test_only_a_backup_that_was_saved_counts(real: RealCluster, tmp_path: Path) -> None:
     """The replica has sent all of both. Each write is a sync of its disk."""
     syncs = "raftudp_disk_sync_duration_seconds_count"
-    with cluster.client() as client:
-        leader = cluster.leader(client)
+    with real.client() as client:
+        leader = real.leader(client)
         with pytest.raises(BackupError, match="No space left"):
             back_up(AdminSteps(client), FullDisk("full"), CommandSettings())
-        before = metrics(cluster, leader)[syncs]
+        before = metrics(real, leader)[syncs]
         client.put("after", "the failed backup")
-        wait_until(lambda: metrics(cluster, leader)["raftudp_keys"] == 1)
-        wait_until(lambda: metrics(cluster, leader)[syncs] > before)
-        assert LAST_BACKUP not in metrics(cluster, leader)
+        wait_until(lambda: metrics(real, leader)["raftudp_keys"] == 1)
+        wait_until(lambda: metrics(real, leader)[syncs] > before)
+        assert LAST_BACKUP not in metrics(real, leader)
         back_up(AdminSteps(client), tmp_path / "backup", CommandSettings())
-    wait_until(lambda: metrics(cluster, leader).get(LAST_BACKUP, 0) > cluster.started_s[leader] - 1)
+    wait_until(lambda: metrics(real, leader).get(LAST_BACKUP, 0) > real.started_s[leader] - 1)
 
 
-def test_a_plain_backup_does_not_hide_an_old_upload(cluster: RealCluster, tmp_path: Path) -> None:
+def test_a_plain_backup_does_not_hide_an_old_upload(real: RealCluster, tmp_path: Path) -> None:
     """Each replica has the time of the job's report, and none before the first success."""
 
     def times() -> set[float | None]:
-        return {metrics(cluster, name).get(LAST_BACKUP) for name in cluster.names}
+        return {metrics(real, name).get(LAST_BACKUP) for name in real.names}
 
-    with cluster.client() as client:
+    with real.client() as client:
         update_report(client, 3600, is_offsite=True)
         back_up(AdminSteps(client), tmp_path / "backup", CommandSettings())
         wait_until(lambda: times() == {None})
@@ -96,17 +96,17 @@ def test_a_plain_backup_does_not_hide_an_old_upload(cluster: RealCluster, tmp_pa
         client.delete(key)
 
 
-def test_the_leader_reports_a_dead_member(cluster: RealCluster) -> None:
+def test_the_leader_reports_a_dead_member(real: RealCluster) -> None:
     """No failure is tolerated any more, and the member's silence and lag have its name."""
-    with cluster.client() as client:
-        leader = cluster.leader(client)
-        dead, other = (name for name in cluster.names if name != leader)
-        wait_until(lambda: metrics(cluster, leader).get("raftudp_failures_tolerated") == 1)
-        assert "raftudp_failures_tolerated" not in metrics(cluster, other)
-        cluster.kill(dead)
+    with real.client() as client:
+        leader = real.leader(client)
+        dead, other = (name for name in real.names if name != leader)
+        wait_until(lambda: metrics(real, leader).get("raftudp_failures_tolerated") == 1)
+        assert "raftudp_failures_tolerated" not in metrics(real, other)
+        real.kill(dead)
         client.put("missed", "yes")
-    wait_until(lambda: metrics(cluster, leader)["raftudp_failures_tolerated"] == 0)
-    seen = metrics(cluster, leader)
+    wait_until(lambda: metrics(real, leader)["raftudp_failures_tolerated"] == 0)
+    seen = metrics(real, leader)
     assert seen[f'raftudp_peer_last_contact_seconds{{peer="{dead}"}}'] >= 2
     assert seen[f'raftudp_peer_lag_entries{{peer="{dead}"}}'] >= 1
 

@@ -19,19 +19,13 @@ from tests.suites.terminal_process import TerminalProcess
 DEADLINE_S = 50
 ODD_KEY = "user:1 it's $(echo x),*=é!"
 
-
-@pytest.fixture(scope="module")
-def cluster() -> Iterator[LocalCluster]:
-    with LocalCluster(1) as cluster:
-        with cluster.client(timeout=DEADLINE_S) as client:
-            client.transact(put={"a": "1", ODD_KEY: "odd-value"})
-        yield cluster
+pytestmark = pytest.mark.local_cluster(replicas=1, keys={"a": "1", ODD_KEY: "odd-value"})
 
 
 @pytest.fixture
-def up(cluster: LocalCluster) -> Iterator[None]:
+def up(local: LocalCluster) -> Iterator[None]:
     """The cluster is found like that of `raftudp up`."""
-    with recorded(cluster.addresses["ss-0"], cluster.key_file, cluster.marker_file):
+    with recorded(local.addresses["ss-0"], local.key_file, local.marker_file):
         yield
 
 
@@ -64,10 +58,10 @@ def run(line: str) -> subprocess.CompletedProcess[str]:
         "echo get a | raftudp {key} shell --json {servers}",
     ],
 )
-def test_options_can_be_before_or_behind(cluster: LocalCluster, line: str) -> None:
+def test_options_can_be_before_or_behind(local: LocalCluster, line: str) -> None:
     """In both programs."""
-    servers = f"--servers ss-0={cluster.addresses['ss-0']}"
-    done = run(line.format(servers=servers, key=f"--key-file={cluster.key_file}"))
+    servers = f"--servers ss-0={local.addresses['ss-0']}"
+    done = run(line.format(servers=servers, key=f"--key-file={local.key_file}"))
     assert done.returncode == 0, done.stderr
     assert json.loads(done.stdout)["value"] == "1"
 

@@ -34,7 +34,7 @@ def wait_until_ready(cluster: RealCluster, *names: str) -> None:
 
 
 @pytest.fixture
-def cluster(release: str, tmp_path: Path) -> Iterator[RealCluster]:
+def real(release: str, tmp_path: Path) -> Iterator[RealCluster]:
     """The old member lacks the key `late`."""
     cluster = cluster_of(release, "disk", tmp_path)
     with cluster, cluster.client(timeout=TIMEOUT_S) as client:
@@ -47,29 +47,29 @@ def cluster(release: str, tmp_path: Path) -> Iterator[RealCluster]:
 
 
 @pytest.mark.parametrize("release", RELEASES)
-def test_it_is_named_and_not_ready_until_it_is_upgraded(cluster: RealCluster) -> None:
+def test_it_is_named_and_not_ready_until_it_is_upgraded(real: RealCluster) -> None:
     """Then it gets the data."""
-    with cluster.client(timeout=TIMEOUT_S) as client:
+    with real.client(timeout=TIMEOUT_S) as client:
 
         def metrics() -> str:
-            return Http(cluster.http[cluster.leader(client)])("GET /metrics").body.decode()
+            return Http(real.http[real.leader(client)])("GET /metrics").body.decode()
 
         wait_until(lambda: f'raftudp_peer_outdated{{peer="{OLD}"}} 1' in metrics())
         wait_until(lambda: "raftudp_failures_tolerated 0" in metrics())
-        wait_until(lambda: not is_ready(cluster, OLD))
-        lines = [line for name in cluster.names for line in cluster.lines(name, "outdated_version")]
+        wait_until(lambda: not is_ready(real, OLD))
+        lines = [line for name in real.names for line in real.lines(name, "outdated_version")]
         assert {line["other"] for line in lines} == {OLD}
 
         def shell(*words: str) -> str:
-            return python_of(NEW, cluster, "-m", "raftudp", *words, status=None)
+            return python_of(NEW, real, "-m", "raftudp", *words, status=None)
 
         wait_until(lambda: client.explain().cause == "member-outdated")
         wait_until(lambda: f"Upgrade {OLD} before" in shell("why"))
         wait_until(lambda: '"state": "outdated"' in shell("status", OLD, "--json"))
         wait_until(lambda: f"Upgrade {OLD} before" in shell("level"))
-        cluster.kill(OLD)
-        start(cluster, NEW, OLD)
-        wait_for_voters(client, *cluster.names)
+        real.kill(OLD)
+        start(real, NEW, OLD)
+        wait_for_voters(client, *real.names)
         wait_until(lambda: client.get("late") in client.store(OLD).items)
 
 

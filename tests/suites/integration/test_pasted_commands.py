@@ -45,14 +45,14 @@ READERS = ["why", pytest.param("pod", marks=pytest.mark.release)]
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[RealCluster]:
+def real(tmp_path: Path) -> Iterator[RealCluster]:
     with RealCluster(tmp_path, 1) as running:
         yield running
 
 
 @pytest.fixture
-def client(cluster: RealCluster) -> Iterator[Client]:
-    with cluster.client(timeout=TIMEOUT_S) as connected:
+def client(real: RealCluster) -> Iterator[Client]:
+    with real.client(timeout=TIMEOUT_S) as connected:
         yield connected
 
 
@@ -126,22 +126,22 @@ def advice(cluster: RealCluster, reader: str) -> str:
 
 @pytest.mark.parametrize("reader", ["status", "log", "pod"])
 def test_a_restore_is_finished_with_its_options(
-    cluster: RealCluster, client: Client, file: str, reader: str
+    real: RealCluster, client: Client, file: str, reader: str
 ) -> None:
     """Pasted a second time, the command changes nothing."""
     with client.lease(600) as lease:
         client.put("leased", "", lease=lease.id)
-        assert on(cluster, "backup", file).returncode == 0
+        assert on(real, "backup", file).returncode == 0
     kept = "it's " + "long" * 1_000
     client.put(kept, "")
     client.put("added", "")
-    with blocked(cluster, file, "--leases=none", f"--keep={kept}"):
-        command = command_in(advice(cluster, reader), "restore")
-        status, output = paste(cluster, command)
+    with blocked(real, file, "--leases=none", f"--keep={kept}"):
+        command = command_in(advice(real, reader), "restore")
+        status, output = paste(real, command)
     assert status == 0, output
     assert [item.key.decode() for item in client.list()] == ["a", kept, "large"]
     client.put("added", "")
-    assert paste(cluster, command)[0] == 1 and client.get("added")
+    assert paste(real, command)[0] == 1 and client.get("added")
 
 
 def test_the_state_machine_is_still_left_out(tmp_path: Path) -> None:
@@ -160,52 +160,52 @@ def test_the_state_machine_is_still_left_out(tmp_path: Path) -> None:
         assert (user.get("large"), user.ask("alice")) == (None, b"2")
 
 
-def test_a_restore_is_given_up(cluster: RealCluster, client: Client, file: str) -> None:
+def test_a_restore_is_given_up(real: RealCluster, client: Client, file: str) -> None:
     """Before that, a command without the options of the interrupted one gets a warning."""
-    with blocked(cluster, file, "--leases=none", "--keep=b"):
-        assert "it had --keep 'b' --leases none" in raftudp(cluster, "restore", file).stderr
-        assert paste(cluster, command_in(advice(cluster, "why"), "--cancel"))[0] == 0
+    with blocked(real, file, "--leases=none", "--keep=b"):
+        assert "it had --keep 'b' --leases none" in raftudp(real, "restore", file).stderr
+        assert paste(real, command_in(advice(real, "why"), "--cancel"))[0] == 0
         assert client.compare_and_set("a", "later", "accepted")
 
 
 @pytest.mark.usefixtures("file")
 @pytest.mark.parametrize("reader", ["why", "pod"])
-def test_the_first_command_after_a_total_loss_restores(cluster: RealCluster, reader: str) -> None:
+def test_the_first_command_after_a_total_loss_restores(real: RealCluster, reader: str) -> None:
     """So clients never see an empty store."""
-    cluster.kill("ss-0")
-    cluster.start("ss-0")
-    wait_until(lambda: "Total loss" in advice(cluster, "pod"))
-    status, output = paste(cluster, command_in(advice(cluster, reader), ""))
+    real.kill("ss-0")
+    real.start("ss-0")
+    wait_until(lambda: "Total loss" in advice(real, "pod"))
+    status, output = paste(real, command_in(advice(real, reader), ""))
     assert status == 0, output
-    with cluster.client(timeout=TIMEOUT_S) as new:
+    with real.client(timeout=TIMEOUT_S) as new:
         assert new.get("a").value == b"saved"
 
 
-def test_commands_reach_the_cluster_that_was_named(cluster: RealCluster) -> None:
+def test_commands_reach_the_cluster_that_was_named(real: RealCluster) -> None:
     """Those of `access`, and those that the shell suggests for a terminal."""
 
     def follow(done: subprocess.CompletedProcess[str]) -> str:
-        status, output = paste(cluster, command_in(done.stderr, ""))
+        status, output = paste(real, command_in(done.stderr, ""))
         assert status == 0, output
         return output
 
     add = ("access", "add", "reports", "--read=a")
-    assert on(cluster, *add).returncode == 0
-    rotated = follow(on(cluster, *add))
-    assert "removed the older token" in paste(cluster, command_in(rotated, "--old"))[1]
-    assert "colour" in follow(shell(cluster, "put colour red", "ls | grep red"))
-    assert "ran" in follow(shell(cluster, "lease run echo ran"))
+    assert on(real, *add).returncode == 0
+    rotated = follow(on(real, *add))
+    assert "removed the older token" in paste(real, command_in(rotated, "--old"))[1]
+    assert "colour" in follow(shell(real, "put colour red", "ls | grep red"))
+    assert "ran" in follow(shell(real, "lease run echo ran"))
 
 
 @pytest.mark.parametrize("reader", READERS)
-def test_a_lost_cluster_is_replaced_by_an_empty_one(cluster: RealCluster, reader: str) -> None:
-    lost = id_of(cluster)
-    cluster.kill("ss-0")
-    cluster.start("ss-0")
+def test_a_lost_cluster_is_replaced_by_an_empty_one(real: RealCluster, reader: str) -> None:
+    lost = id_of(real)
+    real.kill("ss-0")
+    real.start("ss-0")
 
-    confirm(cluster, advised(cluster, reader, "init .*--after-total-loss"), ASKS_FOR_ID, lost)
+    confirm(real, advised(real, reader, "init .*--after-total-loss"), ASKS_FOR_ID, lost)
 
-    with cluster.client(timeout=TIMEOUT_S) as new:
+    with real.client(timeout=TIMEOUT_S) as new:
         new.put("a", "1")
         assert new.cluster_id.hex() != lost
 

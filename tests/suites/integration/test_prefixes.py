@@ -1,7 +1,6 @@
 """`du` measures prefixes, and `export --from` brings one back."""
 
 import json
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -12,7 +11,6 @@ from tests.suites.integration.backup_commands import backup, where
 from tests.suites.integration.commands import call
 from tests.suites.integration.replicas import TIMEOUT_S
 
-pytestmark = pytest.mark.timeout(180)
 FLAT = {b"id_%04d" % number: b"" for number in range(1_500)}
 OTHERS = {
     b"/registry/pods/a": bytes(9_000),
@@ -23,19 +21,14 @@ OTHERS = {
     b"user:2": b"",
 }
 
-
-@pytest.fixture(scope="module")
-def cluster() -> Iterator[LocalCluster]:
-    with LocalCluster(1) as running:
-        running.client(timeout=TIMEOUT_S).transact(put=FLAT | OTHERS)
-        yield running
+pytestmark = [pytest.mark.timeout(180), pytest.mark.local_cluster(replicas=1, keys=FLAT | OTHERS)]
 
 
-def test_du(cluster: LocalCluster) -> None:
+def test_du(local: LocalCluster) -> None:
     """The largest come first, a prefix can span pages, and the total has all keys."""
     lines = ("du --count 4", "du app/", "du id --length 2", "du --separators _ --count 1", "du no")
     lines += ("du --count 0", "d absent")
-    done = call("shell", *where(cluster), "--json", "--keep-going", *(f"-c{x}" for x in lines))
+    done = call("shell", *where(local), "--json", "--keep-going", *(f"-c{x}" for x in lines))
     *results, wrong, deleted = map(json.loads, done.stdout.splitlines())
     assert [[(one["prefix"], one["keys"]) for one in each["prefixes"]] for each in results] == [
         [("/registry/", 1), ("app/", 2), ("raftudp/", 1), ("user:", 2)],
@@ -47,19 +40,19 @@ def test_du(cluster: LocalCluster) -> None:
     sizes = [len(key + value) + KEY_MEMORY_BYTES for key, value in (FLAT | OTHERS).items()]
     assert (results[0]["data_memory_bytes"], results[0]["others"]["keys"]) == (sum(sizes), 1_500)
     assert wrong.keys() == {*results[0], "error"} and deleted["operation"] == "delete"
-    text = call("du", *where(cluster))
+    text = call("du", *where(local))
     assert text.stdout.split()[-2:] == ["1,506", "(total)"] and "--separators" in text.stderr
 
 
-def test_one_prefix_comes_back(cluster: LocalCluster, tmp_path: Path) -> None:
+def test_one_prefix_comes_back(local: LocalCluster, tmp_path: Path) -> None:
     """Later changes of other keys stay."""
-    client = cluster.client(timeout=TIMEOUT_S)
+    client = local.client(timeout=TIMEOUT_S)
     saved = tmp_path / "monday"
     keys = tmp_path / "keys"
     client.put("later", "1")
-    backup(saved, *where(cluster))
+    backup(saved, *where(local))
     client.delete_prefix("app/")
     client.delete("later")
     lines = (f"export app/ --from {saved} --file {keys}", f"import {keys} --yes")
-    assert call("shell", *where(cluster), *(f"-c{line}" for line in lines)).returncode == 0
+    assert call("shell", *where(local), *(f"-c{line}" for line in lines)).returncode == 0
     assert {item.key: item.value for item in client.list()} == FLAT | OTHERS

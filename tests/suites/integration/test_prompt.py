@@ -23,6 +23,7 @@ from tests.suites.integration.emulator import PROMPT, Emulator, marked, unmarked
 from tests.suites.integration.prompt_picture import PICTURE, picture
 from tests.suites.integration.up_process import environment, wait_until_gone
 
+pytestmark = pytest.mark.local_cluster(replicas=1)
 OF_REVERT = " [--keep-lease] [--permanent]"
 UP = "\x1b[A"
 DOWN = "\x1b[B"
@@ -36,27 +37,21 @@ Paste = Callable[[str], str]
 
 
 @pytest.fixture(scope="module")
-def cluster() -> Iterator[LocalCluster]:
-    with LocalCluster(1) as cluster:
-        yield cluster
-
-
-@pytest.fixture(scope="module")
-def client(cluster: LocalCluster) -> Iterator[Client]:
-    with cluster.client() as client:
+def client(local: LocalCluster) -> Iterator[Client]:
+    with local.client() as client:
         client.put("fruit/apple", "1")
         client.put("fruit/pear", "2")
         yield client
 
 
 @pytest.fixture
-def settings(cluster: LocalCluster, client: Client, tmp_path: Path) -> dict[str, str]:
+def settings(local: LocalCluster, client: Client, tmp_path: Path) -> dict[str, str]:
     return environment(tmp_path) | {
         "HOME": str(tmp_path),
         "INPUTRC": "",
         "NO_COLOR": "",
-        "RAFTUDP_SERVERS": ",".join(map("=".join, cluster.addresses.items())),
-        "RAFTUDP_KEY_FILE": str(cluster.key_file),
+        "RAFTUDP_SERVERS": ",".join(map("=".join, local.addresses.items())),
+        "RAFTUDP_KEY_FILE": str(local.key_file),
     }
 
 

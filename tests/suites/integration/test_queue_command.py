@@ -18,15 +18,9 @@ from tests.suites.integration.captured_shell import Captured, last_object, shell
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
 
 
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealCluster]:
-    with RealCluster(tmp_path_factory.mktemp("cluster"), 1) as cluster:
-        yield cluster
-
-
 @pytest.fixture
-def client(cluster: RealCluster) -> Iterator[Client]:
-    with cluster.client(timeout=TIMEOUT_S) as client:
+def client(real: RealCluster) -> Iterator[Client]:
+    with real.client(timeout=TIMEOUT_S) as client:
         client.delete_prefix("")
         yield client
 
@@ -132,11 +126,11 @@ def test_a_job_that_fails_again_is_retried_once(client: Client, capsys: Captured
     assert last_object(capsys)["retried"] == len(runs) == 100
 
 
-def test_ctrl_c_loses_no_job(cluster: RealCluster, client: Client) -> None:
+def test_ctrl_c_loses_no_job(real: RealCluster, client: Client) -> None:
     add_failed(client, 20_000)
     queue = client.queue("q/", int)
     command = [sys.executable, "-m", "raftudp", "queue", "q", "retry", "all"]
-    command += ["--servers", cluster.servers, "--key-file", str(cluster.key_file)]
+    command += ["--servers", real.servers, "--key-file", str(real.key_file)]
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
         wait_until(lambda: queue.counts().waiting)
         process.send_signal(signal.SIGINT)

@@ -23,15 +23,9 @@ from raftudp.client.keys import blocking
 from raftudp.client.session import range_reads
 from raftudp.limits import LIST_ITEMS_MAXIMUM
 
-pytestmark = pytest.mark.timeout(120)
 KEYS = [f"many/{number:04}" for number in range(3 * LIST_ITEMS_MAXIMUM + 1)]
 
-
-@pytest.fixture(scope="module")
-def cluster() -> Iterator[LocalCluster]:
-    with LocalCluster() as cluster:
-        cluster.client().transact(put=dict.fromkeys(KEYS, "0"))
-        yield cluster
+pytestmark = [pytest.mark.timeout(120), pytest.mark.local_cluster(keys=dict.fromkeys(KEYS, "0"))]
 
 
 def numbers(item: Item | None) -> tuple[int, ...]:
@@ -39,16 +33,16 @@ def numbers(item: Item | None) -> tuple[int, ...]:
     return item.revision, item.create_revision, item.version, item.lease
 
 
-def test_each_read_has_the_numbers_of_a_key(cluster: LocalCluster) -> None:
+def test_each_read_has_the_numbers_of_a_key(local: LocalCluster) -> None:
     """A single get takes the fast path, and many share a datagram."""
-    client = cluster.client()
+    client = local.client()
     lease = client.grant_lease(600).id
     created = client.put("numbers", "1").revision
     assert numbers(client.get("numbers")) == (created, created, 1, 0)
     written = client.put("numbers", "2", lease=lease).revision
 
     async def read() -> list[Item | None]:
-        async with AsyncClient(cluster.addresses, key_file=cluster.key_file) as other:
+        async with AsyncClient(local.addresses, key_file=local.key_file) as other:
             return [
                 *await asyncio.gather(*[other.get("numbers") for _ in range(50)]),
                 await other.get("numbers", revision=written),
@@ -61,11 +55,11 @@ def test_each_read_has_the_numbers_of_a_key(cluster: LocalCluster) -> None:
     assert numbers(updated) == numbers(client.get("numbers"))
 
 
-def test_reads_at_an_earlier_revision(cluster: LocalCluster) -> None:
+def test_reads_at_an_earlier_revision(local: LocalCluster) -> None:
     """A key that was absent is not confused with its neighbour."""
-    client = cluster.client()
+    client = local.client()
     first = client.put("past/ab", "1").revision
-    assert cluster.client().get("past/a", revision=first) is None
+    assert local.client().get("past/a", revision=first) is None
     second = client.transact(put={"past/a": "2"}, delete=["past/ab"]).revision
     assert client.get("past/a", revision=first) is None
     assert client.get("past/ab", revision=first) == Item(b"past/ab", b"1", first)
@@ -105,9 +99,9 @@ def assert_one_moment(*lists: list[Item]) -> None:
         assert (len(items), items[0].value) == (len(KEYS), items[-1].value)
 
 
-def test_long_reads_show_one_moment_while_transactions_run(cluster: LocalCluster) -> None:
+def test_long_reads_show_one_moment_while_transactions_run(local: LocalCluster) -> None:
     """Whole lists, and pages that are read one by one."""
-    client = cluster.client()
+    client = local.client()
 
     def paged() -> list[Item]:
         page = first = client.read_page("many/")
@@ -123,9 +117,9 @@ def test_long_reads_show_one_moment_while_transactions_run(cluster: LocalCluster
             assert_one_moment(paged())
 
 
-def test_names_are_listed_without_their_values(cluster: LocalCluster) -> None:
+def test_names_are_listed_without_their_values(local: LocalCluster) -> None:
     """On several pages, and at an earlier revision. No value reaches the client."""
-    client = cluster.client()
+    client = local.client()
     names = [key.encode() for key in KEYS]
     written = client.put("names/a", "secret").revision
     with patch.object(range_reads, "item_of", wraps=range_reads.item_of) as received:
@@ -137,7 +131,7 @@ def test_names_are_listed_without_their_values(cluster: LocalCluster) -> None:
     assert client.list_names("many/") == names
 
     async def read() -> list[bytes]:
-        async with AsyncClient(cluster.addresses, key_file=cluster.key_file) as other:
+        async with AsyncClient(local.addresses, key_file=local.key_file) as other:
             return await other.list_names("many/", after=KEYS[0], limit=2)
 
     assert asyncio.run(read()) == names[1:3]

@@ -1,6 +1,5 @@
 """What each release leaves behind opens with this version: disks, marker, backup and export."""
 
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -34,12 +33,6 @@ pytestmark = pytest.mark.timeout(300)
 RAFTUDP = ("-m", "raftudp")
 
 
-@pytest.fixture(scope="module")
-def other(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealCluster]:
-    with RealCluster(tmp_path_factory.mktemp("other"), 1) as cluster:
-        yield cluster
-
-
 def empty(client: Client) -> None:
     client.delete_prefix("")
     for lease in client.leases():
@@ -58,7 +51,7 @@ def loaded(cluster: RealCluster, subcommand: str, *words: object) -> list[tuple[
 
 
 @pytest.mark.parametrize("release", in_tiers(RELEASES, RELEASES[0], TOO_OLD, PREVIOUS))
-def test_a_stopped_cluster_starts(release: str, other: RealCluster, tmp_path: Path) -> None:
+def test_a_stopped_cluster_starts(release: str, real: RealCluster, tmp_path: Path) -> None:
     """A majority is enough, and the last replica follows. All keep their data and identity."""
     since = RELEASES[: RELEASES.index(release) + 1]
     has_lasting_times = "0.11.0" in since
@@ -97,31 +90,31 @@ def test_a_stopped_cluster_starts(release: str, other: RealCluster, tmp_path: Pa
                 use_typed_data(client)
     pairs = [item[:2] for item in written]
     for file in (backup, tmp_path / "rescued"):
-        options = ("--marker", other.marker_file, "--leases", "backup")
-        assert loaded(other, "restore", file, *options) == pairs
+        options = ("--marker", real.marker_file, "--leases", "backup")
+        assert loaded(real, "restore", file, *options) == pairs
     if "0.4.0" in since:
-        assert loaded(other, "import", export, "--yes") == pairs
+        assert loaded(real, "import", export, "--yes") == pairs
 
 
 @pytest.mark.release
 @pytest.mark.parametrize("release", [COMPATIBLE[0], PREVIOUS])
-def test_released_clients_keep_long_times(release: str, other: RealCluster, tmp_path: Path) -> None:
+def test_released_clients_keep_long_times(release: str, real: RealCluster, tmp_path: Path) -> None:
     """After a tick, the leader does not confirm a renewal at once. The release's commands
     back up and restore the times.
     """
-    with other.client(timeout=TIMEOUT_S) as client:
+    with real.client(timeout=TIMEOUT_S) as client:
         empty(client)
         for lease in (1, 2):
             client.grant_lease(HOUR_S, lease_id=lease)
         wait_for_tick(client)
-        run_program(release, other, "renew_long_leases")
+        run_program(release, real, "renew_long_leases")
         client.put("key", "", ttl=HOUR_S)
         client.increment("counter", ttl=HOUR_S)
         file = tmp_path / "backup"
-        python_of(release, other, *RAFTUDP, "backup", file)
+        python_of(release, real, *RAFTUDP, "backup", file)
         empty(client)
-        options = ("--marker", other.marker_file, "--yes", client.cluster_id.hex())
-        python_of(release, other, *RAFTUDP, "restore", file, *options)
+        options = ("--marker", real.marker_file, "--yes", client.cluster_id.hex())
+        python_of(release, real, *RAFTUDP, "restore", file, *options)
         assert client.increment("counter", ttl=1) == 2 and client.lifetime("key") > HOUR_S / 2
         assert HOUR_S / 2 < client.lifetime("counter") <= HOUR_S + 1
 

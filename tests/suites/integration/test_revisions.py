@@ -30,15 +30,15 @@ with Client(servers, key_file=os.environ["RAFTUDP_KEY_FILE"], timeout=60) as cli
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[RealCluster]:
+def real(tmp_path: Path) -> Iterator[RealCluster]:
     with RealCluster(tmp_path, 3) as cluster:
         yield cluster
 
 
 @pytest.fixture
-def client(cluster: RealCluster) -> Iterator[Client]:
-    with cluster.client(timeout=TIMEOUT_S) as client:
-        wait_for_voters(client, *cluster.names)
+def client(real: RealCluster) -> Iterator[Client]:
+    with real.client(timeout=TIMEOUT_S) as client:
+        wait_for_voters(client, *real.names)
         yield client
 
 
@@ -51,19 +51,19 @@ def recover(cluster: RealCluster, survivor: str, *words: str) -> str:
 
 
 def test_a_put_after_a_recovery_gets_no_revision_of_a_lost_write(
-    cluster: RealCluster, client: Client
+    real: RealCluster, client: Client
 ) -> None:
     """So no transaction overwrites a value that it has never seen. The others are still missing."""
-    survivor = next(name for name in cluster.names if name != cluster.leader(client))
-    others = [name for name in cluster.names if name != survivor]
-    cluster.pause(survivor)
+    survivor = next(name for name in real.names if name != real.leader(client))
+    others = [name for name in real.names if name != survivor]
+    real.pause(survivor)
     # Its socket still takes datagrams, so the first ones of these writes may not be lost.
     lost = [client.put("a", bytes(50_000)).revision for _ in range(300)]
     for name in others:
-        cluster.kill(name)
-    cluster.resume(survivor)
-    recover(cluster, survivor, *(f"--gone={name}" for name in others))
-    with cluster.client(timeout=TIMEOUT_S) as fresh:
+        real.kill(name)
+    real.resume(survivor)
+    recover(real, survivor, *(f"--gone={name}" for name in others))
+    with real.client(timeout=TIMEOUT_S) as fresh:
         assert all(item.revision < lost[-1] for item in fresh.list())
         assert fresh.put("a", "unseen").revision > lost[-1]
         assert not fresh.transact(expect={"a": lost[-1]}, put={"a": "overwritten"})

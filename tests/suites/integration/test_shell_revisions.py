@@ -17,12 +17,7 @@ from raftudp_shell.running.commands import watch
 from tests.suites.integration.captured_shell import Shell
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, clean_environment, wait_until
 
-pytestmark = pytest.mark.timeout(300)
-
-
-@pytest.fixture(scope="module")
-def cluster(advanced_cluster: RealCluster) -> RealCluster:
-    return advanced_cluster
+pytestmark = [pytest.mark.timeout(300), pytest.mark.usefixtures("high_revisions")]
 
 
 @pytest.fixture
@@ -161,10 +156,10 @@ def test_a_wrong_time_of_a_lease_is_named_as_it_was_typed(shell: Shell, typed: s
 
 
 @pytest.mark.parametrize("is_revoked", [False, True])
-def test_keep_alive(cluster: RealCluster, client: Client, is_revoked: bool) -> None:
+def test_keep_alive(real: RealCluster, client: Client, is_revoked: bool) -> None:
     """It outlasts a longer lease. Then Ctrl-C ends it well, and a revocation with a failure."""
     lease = client.grant_lease(9)
-    options = ["--servers", cluster.servers, "--key-file", str(cluster.key_file)]
+    options = ["--servers", real.servers, "--key-file", str(real.key_file)]
     command = [sys.executable, "-m", "raftudp", "lease", "keep-alive", f"{lease.id:x}", *options]
     with subprocess.Popen(command, env=clean_environment(), stdout=subprocess.PIPE) as keeper:
         try:

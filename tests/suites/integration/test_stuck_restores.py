@@ -32,32 +32,32 @@ pytestmark = pytest.mark.timeout(300)
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[RealCluster]:
+def real(tmp_path: Path) -> Iterator[RealCluster]:
     with RealCluster(tmp_path, 1) as running:
         yield running
 
 
 @pytest.fixture
-def client(cluster: RealCluster) -> Iterator[Client]:
-    with cluster.client(timeout=TIMEOUT_S) as connected:
+def client(real: RealCluster) -> Iterator[Client]:
+    with real.client(timeout=TIMEOUT_S) as connected:
         yield connected
 
 
 @pytest.mark.parametrize("way_out", ["cancel", "restore"])
 @pytest.mark.parametrize("is_stopped", [False, True])
 def test_both_ways_out_work_while_the_command_lives(
-    cluster: RealCluster, client: Client, file: str, way_out: str, is_stopped: bool
+    real: RealCluster, client: Client, file: str, way_out: str, is_stopped: bool
 ) -> None:
     """When it continues, it changes nothing."""
-    with started(cluster, file, "--save-current=-") as stuck:
+    with started(real, file, "--save-current=-") as stuck:
         assert stuck.stdout.peek(1)
         if is_stopped:
             stuck.send_signal(signal.SIGSTOP)
         wait_until(lambda: "makes no progress" in client.explain().text)
         with pytest.raises(RestoreInProgress, match="no progress"):
             client.put("a", "refused")
-        words = ["--cancel"] if way_out == "cancel" else [file, f"--yes={id_of(cluster)}"]
-        assert raftudp(cluster, "restore", *words).returncode == 0
+        words = ["--cancel"] if way_out == "cancel" else [file, f"--yes={id_of(real)}"]
+        assert raftudp(real, "restore", *words).returncode == 0
         assert client.get("a").value == (b"later" if way_out == "cancel" else b"saved")
         client.put("a", "newest")
         stuck.send_signal(signal.SIGCONT)
@@ -66,47 +66,47 @@ def test_both_ways_out_work_while_the_command_lives(
     client.put("b", "accepted")
 
 
-def test_it_continues_if_nobody_has_acted(cluster: RealCluster, client: Client, file: str) -> None:
+def test_it_continues_if_nobody_has_acted(real: RealCluster, client: Client, file: str) -> None:
     """It leaves no key of its own."""
-    with blocked(cluster, file) as stuck:
+    with blocked(real, file) as stuck:
         assert LARGE in stuck.stdout.read() and stuck.wait() == 0
     assert client.get("a").value == b"saved"
     assert not client.list("raftudp/system/")
 
 
-def test_a_signal_ends_it(cluster: RealCluster, file: str) -> None:
+def test_a_signal_ends_it(real: RealCluster, file: str) -> None:
     """It does not wait for its output."""
-    with blocked(cluster, file) as stuck:
+    with blocked(real, file) as stuck:
         stuck.terminate()
         assert stuck.wait(COMMAND_TIMEOUT_S) == 1
 
 
 @pytest.mark.parametrize("meanwhile", ["nothing", "cancel", "restore"])
 def test_a_late_answer_counts_only_if_no_other_command_has_run(
-    cluster: RealCluster, client: Client, file: str, meanwhile: str
+    real: RealCluster, client: Client, file: str, meanwhile: str
 ) -> None:
     """An open question keeps no other restore out."""
-    words = ["-c", SOONER, "restore", file, *places(cluster)]
+    words = ["-c", SOONER, "restore", file, *places(real)]
     settings = {"cwd": ROOT, "env": clean_environment(), "timeout": COMMAND_TIMEOUT_S}
     with TerminalProcess(sys.executable, words, **settings) as terminal:
         terminal.expect("type the cluster ID")
         if meanwhile == "nothing":
             wait_until(lambda: not client.list("raftudp/lock/"))
         else:
-            other = ["--cancel"] if meanwhile == "cancel" else [file, f"--yes={id_of(cluster)}"]
-            assert raftudp(cluster, "restore", *other).returncode == 0
+            other = ["--cancel"] if meanwhile == "cancel" else [file, f"--yes={id_of(real)}"]
+            assert raftudp(real, "restore", *other).returncode == 0
         client.put("a", "newest")
-        terminal.sendline(id_of(cluster))
+        terminal.sendline(id_of(real))
         terminal.expect(pexpect.EOF)
     assert client.get("a").value == (b"saved" if meanwhile == "nothing" else b"newest")
 
 
 def test_input_that_stood_still_is_not_restored(
-    cluster: RealCluster, client: Client, file: str
+    real: RealCluster, client: Client, file: str
 ) -> None:
     """The cluster works meanwhile, and the administrator may have given up this command."""
     data = Path(file).read_bytes()
-    with started(cluster, "-", "--save-current=-", "--timeout=0.5") as stuck:
+    with started(real, "-", "--save-current=-", "--timeout=0.5") as stuck:
         stuck.stdin.write(data[:200_000])
         stuck.stdin.flush()
         wait_until(lambda: not any(fcntl.ioctl(stuck.stdin, termios.FIONREAD, bytes(4))))

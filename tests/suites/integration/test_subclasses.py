@@ -30,10 +30,10 @@ def done() -> Iterator[Done]:
 
 
 @pytest.fixture(params=[Client, AsyncClient])
-def own(request: pytest.FixtureRequest, cluster: RealCluster, done: Done) -> Iterator[Any]:
+def own(request: pytest.FixtureRequest, real: RealCluster, done: Done) -> Iterator[Any]:
     class Own(request.param):
         def __init__(self) -> None:
-            super().__init__(cluster.servers, key_file=cluster.key_file, timeout=TIMEOUT_S)
+            super().__init__(real.servers, key_file=real.key_file, timeout=TIMEOUT_S)
 
         def compare_and_set(self, key: str, old: bytes, new: bytes, timeout: float) -> Any:
             return super().compare_and_set(key, old, new.upper(), timeout=timeout)

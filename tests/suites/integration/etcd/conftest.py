@@ -1,4 +1,4 @@
-"""One cluster and one open server for the tests of a module."""
+"""One open server for the tests of a module."""
 
 from collections.abc import Iterator
 
@@ -10,16 +10,10 @@ from tests.suites.integration.etcd.servers import OPEN, server_process, tcp_port
 
 
 @pytest.fixture(scope="module")
-def cluster() -> Iterator[LocalCluster]:
-    with LocalCluster(3) as cluster:
-        yield cluster
-
-
-@pytest.fixture(scope="module")
-def port(cluster: LocalCluster) -> Iterator[int]:
+def port(local: LocalCluster) -> Iterator[int]:
     """It announces no address, so only the tests change the revision."""
     (port,) = tcp_ports(1)
-    with server_process(cluster, port, *OPEN, "--advertise-urls", f"http://127.0.0.1:{port}"):
+    with server_process(local, port, *OPEN, "--advertise-urls", f"http://127.0.0.1:{port}"):
         yield port
 
 

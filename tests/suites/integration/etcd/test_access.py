@@ -29,15 +29,15 @@ EVERYTHING = {"key": b"\0", "range_end": b"\0"}
 
 
 @pytest.fixture(scope="module")
-def port(cluster: LocalCluster) -> Iterator[int]:
-    with server(cluster) as port:
+def port(local: LocalCluster) -> Iterator[int]:
+    with server(local) as port:
         yield port
 
 
 @pytest.fixture(scope="module")
-def token(cluster: LocalCluster) -> str:
+def token(local: LocalCluster) -> str:
     rights = rights_from(["own/", "shown/"], ["own/", "blind/"], [])
-    return add_token(cluster.client(timeout=60), "app", rights)
+    return add_token(local.client(timeout=60), "app", rights)
 
 
 @pytest.fixture
@@ -47,8 +47,8 @@ def app(port: int, token: str) -> Iterator[Grpc]:
 
 
 @pytest.fixture
-def administrator(cluster: LocalCluster, port: int) -> Iterator[Grpc]:
-    with Grpc(port, administrator_token(cluster)) as client:
+def administrator(local: LocalCluster, port: int) -> Iterator[Grpc]:
+    with Grpc(port, administrator_token(local)) as client:
         yield client
 
 
@@ -70,13 +70,13 @@ def test_each_call_needs_a_valid_token(port: int, name: str) -> None:
             assert client.error(name) == Json(port, token).fields(name)["error"] == text
 
 
-def test_name_and_token_are_user_and_password(cluster: LocalCluster, port: int, token: str) -> None:
+def test_name_and_token_are_user_and_password(local: LocalCluster, port: int, token: str) -> None:
     """The log has the change with the token's name, and neither the token nor the value."""
     etcdctl(port, f"--user=app:{token}", "put", "own/audited", "secret-value")
     for user in (f"other:{token}", "app:wrong"):
         refused = etcdctl(port, f"--user={user}", "get", "own/a", check=False)
         assert "authentication failed, invalid user ID or password" in refused.stderr
-    log = log_of(cluster, port)
+    log = log_of(local, port)
     (line,) = [line for line in log if line.get("keys") == ["own/audited"]]
     assert (line["token_name"], line["operation"], line["outcome"]) == ("app", "put", "done")
     assert token not in str(log) and "secret-value" not in str(log)
@@ -135,9 +135,9 @@ def test_a_lease_that_does_not_exist_is_no_matter_of_rights(app: Grpc) -> None:
 
 
 @pytest.mark.usefixtures("token")
-def test_the_keys_of_raftudp_are_hidden(cluster: LocalCluster, administrator: Grpc) -> None:
+def test_the_keys_of_raftudp_are_hidden(local: LocalCluster, administrator: Grpc) -> None:
     """Also from the administrator, and from a watch of all keys."""
-    client = cluster.client(timeout=60)
+    client = local.client(timeout=60)
     with administrator.stream("Watch") as stream:
         stream.ask(create_request={"key": b"r", "range_end": b"\0"})
         with client.lock("hidden"):
@@ -151,9 +151,9 @@ def test_the_keys_of_raftudp_are_hidden(cluster: LocalCluster, administrator: Gr
         assert stream.events(1)[0].kv.key == b"seen"
 
 
-def test_a_watch_ends_with_its_token(cluster: LocalCluster, port: int) -> None:
+def test_a_watch_ends_with_its_token(local: LocalCluster, port: int) -> None:
     """In JSON, its last object has the error."""
-    client = cluster.client(timeout=60)
+    client = local.client(timeout=60)
     token = add_token(client, "brief", rights_from([""], [], []))
     request = json.dumps({"create_request": {"key": base64.b64encode(b"a").decode()}})
     with (
@@ -171,9 +171,9 @@ def test_a_watch_ends_with_its_token(cluster: LocalCluster, port: int) -> None:
 
 
 @pytest.mark.usefixtures("token")
-def test_callers_without_a_token_get_the_rights_of_the_named_one(cluster: LocalCluster) -> None:
+def test_callers_without_a_token_get_the_rights_of_the_named_one(local: LocalCluster) -> None:
     """Pages of other sites don't."""
-    with server(cluster, "--anonymous-token", "app") as port, Grpc(port) as client:
+    with server(local, "--anonymous-token", "app") as port, Grpc(port) as client:
         assert client.error("Put", key=b"own/a") is None
         assert client.error("Put", key=b"other") == DENIED
         assert not client("AuthStatus").enabled
@@ -185,7 +185,7 @@ def test_callers_without_a_token_get_the_rights_of_the_named_one(cluster: LocalC
 
 
 def test_a_client_certificate_names_the_token(
-    cluster: LocalCluster, token: str, tmp_path: Path
+    local: LocalCluster, token: str, tmp_path: Path
 ) -> None:
     """Only one of the given authority does. gRPC and JSON share the port with TLS too."""
     authority = Authority(tmp_path, "authority")
@@ -193,7 +193,7 @@ def test_a_client_certificate_names_the_token(
     app = authority.issue("app")
     foreign = Authority(tmp_path, "foreign").issue("administrator")
     options = ("--tls-certificate-file", own[0], "--tls-key-file", own[1])
-    with server(cluster, *options, "--tls-client-ca-file", authority.file) as port:
+    with server(local, *options, "--tls-client-ca-file", authority.file) as port:
 
         def error_of_put(key: bytes, files: tuple[Path, ...], token: str | None = None) -> Any:
             pems = (path.read_bytes() for path in (authority.file, *reversed(files)))
@@ -223,15 +223,15 @@ def test_a_client_certificate_names_the_token(
 
 
 def test_every_certificate_of_the_authority_and_nobody_else(
-    cluster: LocalCluster, token: str, tmp_path: Path
+    local: LocalCluster, token: str, tmp_path: Path
 ) -> None:
     """A certificate that names a token has only its rights, also in a stream that is open."""
     authority = Authority(tmp_path, "authority")
-    tokens = cluster.client(timeout=60)
+    tokens = local.client(timeout=60)
     own = authority.issue("server")
     options = ("--tls-certificate-file", own[0], "--tls-key-file", own[1], "--client-cert-auth")
     options += ("--anonymous-token", "administrator")
-    with server(cluster, *options, "--tls-client-ca-file", authority.file) as port:
+    with server(local, *options, "--tls-client-ca-file", authority.file) as port:
 
         def caller(*files: Path, token: str | None = None) -> Grpc:
             pems = (path.read_bytes() for path in (authority.file, *reversed(files)))
@@ -256,8 +256,8 @@ def test_every_certificate_of_the_authority_and_nobody_else(
         add_token(tokens, "removed", rights_from([""], [], []))
         named = (
             "--servers",
-            ",".join(cluster.addresses.values()),
-            f"--key-file={cluster.key_file}",
+            ",".join(local.addresses.values()),
+            f"--key-file={local.key_file}",
         )
         assert "--users-file" in CliRunner().invoke(access, ["remove", "removed", *named]).stderr
         with caller(*authority.issue("removed")) as client:
@@ -266,7 +266,7 @@ def test_every_certificate_of_the_authority_and_nobody_else(
             assert client.error("Put", key=b"other") == DENIED
         with caller(*Authority(tmp_path, "foreign").issue("stranger")) as client:
             assert client.error("Range", key=b"a") is not None
-        with caller(token=administrator_token(cluster)) as client:
+        with caller(token=administrator_token(local)) as client:
             for name in ("Range", "Watch", "Authenticate", "MemberList"):
                 assert "needs a client certificate" in str(client.error(name))
         files = ("--cacert", authority.file, "--cert", own[0], "--key", own[1])

@@ -54,7 +54,7 @@ def events(cluster: LocalCluster, port: int, name: str) -> int:
     return sum(line["event"] == name for line in log_of(cluster, port))
 
 
-def test_the_authority_is_replaced_under_a_watch(cluster: LocalCluster, tmp_path: Path) -> None:
+def test_the_authority_is_replaced_under_a_watch(local: LocalCluster, tmp_path: Path) -> None:
     """The steps of the manual. Only the clients of the old authority lose their connections."""
     old = Authority(tmp_path, "old")
     new = Authority(tmp_path, "new")
@@ -73,10 +73,10 @@ def test_the_authority_is_replaced_under_a_watch(cluster: LocalCluster, tmp_path
         files = "--cacert", trusted.file, "--cert", pair[0], "--key", pair[1]
         etcdctl(port, *files, "put", "a", "1")
 
-    with server(cluster, *secret.options) as port:
+    with server(local, *secret.options) as port:
         assert curl(port, "/livez", "--cacert", old.file)
         secret.replace(old, old, new)
-        until(lambda: events(cluster, port, "certificate_changed") == 1)
+        until(lambda: events(local, port, "certificate_changed") == 1)
         with (
             client(stays) as staying,
             client(leaves) as leaving,
@@ -101,7 +101,7 @@ def test_the_authority_is_replaced_under_a_watch(cluster: LocalCluster, tmp_path
             assert late_answer(slow, both, leaves) == b""
             put(stays, new)
             assert next(kept.responses).events[0].kv.version == 2
-        until(lambda: events(cluster, port, "authority_removed") == 1)
+        until(lambda: events(local, port, "authority_removed") == 1)
 
 
 def late_answer(tcp: socket.socket, trusted: Path, pair: tuple[Path, Path]) -> bytes:
@@ -118,7 +118,7 @@ def late_answer(tcp: socket.socket, trusted: Path, pair: tuple[Path, Path]) -> b
     return b""
 
 
-def test_an_expired_certificate_is_named(cluster: LocalCluster, tmp_path: Path) -> None:
+def test_an_expired_certificate_is_named(local: LocalCluster, tmp_path: Path) -> None:
     """The metric, the log and `why` show it until it is renewed. The server stays ready."""
     authority = Authority(tmp_path, "authority")
     secret = Secret(tmp_path)
@@ -130,14 +130,12 @@ def test_an_expired_certificate_is_named(cluster: LocalCluster, tmp_path: Path) 
         return round((float(value) - time.time()) / 86_400)
 
     async def cause() -> str:
-        async with AsyncClient(
-            list(cluster.addresses.values()), key_file=cluster.key_file
-        ) as client:
+        async with AsyncClient(list(local.addresses.values()), key_file=local.key_file) as client:
             return (await client.explain()).cause
 
     with (
-        server(cluster, *secret.options, errors=["certificate_expired"]) as port,
-        cluster.client() as client,
+        server(local, *secret.options, errors=["certificate_expired"]) as port,
+        local.client() as client,
     ):
         until(lambda: client.explain().cause == "certificate-expired")
         assert f"'CN=server' of {socket.gethostname()}:{port} expired" in client.explain().text
@@ -152,7 +150,7 @@ def test_an_expired_certificate_is_named(cluster: LocalCluster, tmp_path: Path) 
         assert days_left("certificate") == 89
 
 
-def test_a_certificate_is_revoked_under_a_watch(cluster: LocalCluster, tmp_path: Path) -> None:
+def test_a_certificate_is_revoked_under_a_watch(local: LocalCluster, tmp_path: Path) -> None:
     """Only its owner loses its connection, and is told why. A faulty pair does not prevent it."""
     authority = Authority(tmp_path, "authority")
     secret = Secret(tmp_path)
@@ -167,7 +165,7 @@ def test_a_certificate_is_revoked_under_a_watch(cluster: LocalCluster, tmp_path:
         return Grpc(port, None, grpc.ssl_channel_credentials(*pems))
 
     with (
-        server(cluster, *secret.options, "--client-crl-file", crl) as port,
+        server(local, *secret.options, "--client-crl-file", crl) as port,
         client(stays) as staying,
         client(leaves) as leaving,
         staying.stream("Watch") as kept,
@@ -189,7 +187,7 @@ def test_a_certificate_is_revoked_under_a_watch(cluster: LocalCluster, tmp_path:
         assert next(kept.responses).events
         assert not curl(port, "/v3/kv/range", "-k", "-d", "{}")
         assert 'tls_refusals_total{reason="no_certificate"} 1' in curl(port, "/metrics", "-k")
-        reasons = {one["reason"] for one in log_of(cluster, port) if one["event"] == "tls_refused"}
+        reasons = {one["reason"] for one in log_of(local, port) if one["event"] == "tls_refused"}
         assert reasons == {"revoked", "no_certificate"}
 
 

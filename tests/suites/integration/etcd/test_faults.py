@@ -77,9 +77,9 @@ class Faults:
 
 
 @pytest.fixture
-def faults(cluster: LocalCluster) -> Iterator[Faults]:
+def faults(local: LocalCluster) -> Iterator[Faults]:
     with ExitStack() as stack:
-        yield Faults(cluster, stack)
+        yield Faults(local, stack)
 
 
 @contextmanager

@@ -19,10 +19,10 @@ LOCK = {"name": "bG9jaw=="}
 
 @pytest.mark.parametrize("words", [("lock", "job"), ("elect", "job", "me")])
 def test_etcdctl_stays_the_only_holder(
-    cluster: LocalCluster, port: int, tmp_path: Path, words: tuple[str, ...]
+    local: LocalCluster, port: int, tmp_path: Path, words: tuple[str, ...]
 ) -> None:
     """Another one held the lock during the backup."""
-    administrator = Administrator(cluster, tmp_path / "backup")
+    administrator = Administrator(local, tmp_path / "backup")
     client = administrator.client
     command = etcdctl_command(port, *words)
     with running(command, tmp_path / "earlier"):
@@ -41,10 +41,10 @@ def test_etcdctl_stays_the_only_holder(
 
 
 def test_a_released_lock_stays_free_and_a_waiter_keeps_its_place(
-    cluster: LocalCluster, port: int, tmp_path: Path
+    local: LocalCluster, port: int, tmp_path: Path
 ) -> None:
     """The holder at the time of the backup still has its lease."""
-    administrator = Administrator(cluster, tmp_path / "backup")
+    administrator = Administrator(local, tmp_path / "backup")
     etcd = Http(port)
     client = administrator.client
     with client.lease(600) as lease, ThreadPoolExecutor() as pool:
@@ -61,10 +61,10 @@ def test_a_released_lock_stays_free_and_a_waiter_keeps_its_place(
 
 
 def test_a_lock_that_is_released_during_a_restore_is_free_afterwards(
-    cluster: LocalCluster, port: int, tmp_path: Path
+    local: LocalCluster, port: int, tmp_path: Path
 ) -> None:
     """Its lease lives on, and its holder does not try again."""
-    administrator = Administrator(cluster, tmp_path / "backup")
+    administrator = Administrator(local, tmp_path / "backup")
     etcd = Http(port)
     client = administrator.client
     with client.lease(600) as lease:
@@ -76,9 +76,9 @@ def test_a_lock_that_is_released_during_a_restore_is_free_afterwards(
 
 
 def test_watches_of_a_kept_key_get_the_next_change(
-    cluster: LocalCluster, port: int, tmp_path: Path
+    local: LocalCluster, port: int, tmp_path: Path
 ) -> None:
-    administrator = Administrator(cluster, tmp_path / "backup")
+    administrator = Administrator(local, tmp_path / "backup")
     seen = tmp_path / "seen"
     client = administrator.client
     administrator.back_up()

@@ -48,13 +48,11 @@ class Tls(NamedTuple):
 
 
 @pytest.fixture(scope="module")
-def tls(cluster: LocalCluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Tls]:
+def tls(local: LocalCluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Tls]:
     """A second server, with TLS."""
     authority = Authority(tmp_path_factory.mktemp("tls"), "authority")
     certificate, key = authority.issue("server")
-    with server(
-        cluster, *OPEN, "--tls-certificate-file", certificate, "--tls-key-file", key
-    ) as port:
+    with server(local, *OPEN, "--tls-certificate-file", certificate, "--tls-key-file", key) as port:
         yield Tls(port, authority.file, certificate, key)
 
 

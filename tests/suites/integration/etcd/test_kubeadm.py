@@ -35,23 +35,23 @@ def kubeadm(folder: Path, *words: str) -> str:
     return done.stdout + done.stderr
 
 
-def test_kubeadm_accepts_the_gateway(cluster: LocalCluster, tmp_path: Path) -> None:
+def test_kubeadm_accepts_the_gateway(local: LocalCluster, tmp_path: Path) -> None:
     """And the certificate in its manifest for the API server may write."""
     steps = blocks("guides/etcd/kubernetes-store.md", section="Create a cluster with kubeadm")
     certificates, commands, users, external, _ = (step.text for step in steps)
     version = re.split(r"[-+\s]", kubeadm(tmp_path, "version", "--output=short"))[0]
-    local = LOCAL_SETTINGS.format(version=version, folder=tmp_path)
-    (tmp_path / "certificates.yaml").write_text(certificates + local)
+    settings = LOCAL_SETTINGS.format(version=version, folder=tmp_path)
+    (tmp_path / "certificates.yaml").write_text(certificates + settings)
     (tmp_path / "users.toml").write_text(users)
     for command in unchained(commands).splitlines():
         kubeadm(tmp_path, *command.removeprefix("sudo kubeadm").split())
     pki = tmp_path / "pki/etcd"
     options = [f"--tls-certificate-file={pki}/server.crt", f"--tls-key-file={pki}/server.key"]
     options += [f"--tls-client-ca-file={pki}/ca.crt", f"--users-file={tmp_path}/users.toml"]
-    with server(cluster, *options, "--client-cert-auth") as port:
+    with server(local, *options, "--client-cert-auth") as port:
         url = f"https://127.0.0.1:{port}"
         external = re.sub(r'https://[^"]+', url, external).replace("/etc/kubernetes", str(tmp_path))
-        (tmp_path / "kubeadm.yaml").write_text(external + local)
+        (tmp_path / "kubeadm.yaml").write_text(external + settings)
         dry = "--config=kubeadm.yaml", "--dry-run", "--v=1"
         # This machine is no node. So failed checks become warnings, which have their names.
         log = kubeadm(tmp_path, "init", "phase", "preflight", *dry, "--ignore-preflight-errors=all")

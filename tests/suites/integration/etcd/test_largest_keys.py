@@ -25,9 +25,9 @@ OLD, NEW = (bytes([byte]) * VALUE_BYTES_MAXIMUM for byte in (0x80, 0x81))
 
 
 @pytest.fixture
-def own(cluster: LocalCluster) -> Iterator[Client]:
+def own(local: LocalCluster) -> Iterator[Client]:
     """A client of the cluster, which has the three keys with the value `OLD`."""
-    with cluster.client(timeout=TIMEOUT_S) as client:
+    with local.client(timeout=TIMEOUT_S) as client:
         client.delete_prefix(b"")
         for key in KEYS:
             client.put(key, OLD)
@@ -35,8 +35,8 @@ def own(cluster: LocalCluster) -> Iterator[Client]:
 
 
 @pytest.fixture
-def http(cluster: LocalCluster) -> Iterator[Http]:
-    with gateway_process(cluster) as (caller, _):
+def http(local: LocalCluster) -> Iterator[Http]:
+    with gateway_process(local) as (caller, _):
         yield caller
 
 
@@ -74,13 +74,13 @@ def test_python(own: Client) -> None:
     assert own.compare().equal
 
 
-def test_backup_and_restore(own: Client, cluster: LocalCluster, tmp_path: Path) -> None:
+def test_backup_and_restore(own: Client, local: LocalCluster, tmp_path: Path) -> None:
     """The restore adds one key, and replaces one large value by another."""
-    options = [str(tmp_path / "backup"), "--key-file", str(cluster.key_file), "--servers"]
-    options.append(",".join(f"{name}={address}" for name, address in cluster.addresses.items()))
+    options = [str(tmp_path / "backup"), "--key-file", str(local.key_file), "--servers"]
+    options.append(",".join(f"{name}={address}" for name, address in local.addresses.items()))
     assert call("backup", *options).returncode == 0
     own.transact(put={KEYS[0]: NEW}, delete=KEYS[1:2])
-    options += ["--marker", str(cluster.marker_file), "--yes", own.cluster_id.hex()]
+    options += ["--marker", str(local.marker_file), "--yes", own.cluster_id.hex()]
     assert call("restore", *options).returncode == 0
     assert has(own, OLD, OLD, OLD)
 

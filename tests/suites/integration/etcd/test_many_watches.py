@@ -25,7 +25,7 @@ def resident_bytes(process_id: int) -> int:
 
 @pytest.mark.release
 @pytest.mark.skipif(not Path("/proc/self/statm").exists(), reason="it reads Linux's /proc")
-def test_a_watch_takes_less_than_2_kb(cluster: LocalCluster) -> None:
+def test_a_watch_takes_less_than_2_kb(local: LocalCluster) -> None:
     """With its part of thousands of streams. Each watch has a prefix of its own."""
     received: asyncio.Queue[bytes | str | None] = asyncio.Queue()
 
@@ -56,5 +56,5 @@ def test_a_watch_takes_less_than_2_kb(cluster: LocalCluster) -> None:
                 connection.close()
 
     (port,) = tcp_ports(1)
-    with server_process(cluster, port, *OPEN) as process:
+    with server_process(local, port, *OPEN) as process:
         asyncio.run(main(port, process.pid))

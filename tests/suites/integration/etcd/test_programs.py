@@ -24,9 +24,9 @@ from tests.suites.integration.etcd.servers import (
 from tests.suites.integration.http_gateway.callers import until
 
 
-def test_etcdctl_and_raftudp_share_the_keys(cluster: LocalCluster, port: int) -> None:
+def test_etcdctl_and_raftudp_share_the_keys(local: LocalCluster, port: int) -> None:
     """The daily commands of etcdctl work, and the Python client sees the same keys."""
-    client = cluster.client(timeout=60)
+    client = local.client(timeout=60)
     assert etcdctl(port, "put", "ctl/a", "1").stdout == "OK\n"
     assert client.get("ctl/a").value == b"1"
     client.put("ctl/b", "2")
@@ -69,7 +69,7 @@ def test_etcdctl_elects_the_next_leader(port: int, client: Grpc, tmp_path: Path)
             until(lambda: "second" in logs[1].read_text())
 
 
-def test_coredns_answers_from_the_keys(cluster: LocalCluster, port: int, tmp_path: Path) -> None:
+def test_coredns_answers_from_the_keys(local: LocalCluster, port: int, tmp_path: Path) -> None:
     """It follows changes."""
     (dns_port,) = tcp_ports(1)
     (tmp_path / "Corefile").write_text(
@@ -84,7 +84,7 @@ def test_coredns_answers_from_the_keys(cluster: LocalCluster, port: int, tmp_pat
             return sorted(str(one) for records in found for one in records)
         return []
 
-    client = cluster.client(timeout=60)
+    client = local.client(timeout=60)
     client.put("/skydns/test/example/web/1", '{"host": "192.0.2.1"}')
     with running([program("coredns")], tmp_path / "coredns.log"):
         until(lambda: addresses() == ["192.0.2.1"])
@@ -92,9 +92,9 @@ def test_coredns_answers_from_the_keys(cluster: LocalCluster, port: int, tmp_pat
         until(lambda: addresses() == ["192.0.2.1", "192.0.2.2"])
 
 
-def test_traefik_follows_its_routes(cluster: LocalCluster, port: int, tmp_path: Path) -> None:
+def test_traefik_follows_its_routes(local: LocalCluster, port: int, tmp_path: Path) -> None:
     """It signs in with a token that may only read, and sees routes come and go."""
-    client = cluster.client(timeout=60)
+    client = local.client(timeout=60)
     token = add_token(client, "traefik", rights_from(["traefik"], [], []))
     (web_port,) = tcp_ports(1)
 
@@ -104,7 +104,7 @@ def test_traefik_follows_its_routes(cluster: LocalCluster, port: int, tmp_path: 
         return None
 
     client.put("traefik/http/services/one/loadbalancer/servers/0/url", f"http://127.0.0.1:{port}")
-    with server(cluster) as own_port:
+    with server(local) as own_port:
         command = [
             program("traefik"),
             "--global.checkNewVersion=false",
@@ -126,16 +126,16 @@ def test_traefik_follows_its_routes(cluster: LocalCluster, port: int, tmp_path: 
 
 
 @pytest.mark.timeout(400)
-def test_patroni_keeps_its_primary_and_fails_over(cluster: LocalCluster, tmp_path: Path) -> None:
+def test_patroni_keeps_its_primary_and_fails_over(local: LocalCluster, tmp_path: Path) -> None:
     """The primary stays while each replica loses its data. When it dies, its lease ends, and the
     standby takes over.
     """
-    client = cluster.client(timeout=60)
+    client = local.client(timeout=60)
     token = add_token(client, "patroni", rights_from(["/service/"], ["/service/"], []))
     first = Database("first", tmp_path)
     second = Database("second", tmp_path)
     with ExitStack() as stack:
-        port = stack.enter_context(server(cluster))
+        port = stack.enter_context(server(local))
         etcd3 = {"hosts": f"127.0.0.1:{port}", "username": "patroni", "password": token}
         patroni = stack.enter_context(first.run(etcd3))
         until(lambda: first.is_primary and client.get("/service/test/leader"))
@@ -145,9 +145,9 @@ def test_patroni_keeps_its_primary_and_fails_over(cluster: LocalCluster, tmp_pat
         started = first.query("select pg_postmaster_start_time()")
         lock = client.get("/service/test/leader")
 
-        for name in cluster.names:
-            cluster.wipe(name)
-            cluster.wait_until_ready()
+        for name in local.names:
+            local.wipe(name)
+            local.wait_until_ready()
         assert client.get("/service/test/leader") == lock
         assert first.is_primary and not second.is_primary
         assert first.query("select pg_postmaster_start_time()") == started

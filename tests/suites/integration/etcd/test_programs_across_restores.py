@@ -1,7 +1,6 @@
 """Programs that keep running while a backup of their cluster is restored."""
 
 import asyncio
-from collections.abc import Iterator
 
 import pytest
 
@@ -13,11 +12,12 @@ from tests.shell.fakes import context_for
 from tests.suites.integration.etcd.administrator import Administrator
 from tests.suites.integration.http_gateway.callers import TIMEOUT_S
 
+pytestmark = pytest.mark.local_cluster(replicas=1)
+
 
 @pytest.fixture(scope="module")
-def administrator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Administrator]:
-    with LocalCluster(1) as cluster:
-        yield Administrator(cluster, tmp_path_factory.mktemp("restores") / "backup")
+def administrator(local: LocalCluster, tmp_path_factory: pytest.TempPathFactory) -> Administrator:
+    return Administrator(local, tmp_path_factory.mktemp("restores") / "backup")
 
 
 @pytest.mark.parametrize("which", ["old", "new"])

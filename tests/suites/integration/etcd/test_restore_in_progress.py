@@ -19,6 +19,7 @@ from raftudp.limits import USER_MARK_PREFIX
 from tests.suites.integration.etcd.servers import OPEN, server
 from tests.suites.integration.http_gateway.callers import TIMEOUT_S, Http, gateway_process, until
 
+pytestmark = pytest.mark.local_cluster(replicas=1)
 KEY = {"key": base64.b64encode(b"a").decode()}
 
 
@@ -48,13 +49,9 @@ class Interfaces(NamedTuple):
 
 
 @pytest.fixture(scope="module")
-def interfaces() -> Iterator[Interfaces]:
-    with (
-        LocalCluster(1) as cluster,
-        gateway_process(cluster) as (http, _),
-        server(cluster, *OPEN) as port,
-    ):
-        yield Interfaces(cluster.client(timeout=TIMEOUT_S), http, Http(port))
+def interfaces(local: LocalCluster) -> Iterator[Interfaces]:
+    with gateway_process(local) as (http, _), server(local, *OPEN) as port:
+        yield Interfaces(local.client(timeout=TIMEOUT_S), http, Http(port))
 
 
 def test_an_interrupted_restore_of_an_empty_cluster(interfaces: Interfaces) -> None:

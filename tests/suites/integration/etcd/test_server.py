@@ -56,11 +56,11 @@ def test_large_values_and_a_slow_watcher(client: Grpc, port: int) -> None:
         assert [event.prev_kv.value for part in parts for event in part.events] == values
 
 
-def test_watches_count_for_the_limit_until_they_end(cluster: LocalCluster) -> None:
+def test_watches_count_for_the_limit_until_they_end(local: LocalCluster) -> None:
     """One more is refused, and its stream goes on."""
     most = 2_000
     options = (*OPEN, "--watches-per-token", f"administrator={most}")
-    with server(cluster, *options) as port, Grpc(port) as client:
+    with server(local, *options) as port, Grpc(port) as client:
         with client.stream("Watch") as stream:
             for number in range(most + 1):
                 stream.send(create_request={"key": b"many/%d" % number})
@@ -205,13 +205,13 @@ def test_probes_and_metrics(client: Grpc, port: int) -> None:
     assert Json(port).answer("/v1/keys/a")[0] == 501
 
 
-def test_a_server_that_stops_sends_its_callers_elsewhere(cluster: LocalCluster) -> None:
+def test_a_server_that_stops_sends_its_callers_elsewhere(local: LocalCluster) -> None:
     """They know the other servers from the list of members."""
     (port,) = tcp_ports(1)
     urls = ["http://one.test:2379", "http://two.test:2379"]
     with ExitStack() as stack:
         options = (*OPEN, "--advertise-urls", ",".join(urls))
-        process = stack.enter_context(server_process(cluster, port, *options))
+        process = stack.enter_context(server_process(local, port, *options))
         client = stack.enter_context(Grpc(port))
         assert client("MemberList").members[0].clientURLs == urls
         stream = stack.enter_context(client.stream("Watch"))

@@ -12,7 +12,7 @@ from tests.suites.integration.etcd.clients import DENIED, Grpc
 from tests.suites.integration.etcd.servers import etcdctl, server
 
 
-def test_users_with_passwords_and_certificates(cluster: LocalCluster, tmp_path: Path) -> None:
+def test_users_with_passwords_and_certificates(local: LocalCluster, tmp_path: Path) -> None:
     """With a users file, other certificates need a password. A login needs only the cluster key."""
     users = tmp_path / "users"
     users.write_text(
@@ -24,7 +24,7 @@ def test_users_with_passwords_and_certificates(cluster: LocalCluster, tmp_path: 
     declared = authority.issue("some one")
     options = ("--tls-certificate-file", own[0], "--tls-key-file", own[1], "--client-cert-auth")
     options += ("--tls-client-ca-file", authority.file, "--users-file", users)
-    with server(cluster, *options) as port:
+    with server(local, *options) as port:
 
         def caller(*files: Path) -> Grpc:
             pems = (path.read_bytes() for path in (authority.file, *reversed(files)))
@@ -41,7 +41,7 @@ def test_users_with_passwords_and_certificates(cluster: LocalCluster, tmp_path: 
         assert "Authentication Status: true" in status
     create_token_file(tmp_path / "token")
     with (
-        server(cluster, "--users-file", users, "--token-file", tmp_path / "token") as port,
+        server(local, "--users-file", users, "--token-file", tmp_path / "token") as port,
         Grpc(port, login) as client,
     ):
         assert client.error("Put", key=b"other") is None

@@ -1,4 +1,4 @@
-"""One cluster and one gateway for the tests of a module."""
+"""One gateway for the tests of a module."""
 
 from collections.abc import Iterator
 
@@ -10,19 +10,13 @@ from tests.suites.integration.http_gateway.callers import Http
 
 
 @pytest.fixture(scope="module")
-def cluster() -> Iterator[LocalCluster]:
-    with LocalCluster(1, machine="tests.suites.integration.http_gateway.notes:Notes") as cluster:
-        yield cluster
+def client(local: LocalCluster) -> Client:
+    return local.client(timeout=60)
 
 
 @pytest.fixture(scope="module")
-def client(cluster: LocalCluster) -> Client:
-    return cluster.client(timeout=60)
-
-
-@pytest.fixture(scope="module")
-def gateway(cluster: LocalCluster) -> Iterator[LocalGateway]:
-    with LocalGateway(cluster, port=0) as gateway:
+def gateway(local: LocalCluster) -> Iterator[LocalGateway]:
+    with LocalGateway(local, port=0) as gateway:
         yield gateway
     assert not [line for line in gateway.log_file.read_text().splitlines() if "http_failed" in line]
 

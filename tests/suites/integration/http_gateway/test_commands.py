@@ -29,13 +29,15 @@ from tests.suites.integration.http_gateway.callers import (
 from tests.suites.integration.replicas import free_ports
 from tests.suites.integration.up_process import environment, free_base_port, started_up
 
+pytestmark = pytest.mark.local_cluster(replicas=1)
 
-def test_a_changed_token_file_and_a_stop(cluster: LocalCluster, tmp_path: Path) -> None:
+
+def test_a_changed_token_file_and_a_stop(local: LocalCluster, tmp_path: Path) -> None:
     """The file may come from Windows. SIGTERM tells waiting callers to try again."""
     file = tmp_path / "token"
     file.write_text(f"{'a' * 16}\r\n{'b' * 16}\r\n", "utf-16")
     options = ("--token-file", str(file), "--allow-host", "Store.example")
-    with gateway_process(cluster, *options) as ((port, _), process):
+    with gateway_process(local, *options) as ((port, _), process):
         old = Http(port, "a" * 16)
         new = Http(port, "b" * 16)
         assert old("POST /v1/locks/a?ttl=100", None, {"Host": "store.example"}).status == 200
@@ -56,13 +58,13 @@ def test_keygen_makes_a_token_file(tmp_path: Path) -> None:
     assert read_token_file(tmp_path / "token") == text.splitlines()[-1:]
 
 
-def test_https_and_a_new_certificate(cluster: LocalCluster, tmp_path: Path) -> None:
+def test_https_and_a_new_certificate(local: LocalCluster, tmp_path: Path) -> None:
     """It is used with or without SIGHUP, unless it is damaged. The cookie is for HTTPS only."""
     file = tmp_path / "tls.pem"
     old = write_certificate(file)
     options = ("--tls-certificate-file", str(file), "--tls-key-file", str(file))
-    with gateway_process(cluster, *options) as ((port, token), process):
-        log = cluster.directory / f"gateway-{port}.jsonl"
+    with gateway_process(local, *options) as ((port, token), process):
+        log = local.directory / f"gateway-{port}.jsonl"
         with https(port, token, old).open("POST /v1/session") as connection:
             assert "Secure" in answer_of(connection).headers["Set-Cookie"]
             file.write_text(file.read_text()[:-100])
@@ -95,17 +97,17 @@ def test_https_and_a_new_certificate(cluster: LocalCluster, tmp_path: Path) -> N
     ],
 )
 def test_wrong_settings(
-    cluster: LocalCluster, gateway: LocalGateway, options: str, words: str
+    local: LocalCluster, gateway: LocalGateway, options: str, words: str
 ) -> None:
     """The exit status is 2, and the error says what to do."""
     listen = f"--listen=127.0.0.1:{free_ports(1, socket.SOCK_STREAM)[0]}"
-    application = cluster.directory / "application-key"
+    application = local.directory / "application-key"
     application.touch(0o600)
-    application.write_text(application_key_text(cluster.key_file.read_text()))
+    application.write_text(application_key_text(local.key_file.read_text()))
     given = options.format(
         application=application, token=gateway.token_file, taken=gateway.port
     ).split()
-    result = CliRunner().invoke(command, [listen, *cluster_options(cluster), *given])
+    result = CliRunner().invoke(command, [listen, *cluster_options(local), *given])
     assert result.exit_code == 2 and words in result.stderr
 
 

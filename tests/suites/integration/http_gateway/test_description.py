@@ -17,6 +17,7 @@ from tests.suites.integration.http_gateway.callers import Http, until
 from tests.suites.integration.replicas import free_ports
 from tests.suites.manual import DOCS, block
 
+pytestmark = pytest.mark.local_cluster(replicas=1)
 CHECKS = (
     "not_a_server_error,status_code_conformance,content_type_conformance,"
     "response_headers_conformance,response_schema_conformance,unsupported_method"
@@ -34,17 +35,17 @@ def node(program: str, gateway: LocalGateway) -> subprocess.Popen[str]:
 
 
 @needs_node
-def test_the_watched_setting(cluster: LocalCluster, client: Client) -> None:
+def test_the_watched_setting(local: LocalCluster, client: Client) -> None:
     """The program misses no change while its gateway restarts."""
     client.put("settings/level", "info")
-    first = LocalGateway(cluster, port=free_ports(1, socket.SOCK_STREAM)[0])
+    first = LocalGateway(local, port=free_ports(1, socket.SOCK_STREAM)[0])
     with node(block("guides/use/http.md", "function follow").text, first) as program:
         try:
             with first:
                 assert program.stdout.readline() == "level: info\n"
             client.put("settings/level", "debug")
             client.delete("settings/level")
-            with LocalGateway(cluster, port=first.port):
+            with LocalGateway(local, port=first.port):
                 assert program.stdout.readline() == "level: debug\n"
                 assert program.stdout.readline() == "level: not set\n"
         finally:

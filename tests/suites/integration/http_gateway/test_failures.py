@@ -15,20 +15,14 @@ from tests.suites.integration.replicas import RealCluster
 
 
 @pytest.fixture(scope="module")
-def cluster() -> Iterator[LocalCluster]:
-    with LocalCluster() as cluster:
-        yield cluster
-
-
-@pytest.fixture(scope="module")
-def http(cluster: LocalCluster) -> Iterator[Http]:
-    with gateway_process(cluster, "--timeout", "2") as (http, _):
+def http(local: LocalCluster) -> Iterator[Http]:
+    with gateway_process(local, "--timeout", "2") as (http, _):
         yield http
 
 
 @pytest.fixture(scope="module")
-def reader(cluster: LocalCluster, http: Http) -> Http:
-    return Http(http.port, add_token(cluster.client(), "reader", rights_from([""], [], [])))
+def reader(local: LocalCluster, http: Http) -> Http:
+    return Http(http.port, add_token(local.client(), "reader", rights_from([""], [], [])))
 
 
 def raftudp(cluster: LocalCluster, *words: str) -> None:
@@ -45,15 +39,15 @@ def write(cluster: LocalCluster, http: Http) -> str:
     return answer.headers["ETag"]
 
 
-def test_without_a_quorum(cluster: LocalCluster, http: Http, reader: Http) -> None:
+def test_without_a_quorum(local: LocalCluster, http: Http, reader: Http) -> None:
     """A write has an unknown outcome. Tokens are refused, and the administrator can sign in."""
-    write(cluster, http)
-    leader = cluster.leader()
-    paused = sorted(cluster.names, key=lambda name: name != leader)[:2]
+    write(local, http)
+    leader = local.leader()
+    paused = sorted(local.names, key=lambda name: name != leader)[:2]
     with reader.watch("after=now") as events:
         assert next(events).name == "ready"
         for name in paused:
-            cluster.pause(name)
+            local.pause(name)
         unknown = http("PUT /v1/keys/a", b"1")
         assert (unknown.status, unknown["outcome"]) == (504, "unknown")
         assert [event.name for event in events] == ["unavailable"]
@@ -63,18 +57,18 @@ def test_without_a_quorum(cluster: LocalCluster, http: Http, reader: Http) -> No
     assert Http(http.port)("POST /v1/session", code)["administrator"]
     assert http("GET /v1/status").status == http("GET /readyz").status == 200
     for name in paused:
-        cluster.resume(name)
+        local.resume(name)
     until(lambda: Http(http.port)("POST /v1/session", code).status == 401)
 
 
-def test_after_a_recovery(cluster: LocalCluster, http: Http) -> None:
+def test_after_a_recovery(local: LocalCluster, http: Http) -> None:
     """An old ETag matches nothing, and a watch starts again."""
-    etag = write(cluster, http)
-    survivor = cluster.leader()
-    cluster.wipe(*(name for name in cluster.names if name != survivor))
-    marker = ("--marker", str(cluster.marker_file))
+    etag = write(local, http)
+    survivor = local.leader()
+    local.wipe(*(name for name in local.names if name != survivor))
+    marker = ("--marker", str(local.marker_file))
     raftudp(
-        cluster, "recover", "--accept-data-loss", "--from", survivor, *marker, "--yes", etag[1:33]
+        local, "recover", "--accept-data-loss", "--from", survivor, *marker, "--yes", etag[1:33]
     )
     while (status := http("PUT /v1/keys/a", b"2", {"If-Match": etag}).status) != 412:
         assert status in (503, 504)
@@ -85,17 +79,17 @@ def test_after_a_recovery(cluster: LocalCluster, http: Http) -> None:
         assert next(events).name == "lost"
 
 
-def test_tokens_work_after_a_restore(cluster: LocalCluster, http: Http, reader: Http) -> None:
+def test_tokens_work_after_a_restore(local: LocalCluster, http: Http, reader: Http) -> None:
     """The gateway finds the new cluster without a restart."""
-    write(cluster, http)
-    backup = str(cluster.directory / "backup")
-    raftudp(cluster, "backup", backup)
-    cluster.marker_file.unlink()
-    cluster.wipe(*cluster.names)
-    raftudp(cluster, "init", "--in-memory", "--marker", str(cluster.marker_file))
+    write(local, http)
+    backup = str(local.directory / "backup")
+    raftudp(local, "backup", backup)
+    local.marker_file.unlink()
+    local.wipe(*local.names)
+    raftudp(local, "init", "--in-memory", "--marker", str(local.marker_file))
     until(lambda: reader("GET /v1/keys/a").status == 401)
     http("POST /v1/codes")  # a code must not make the cluster look used
-    raftudp(cluster, "restore", backup, "--marker", str(cluster.marker_file))
+    raftudp(local, "restore", backup, "--marker", str(local.marker_file))
     until(lambda: reader("GET /v1/keys/a").body == b"1")
 
 

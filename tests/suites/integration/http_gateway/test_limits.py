@@ -14,6 +14,8 @@ from raftudp.gateways.shared import connections, requests
 from raftudp.limits import HTTP_HEAD_BYTES_MAXIMUM
 from tests.suites.integration.http_gateway.callers import TIMEOUT_S, Http, until
 
+pytestmark = pytest.mark.local_cluster(replicas=1)
+
 
 @pytest.mark.parametrize(
     ("headers", "status"),
@@ -98,12 +100,12 @@ def test_the_limit_of_connections(http: Http, monkeypatch: pytest.MonkeyPatch) -
 
 
 def test_the_limits_of_watches_and_waiting_locks(
-    cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch
+    local: LocalCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A browser gets an event instead of the status, so that it tries again."""
     monkeypatch.setattr(shared_state, "HTTP_WATCHES_MAXIMUM", 1)
     monkeypatch.setattr(shared_state, "HTTP_LOCK_WAITS_MAXIMUM", 1)
-    with LocalGateway(cluster, port=0) as gateway:
+    with LocalGateway(local, port=0) as gateway:
         http = Http(gateway.port, gateway.token)
         with http.watch("prefix=a") as first, http.watch("prefix=a") as second:
             assert (next(first).name, next(second).name) == ("ready", "unavailable")

@@ -25,7 +25,10 @@ from tests.suites.integration.replicas import free_ports
 from tests.suites.manual import block
 
 NGINX = shutil.which("nginx") or shutil.which("nginx", path="/usr/sbin")
-pytestmark = pytest.mark.skipif(NGINX is None, reason="nginx is not installed")
+pytestmark = [
+    pytest.mark.skipif(NGINX is None, reason="nginx is not installed"),
+    pytest.mark.local_cluster(replicas=1),
+]
 PAGE = {"Host": "store.example:8443", "Origin": "https://store.example:8443"}
 
 
@@ -58,15 +61,15 @@ def configuration(directory: Path, port: int, gateways: list[int], read_timeout:
 
 
 @pytest.fixture(scope="module")
-def gateways(cluster: LocalCluster) -> Iterator[list[tuple[Http, StartedProcess]]]:
+def gateways(local: LocalCluster) -> Iterator[list[tuple[Http, StartedProcess]]]:
     options = ("--allow-host", "store.example:8443", "--trusted-proxies", "127.0.0.2")
     with ExitStack() as stack:
-        yield [stack.enter_context(gateway_process(cluster, *options)) for _ in range(2)]
+        yield [stack.enter_context(gateway_process(local, *options)) for _ in range(2)]
 
 
 @pytest.fixture
 def site(
-    cluster: LocalCluster,
+    local: LocalCluster,
     gateways: list[tuple[Http, StartedProcess]],
     tmp_path: Path,
     request: pytest.FixtureRequest,
@@ -82,7 +85,7 @@ def site(
         try:
             until(lambda: (tmp_path / "pid").exists() or nginx.poll() is not None)
             assert nginx.poll() is None, errors.read_text()
-            logs = [cluster.directory / f"gateway-{each}.jsonl" for each in ports]
+            logs = [local.directory / f"gateway-{each}.jsonl" for each in ports]
             http = https(port, gateways[0][0].token, context)
             yield Site(http, logs, errors)
         finally:

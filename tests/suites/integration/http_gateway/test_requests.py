@@ -15,6 +15,9 @@ from raftudp.gateways.http.local_gateway import LocalGateway
 from raftudp.limits import KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
 from tests.suites.integration.http_gateway.callers import Http, answer_of, until
 
+NOTES = "tests.suites.integration.http_gateway.notes:Notes"
+pytestmark = pytest.mark.local_cluster(replicas=1, machine=NOTES)
+
 
 @pytest.mark.parametrize(
     "key", [b"colour", b"a//b/", b"..", b"a b+c%2F?#", b"a\nb\n", b"\xff\0", "ü".encode()]
@@ -150,9 +153,9 @@ def test_errors_say_what_to_do(
     assert http("GET /v1/keys/bad").status == 404
 
 
-def test_a_lock_belongs_to_no_gateway(http: Http, cluster: LocalCluster, client: Client) -> None:
+def test_a_lock_belongs_to_no_gateway(http: Http, local: LocalCluster, client: Client) -> None:
     """It outlives the gateway that took it, and excludes Python clients."""
-    with LocalGateway(cluster, port=0) as other:
+    with LocalGateway(local, port=0) as other:
         token = Http(other.port, other.token)("POST /v1/locks/job?ttl=100&owner=me")["token"]
     assert http("GET /v1/locks?prefix=job")["locks"] == [
         {"name": "job", "owner": "me", "token": token}

@@ -22,13 +22,14 @@ from tests.suites.integration.http_gateway.callers import (
     until,
 )
 
+pytestmark = pytest.mark.local_cluster(replicas=1)
 Access = Callable[..., str]
 
 
 @pytest.fixture(scope="module")
-def access(cluster: LocalCluster) -> Access:
+def access(local: LocalCluster) -> Access:
     def run(line: str, status: int = 0) -> str:
-        result = CliRunner().invoke(command, [*line.split(), *cluster_options(cluster)])
+        result = CliRunner().invoke(command, [*line.split(), *cluster_options(local)])
         assert result.exit_code == status, result.stderr
         return (result.stderr if status else result.stdout).strip()
 
@@ -170,11 +171,11 @@ def test_audit_lines_have_no_value_or_secret(
     assert reports.token[-64:] not in repr(client.list()) and code not in repr(client.list())
 
 
-def test_a_code_works_once_at_any_gateway(reports: Http, cluster: LocalCluster) -> None:
+def test_a_code_works_once_at_any_gateway(reports: Http, local: LocalCluster) -> None:
     """Its cookie has the rights of the token, and can't be changed or extended."""
     body = {"code": reports("POST /v1/codes")["code"]}
     host = {"Host": "localhost"}
-    with LocalGateway(cluster, port=0) as other, ThreadPoolExecutor(4) as threads:
+    with LocalGateway(local, port=0) as other, ThreadPoolExecutor(4) as threads:
         answers = list(
             threads.map(lambda _: Http(other.port)("POST /v1/session", body, host), range(4))
         )

@@ -12,6 +12,8 @@ from raftudp.client.keys import DeleteRange, PutKey, Txn, blocking
 from raftudp.gateways.http import watches
 from tests.suites.integration.http_gateway.callers import Http, until
 
+pytestmark = pytest.mark.local_cluster(replicas=1)
+
 
 def test_contents_and_then_changes(http: Http, client: Client) -> None:
     """Only the end of the contents and the end of a transaction have a position."""

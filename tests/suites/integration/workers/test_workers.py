@@ -115,7 +115,7 @@ SERVERS = {
 
 
 @pytest.mark.parametrize("server", SERVERS)
-def test_every_worker_is_right(cluster: RealCluster, server: str, tmp_path: Path) -> None:
+def test_every_worker_is_right(real: RealCluster, server: str, tmp_path: Path) -> None:
     answers: dict[str, dict[str, Any]] = {}
 
     def all_see(colour: str) -> bool:
@@ -128,13 +128,13 @@ def test_every_worker_is_right(cluster: RealCluster, server: str, tmp_path: Path
 
     shutil.copy(Path(__file__).with_name("application.py"), tmp_path)
     with (
-        cluster.client(timeout=TIMEOUT_S) as client,
-        capture(cluster.addresses["ss-0"]) as (address, datagrams),
+        real.client(timeout=TIMEOUT_S) as client,
+        capture(real.addresses["ss-0"]) as (address, datagrams),
     ):
         for prefix in ("", "raftudp/lock/"):
             client.delete_prefix(prefix)
         client.transact(put={"count": "", "settings/colour": "red"})
-        variables = {"RAFTUDP_SERVERS": address, "RAFTUDP_KEY_FILE": str(cluster.key_file)}
+        variables = {"RAFTUDP_SERVERS": address, "RAFTUDP_KEY_FILE": str(real.key_file)}
         with SERVERS[server](tmp_path, clean_environment() | variables) as work:
             assert all_see("red")
             client.put("settings/colour", "blue")
@@ -150,16 +150,14 @@ def test_every_worker_is_right(cluster: RealCluster, server: str, tmp_path: Path
 @pytest.mark.parametrize(
     "options", ["--processes 1", "--processes 2", "--master --mule", "--master --lazy-apps"]
 )
-def test_no_thread_runs_where_uwsgi_forks(
-    cluster: RealCluster, options: str, tmp_path: Path
-) -> None:
+def test_no_thread_runs_where_uwsgi_forks(real: RealCluster, options: str, tmp_path: Path) -> None:
     shutil.copy(Path(__file__).with_name("counted_threads.py"), tmp_path)
-    servers = cluster.servers.replace("127.0.0.1", "localhost")  # names need a resolver
-    variables = {"RAFTUDP_SERVERS": servers, "RAFTUDP_KEY_FILE": str(cluster.key_file)}
+    servers = real.servers.replace("127.0.0.1", "localhost")  # names need a resolver
+    variables = {"RAFTUDP_SERVERS": servers, "RAFTUDP_KEY_FILE": str(real.key_file)}
     line = "uwsgi --http-socket fd://{fd} --module counted_threads --need-app"
     line += f" --virtualenv {sys.prefix} {options}"
     with (
-        cluster.client(timeout=TIMEOUT_S) as client,
+        real.client(timeout=TIMEOUT_S) as client,
         web_server(line, tmp_path, clean_environment() | variables) as work,
     ):
         (answer,) = work(["first"])
@@ -171,13 +169,13 @@ def test_no_thread_runs_where_uwsgi_forks(
 
 
 def test_the_manuals_lock_in_fastapi_serves_more_requests_than_threads(
-    cluster: RealCluster, tmp_path: Path
+    real: RealCluster, tmp_path: Path
 ) -> None:
     programs = blocks(DOCS / "reference/locks.md", "python")
     (tmp_path / "service.py").write_text(
         next(one.text for one in programs if "Depends" in one.text)
     )
-    variables = {"RAFTUDP_SERVERS": cluster.servers, "RAFTUDP_KEY_FILE": str(cluster.key_file)}
+    variables = {"RAFTUDP_SERVERS": real.servers, "RAFTUDP_KEY_FILE": str(real.key_file)}
     with web_server(
         "uvicorn --fd {fd} service:app", tmp_path, clean_environment() | variables
     ) as work:

@@ -140,7 +140,7 @@ def test_a_forked_process_can_use_its_parents_client_and_loop(new_loop: NewLoop)
 
 
 @pytest.fixture
-def cluster() -> Iterator[LocalCluster]:
+def local() -> Iterator[LocalCluster]:
     with LocalCluster(1) as cluster:
         yield cluster
 
@@ -184,12 +184,12 @@ signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
 )
 @pytest.mark.parametrize("loops", ["uvloop", *thorough("asyncio")])
 def test_the_programs_own_handler_of_sigterm_can_exit(
-    cluster: LocalCluster, loops: str, call: str
+    local: LocalCluster, loops: str, call: str
 ) -> None:
     """The loop must then still be able to shut down its threads."""
     pytest.importorskip(loops)
-    servers = list(cluster.addresses.values())
-    code = EXITING.format(loops=loops, call=call, servers=servers, key_file=str(cluster.key_file))
+    servers = list(local.addresses.values())
+    code = EXITING.format(loops=loops, call=call, servers=servers, key_file=str(local.key_file))
     command = [sys.executable, "-c", code]
 
     with subprocess.Popen(command, stdout=PIPE, stderr=PIPE, text=True) as run:
