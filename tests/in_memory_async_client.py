@@ -56,8 +56,11 @@ class InMemoryLink(Link):
         replica.handle([], [ReceivedRequest(self._origin, request, cluster)], self._replicas.now_us)
         self._replicas.run(0)
 
+    def _now_us(self) -> int:
+        return monotonic_us()
+
     def receive(self, maximum: int = 0) -> int:
-        time_us = monotonic_us()
+        time_us = self._now_us()
         arrived = self._arrived
         self._arrived = []
         for source, body in arrived:

@@ -24,7 +24,9 @@ WAITS: dict[tuple[Any, str], Callable[..., object]] = {
     (threading.Condition, "wait"): lambda woken, _, timeout=None: timeout and not woken,
     (threading.Thread, "join"): lambda _, thread, timeout=None: timeout and thread.is_alive(),
     (select, "select"): lambda ready, *given: any(given[3:]) and not any(ready),
-    (SessionThread, "wait"): lambda result, *_: isinstance(result, NoAnswer | OutcomeUnknown),
+    (SessionThread, "wait"): lambda result, thread, *_: (
+        isinstance(result, NoAnswer | OutcomeUnknown) and not hasattr(thread.link, "skips_waits")
+    ),
 }
 """For each function: whether a call with this result and these arguments has slept."""
 
