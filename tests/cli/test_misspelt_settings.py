@@ -23,7 +23,7 @@ def test_the_settings_are_those_of_all_commands() -> None:
         for name in COMMANDS
         if (command := main.get_command(context, name))
     }
-    of_replicas = found.pop("serve") | {"RAFTUDP_INSECURE"}
+    of_replicas = found.pop("serve")
     assert {variable(name) for name in SETTINGS} == of_replicas
     assert {variable(name) for name in OTHER_OPTIONS} == set().union(*found.values()) - of_replicas
 

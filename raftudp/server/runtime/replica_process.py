@@ -251,8 +251,8 @@ def _telemetry(configuration: Configuration) -> Telemetry:
     """Create the writer of log lines. A member that is silent for two election timeouts is logged,
     but not before `SILENT_US`.
     """
-    silent_us = max(SILENT_US, 2_000 * configuration.election_timeout_ms_maximum)
-    return Telemetry(configuration.name, silent_us, configuration.election_timeout_ms_minimum)
+    silent_us = max(SILENT_US, 2_000 * configuration.election_timeout_ms.maximum)
+    return Telemetry(configuration.name, silent_us, configuration.election_timeout_ms.minimum)
 
 
 def _run(loop: Loop, data: _ReplicaData, udp_socket: UdpSocket) -> None:
@@ -543,8 +543,8 @@ def _server_configuration(configuration: Configuration, me: ServerId) -> ServerC
         body_bytes=BODY_BYTES_MINIMUM,
         membership_bytes=configuration.membership_bytes,
         heartbeat_ms=configuration.heartbeat_ms,
-        election_timeout_ms_minimum=configuration.election_timeout_ms_minimum,
-        election_timeout_ms_maximum=configuration.election_timeout_ms_maximum,
+        election_timeout_ms_minimum=configuration.election_timeout_ms.minimum,
+        election_timeout_ms_maximum=configuration.election_timeout_ms.maximum,
         machine=0 if make is None else machine_number(*MachineRunner(make()).latest),
     )
 
@@ -577,8 +577,7 @@ def _log_started(
         key_file=_absolute(configuration.key_file),
         marker=_places(configuration).marker,
         heartbeat_ms=configuration.heartbeat_ms,
-        election_timeout_ms=f"{configuration.election_timeout_ms_minimum}"
-        f"-{configuration.election_timeout_ms_maximum}",
+        election_timeout_ms=str(configuration.election_timeout_ms),
         data_bytes_maximum=configuration.data_bytes_maximum,
         history_bytes_maximum=configuration.history_bytes_maximum,
         datagram_bytes=configuration.datagram_bytes_maximum,

@@ -18,22 +18,23 @@ _LIKE_CONFIG_MAP: Final = re.compile(r"config[-_ ]?maps?\s*:", re.IGNORECASE)
 def marker_at(place: str, setting: str = "--marker") -> Marker:
     """The marker file at `FILE` or `configmap:NAMESPACE/NAME`.
 
-    Raises ConfigurationError, whose text begins with `setting`.
+    Raises ConfigurationError, whose text begins with `setting` unless that is empty.
     """
     is_config_map = place.startswith(CONFIG_MAP)
     if not is_config_map and (not _LIKE_CONFIG_MAP.match(place) or Path(place).exists()):
         return FileMarker(place)
 
+    subject = f"{setting} {place}" if setting else place
     namespace, _, name = place.removeprefix(CONFIG_MAP).partition("/")
     if not is_config_map or not namespace or not name or "/" in name:
         raise ConfigurationError(
-            f"{setting} {place}: not valid; write a ConfigMap as {CONFIG_MAP}NAMESPACE/NAME"
+            f"{subject}: not valid; write a ConfigMap as {CONFIG_MAP}NAMESPACE/NAME"
         )
 
     api = KubernetesApi.of_this_pod()
     if api is None:
         raise ConfigurationError(
-            f"{setting} {place}: a ConfigMap can only be used in a pod with a service account. Run"
+            f"{subject}: a ConfigMap can only be used in a pod with a service account. Run"
             " the command in the pod of a replica, which has all settings. With its name for"
             f" POD:\nkubectl exec -n {shlex.quote(namespace)} -ti POD -- raftudp --help"
         )

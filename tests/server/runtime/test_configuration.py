@@ -56,8 +56,7 @@ def test_three_settings_are_enough() -> None:
     assert configuration.listen == HostPort("127.0.0.1", 6000)
     assert configuration.servers[1] == ("ss-1", "127.0.0.1:6001")
     assert configuration.heartbeat_ms == 50
-    assert configuration.election_timeout_ms_minimum == 300
-    assert configuration.election_timeout_ms_maximum == 600
+    assert configuration.election_timeout_ms == (300, 600)
     assert configuration.stop_timeout_s == 5
     assert (configuration.log_format, configuration.log_level) == ("auto", "info")
     assert not configuration.insecure
@@ -106,9 +105,9 @@ def test_without_a_key_only_loopback_is_served(key_file: str) -> None:
         ("servers", "ss-0=127.0.0.1:6000,ss-0=127.0.0.1:6001"),
         ("http", "8080"),
         ("key_file", "/nowhere/at/all"),
-        ("insecure", "perhaps"),
+        ("insecure", "y"),
         ("heartbeat_ms", "0"),
-        ("heartbeat_ms", "fast"),
+        ("heartbeat_ms", "5_0"),
         ("heartbeat_ms", "1.5"),
         ("heartbeat_ms", "101"),
         ("election_timeout_ms", "300"),

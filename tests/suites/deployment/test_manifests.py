@@ -5,7 +5,7 @@ from typing import Any
 import kubernetes_validate
 import pytest
 
-from raftudp.server.runtime.configuration import DEFAULTS
+from raftudp.server.runtime.configuration import SETTINGS
 from raftudp.system.network.addresses import parse_named_servers
 from tests.marks import thorough
 from tests.simulation.planned_actions import stateful_set as simulated_set
@@ -148,7 +148,7 @@ def test_pods_end_after_replicas_do(base: list[dict[str, Any]]) -> None:
     longest_s = int(environment["RAFTUDP_LAST_COPY_TIMEOUT"])
     assert 3 * DAY_S < longest_s < pod["terminationGracePeriodSeconds"] - 5
     assert int(environment["RAFTUDP_STOP_TIMEOUT"]) < HOUR_S / 2 < longest_s
-    assert int(environment["RAFTUDP_STOP_TIMEOUT"]) > float(DEFAULTS["stop_timeout"])
+    assert int(environment["RAFTUDP_STOP_TIMEOUT"]) > float(str(SETTINGS["stop_timeout_s"].default))
 
     simulated_us = (simulated_set.STOP_TIMEOUT_US, simulated_set.LAST_COPY_TIMEOUT_US)
     simulated_s = [one * simulated_set.SHORTENING // 1_000_000 for one in simulated_us]

@@ -1,24 +1,20 @@
-"""The table of a replica's settings, from the options of `raftudp serve`."""
+"""The table of a replica's settings, from their declarations."""
 
 import re
 
-import click
-
-from raftudp.cli.serve import serve
-from raftudp.server.runtime.configuration import DEFAULTS
+from raftudp.server.runtime.configuration import SETTINGS
+from raftudp.server.runtime.setting import Setting
 from tests.suites.repository.generated import ROOT, table
 
 PAGE = ROOT / "raftudp/docs/reference/settings.md"
 
 
-def row(option: click.Option) -> tuple[str, ...]:
-    (name,) = option.opts
-    usage = name if option.is_flag else f"{name} {option.metavar}"
-    meaning = re.sub(r"\[[^\]]*\]$", "", option.help or "")  # the default or the variable
-    meaning = re.sub(r"(?<= )--[\w-]+", r"`\g<0>`", meaning)
-    return f"`{usage}`", DEFAULTS.get(option.name or "", ""), meaning
+def row(setting: Setting) -> tuple[str, ...]:
+    usage = f"{setting.option} {setting.metavar}" if setting.metavar else setting.option
+    meaning = re.sub(r"(?<= )--[\w-]+", r"`\g<0>`", setting.help)
+    return f"`{usage}`", setting.default or "", meaning
 
 
 def parts() -> dict[str, str]:
-    rows = [row(option) for option in serve.params if isinstance(option, click.Option)]
+    rows = [row(setting) for setting in SETTINGS.values()]
     return {"settings": table(("option", "default", "meaning"), rows)}
