@@ -51,7 +51,6 @@ from raftudp_shell.program.options import WrongSettings
 @option(
     "--client-cert-allowed-hostname",
     default="",
-    show_default=False,
     metavar="HOST,...",
     help="With --client-cert-auth: refuse certificates that have none of these names or IP"
     " addresses as a subject alternative name.",
@@ -59,7 +58,6 @@ from raftudp_shell.program.options import WrongSettings
 @option(
     "--advertise-urls",
     default="",
-    show_default=False,
     metavar="URL,...",
     help="The addresses of all these gateways, for clients that ask for the members."
     "  [default: the gateways find each other; behind a proxy, the address that the client has"

@@ -22,7 +22,6 @@ from raftudp_shell.program.options import WrongSettings
 @option(
     "--waiting-locks-per-token",
     default="",
-    show_default=False,
     metavar="[NAME=]N,...",
     help="How many requests of each token, or of the named one, may wait for a lock."
     f"  [default: {HTTP_TOKEN_LOCK_WAITS_MAXIMUM}]",

@@ -17,6 +17,7 @@ from raftudp.common.program import (
     option,
     some_servers_option,
     timeout_option,
+    together,
 )
 from raftudp.common.start import loading
 from raftudp.common.user_text import split_list
@@ -62,7 +63,6 @@ _OPTIONS: Final = (
     option(
         "--allow-host",
         default="",
-        show_default=False,
         metavar="NAME[:PORT],...",
         help="The names under which callers reach the gateway through a proxy, with the port"
         " unless it is 80 or 443.",
@@ -70,7 +70,6 @@ _OPTIONS: Final = (
     option(
         "--trusted-proxies",
         default="",
-        show_default=False,
         metavar="NETWORK,...",
         help="The IP addresses or networks of proxies. The log has their X-Forwarded-For as the"
         " caller's address.",
@@ -78,7 +77,6 @@ _OPTIONS: Final = (
     option(
         "--watches-per-token",
         default="",
-        show_default=False,
         metavar="[NAME=]N,...",
         help="How many watches each token, or the named one, may have.  [default: a part of the"
         " gateway's limit]",
@@ -112,13 +110,7 @@ def gateway_options(port: int) -> Callable[[Callable[..., None]], Callable[..., 
         metavar="HOST:PORT",
         help="The TCP address to listen on.",
     )
-
-    def add_to(command: Callable[..., None]) -> Callable[..., None]:
-        for add in reversed((listen, *_OPTIONS)):
-            command = add(command)
-        return command
-
-    return add_to
+    return together(listen, *_OPTIONS)
 
 
 def gateway_settings(options: dict[str, Any]) -> GatewaySettings:
@@ -133,16 +125,16 @@ def gateway_settings(options: dict[str, Any]) -> GatewaySettings:
     require_cluster_key(options["key_file"])
 
     return GatewaySettings(
-        tuple(client_addresses(options["servers"])),
-        options["key_file"],
-        options["token_file"],
-        options["marker"],
-        options["timeout"],
-        frozenset(map(str.lower, split_list(options["allow_host"]))),
-        options["tls_certificate_file"],
-        options["tls_key_file"],
-        parse_networks("--trusted-proxies", options["trusted_proxies"]),
-        parse_token_limits("--watches-per-token", options["watches_per_token"]),
+        servers=tuple(client_addresses(options["servers"])),
+        key_file=options["key_file"],
+        token_file=options["token_file"],
+        marker=options["marker"],
+        timeout_s=options["timeout"],
+        allowed_hosts=frozenset(map(str.lower, split_list(options["allow_host"]))),
+        tls_certificate_file=options["tls_certificate_file"],
+        tls_key_file=options["tls_key_file"],
+        trusted_proxies=parse_networks("--trusted-proxies", options["trusted_proxies"]),
+        watches_per_token=parse_token_limits("--watches-per-token", options["watches_per_token"]),
         users_file=options["users_file"],
         needs_tls_1_3=needs_tls_1_3,
     )

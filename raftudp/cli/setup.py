@@ -234,8 +234,7 @@ def _set_up(wanted: MachineSettings) -> None:
 def _require_rights_of_certificates(settings: str) -> None:
     """Refuse settings with which the etcd gateway would not start again."""
     values = _values_in(settings)
-    switch = values.get("CLIENT_CERT_AUTH", "")
-    is_required = switch.lower() in ("1", "true", "t", "yes", "y", "on")
+    is_required = bool(click.BOOL.str_to_bool(values.get("CLIENT_CERT_AUTH", "")))
     own = EtcdSettings(values.get("ANONYMOUS_TOKEN"), client_cert_auth=is_required)
     try:
         own.require_rights_of_certificates(has_users_file=bool(values.get("USERS_FILE")))

@@ -70,11 +70,13 @@ class Option(click.Option):
 
 def option(name: str, *names: str, **attributes: Any) -> Callable[[FC], FC]:
     """An option with an environment variable. The command line has priority. Help shows the
-    default. A path in the variable is checked by `possible_path`, because no shell has expanded it.
+    default, unless it is empty. A path in the variable is checked by `possible_path`, because no
+    shell has expanded it.
     """
     if isinstance(attributes.get("type"), click.Path):
         attributes.setdefault("callback", _possible_path_in_variable)
-    attributes = {"cls": Option, "show_default": "default" in attributes, **attributes}
+    has_default = attributes.get("default", "") != ""
+    attributes = {"cls": Option, "show_default": has_default, **attributes}
     return click.option(name, *names, envvar=variable(name), show_envvar=True, **attributes)
 
 
