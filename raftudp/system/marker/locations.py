@@ -20,6 +20,9 @@ def marker_at(place: str, setting: str = "--marker") -> Marker:
 
     Raises ConfigurationError, whose text begins with `setting` unless that is empty.
     """
+    if not Path(place).name:
+        raise ConfigurationError(f"{setting} {place!r} names no file; give a file's path".lstrip())
+
     is_config_map = place.startswith(CONFIG_MAP)
     if not is_config_map and (not _LIKE_CONFIG_MAP.match(place) or Path(place).exists()):
         return FileMarker(place)

@@ -121,6 +121,7 @@ def test_without_a_key_only_loopback_is_served(key_file: str) -> None:
         ("stop_timeout", "30d"),
         ("heartbeat_ms", "50ms"),
         ("data_directory", ""),
+        ("marker", ""),
         ("datagram_bytes", "1199"),
         ("datagram_bytes", "65001"),
         ("log_format", "xml"),
