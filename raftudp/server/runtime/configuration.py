@@ -1,7 +1,6 @@
 """The settings of a replica: their meaning, their defaults and their checks. All problems are
 reported at once.
 """
-# ruff: noqa: RUF009  # `setting` returns a field, not a shared default
 
 import os
 from collections.abc import Callable, Collection, Mapping
