@@ -1,6 +1,8 @@
 """The result of a diagnosis, and its text for the shell, errors, logs and `/readyz`."""
 
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from raftudp.common.sentences import Names
@@ -81,21 +83,16 @@ class Finding(NamedTuple):
         return (self._replace(problem="") if self.is_loss else self).line
 
 
-class Case(NamedTuple):
+@dataclass(frozen=True, kw_only=True)
+class Template(ABC):
     """A template for a `Finding`, as listed in the module `advice`. The texts are format strings
     for `str.format`.
     """
 
-    cause: str
-    """The name of the cause, from raftudp/docs/reference/causes.md. Empty if the text is only a
-    note, is appended to another finding, or says why a command refuses to act.
-    """
-    problem: str
     step: str = ""
     purpose: str = ""
     """The words that introduce the command, such as "To do this"."""
     command: Callable[[Subject], CommandLine] | None = None
-    is_urgent: bool = False
 
     def found(
         self,
@@ -106,16 +103,44 @@ class Case(NamedTuple):
         cluster_id: bytes | None = None,
         **facts: object,
     ) -> Finding:
-        """Return a `Finding` with this case's texts and command, filled in from the arguments."""
+        """Return a `Finding` with these texts and command, filled in from the arguments."""
+        found = self._unfilled()
         names = Names(servers)
         cluster = "the cluster" if cluster_id is None else f"the cluster {cluster_id.hex()}"
         problem, step, purpose = (
             text.format(servers=names, survivor=survivor, cluster=cluster, **facts)
-            for text in (self.problem, self.step, self.purpose)
+            for text in (found.problem, self.step, self.purpose)
         )
         subject = Subject(site, names, survivor, cluster_id)
         command = self.command(subject).remedy(purpose, site.places) if self.command else None
-        return Finding(self.cause, problem, step, command, names, survivor, self.is_urgent)
+        return Finding(found.cause, problem, step, command, names, survivor, found.is_urgent)
+
+    @abstractmethod
+    def _unfilled(self) -> Finding:
+        """The finding's cause and urgency, with the format string of its problem."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Case(Template):
+    """A diagnosis: a problem whose cause is known."""
+
+    cause: str
+    """The name of the cause, from raftudp/docs/reference/causes.md."""
+    problem: str
+    is_urgent: bool = False
+
+    def _unfilled(self) -> Finding:
+        return Finding(self.cause, self.problem, is_urgent=self.is_urgent)
+
+
+@dataclass(frozen=True)
+class Fragment(Template):
+    """Advice without a cause: a note, an addition to a finding, or why a command refuses to act."""
+
+    text: str = ""
+
+    def _unfilled(self) -> Finding:
+        return Finding(cause="", problem=self.text)
 
 
 def for_prompt(found: Diagnosis, places: Places) -> str:

@@ -1,6 +1,7 @@
 """Explains why a request of a client failed."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 from raftudp.common.sentences import Names
 from raftudp.diagnosis import advice
@@ -93,7 +94,7 @@ def _case_of_silence(failed: FailedRequest) -> Case:
         case = _general_case(failed)
 
     if not failed.has_key:
-        return case._replace(cause="wrong-key")
+        return replace(case, cause="wrong-key")
     return case
 
 

@@ -4,7 +4,7 @@ from collections.abc import Collection
 from typing import Final
 
 from raftudp.diagnosis.evidence import Evidence
-from raftudp.diagnosis.finding import Case
+from raftudp.diagnosis.finding import Template
 from raftudp.diagnosis.wait_figures import DISK_WAIT, FOLLOWERS_BEHIND, STOP_LEFT
 
 SAFE_MEMBERS: Final = 3
@@ -82,7 +82,7 @@ def stopping_servers(evidence: Evidence) -> set[str]:
     return ending.union(evidence.figure(STOP_LEFT))
 
 
-def case_by_tolerance(evidence: Evidence, *, none: Case, until_stops: Case, lasting: Case) -> Case:
+def case_by_tolerance[T: Template](evidence: Evidence, *, none: T, until_stops: T, lasting: T) -> T:
     """Choose a case by whether the cluster tolerates a further failure, and whether it still does
     without the replicas that wait to stop.
     """

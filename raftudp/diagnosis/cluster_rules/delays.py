@@ -56,7 +56,7 @@ def waiting_writes(evidence: Evidence, leader: str) -> Finding | None:
         or long_round_trip(evidence)
         or advice.NO_COMMIT.found(leader=leader, seconds=wait_us / 1e6)
     )
-    problem = f"{advice.WRITES_WAIT.problem} {reason.problem}"
+    problem = f"{advice.WRITES_WAIT.text} {reason.problem}"
     found = reason._replace(problem=problem, is_urgent=True)
 
     if apart := [name for name in running if name not in heard | lagging]:

@@ -23,7 +23,7 @@ def add_process_problems(found: Finding, evidence: Evidence) -> Finding:
     if found.is_loss and here.set_aside:
         folders = advice.SET_ASIDE.found(folders=", ".join(here.set_aside))
         if found.cause == advice.TOTAL_LOSS.cause:
-            return found._replace(step=f"{folders}.\n{advice.SAVE_SET_ASIDE.problem}")
+            return found._replace(step=f"{folders}.\n{advice.SAVE_SET_ASIDE.text}")
         return found._replace(footnote=f"{found.footnote}\n{folders}".strip())
     return found
 

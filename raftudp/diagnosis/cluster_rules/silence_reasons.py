@@ -19,7 +19,7 @@ def add_reason_for_silence(found: Finding, evidence: Evidence) -> Finding:
         return found
 
     if is_apart and evidence.is_beside_up:
-        found = found._replace(step=advice.ASK_UP)  # one machine has no firewall between them
+        found = found._replace(step=advice.ASK_UP.text)  # one machine has no firewall between them
     if evidence.processes and evidence.processes.stopped:
         return found
 

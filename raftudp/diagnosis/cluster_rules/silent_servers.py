@@ -7,12 +7,14 @@ from raftudp.common.sentences import Names
 from raftudp.diagnosis import advice
 from raftudp.diagnosis.commands import start_command
 from raftudp.diagnosis.evidence import Evidence
-from raftudp.diagnosis.finding import Case, Finding
+from raftudp.diagnosis.finding import Finding, Fragment, Template
 from raftudp.diagnosis.machine_figure import any_has_machine
 from raftudp.diagnosis.voters import Voters
 
 
-def about_silent(case: Case, evidence: Evidence, silent: Sequence[str], **facts: object) -> Finding:
+def about_silent(
+    case: Template, evidence: Evidence, silent: Sequence[str], **facts: object
+) -> Finding:
     """Return the finding of `case` for the `silent` servers, with advice on how to start them."""
     names = Names(silent)
     are_stopped = all(evidence.runs(name) is False for name in names)
@@ -63,7 +65,9 @@ def changed_addresses(evidence: Evidence) -> Iterator[Finding]:
         yield namesakes
 
 
-def about_namesakes(case: Case, evidence: Evidence, survivor: str | None = None) -> Finding | None:
+def about_namesakes(
+    case: Template, evidence: Evidence, survivor: str | None = None
+) -> Finding | None:
     """Return the finding of `case` for the silent addresses whose names answer elsewhere, or None
     if there is no such address.
     """
@@ -90,7 +94,7 @@ def _start(evidence: Evidence, silent: Sequence[str]) -> Finding | None:
     if evidence.is_beside_up and stopped:
         return advice.START_BESIDE_UP.found(servers=stopped, line=start_command(stopped))
     if evidence.is_beside_up:
-        return Finding("", advice.ASK_UP)
+        return advice.ASK_UP.found()
     if site.places.known_in_pod is not None or evidence.is_on_kubernetes:
         return advice.SEE_PODS.found(site)
     return _start_by_hand(evidence, silent, stopped)
@@ -144,11 +148,11 @@ def _add_how_to_start(check: Finding, evidence: Evidence, names: Sequence[str]) 
     return advice.START_AS_BEFORE.found(site, names).then(check)
 
 
-def at_addresses(case: Case, evidence: Evidence, names: Sequence[str]) -> Finding:
+def at_addresses(case: Template, evidence: Evidence, names: Sequence[str]) -> Finding:
     """Return the finding of `case` for the servers in `names`, with their addresses."""
     return case.found(servers=names, addresses=Names(evidence.addresses[name] for name in names))
 
 
-def on_kubernetes(case: Case, evidence: Evidence) -> Finding | None:
-    """Return the finding of `case` on Kubernetes, and None elsewhere."""
-    return case.found(evidence.site) if evidence.is_on_kubernetes else None
+def on_kubernetes(note: Fragment, evidence: Evidence) -> Finding | None:
+    """Return the finding of `note` on Kubernetes, and None elsewhere."""
+    return note.found(evidence.site) if evidence.is_on_kubernetes else None

@@ -17,7 +17,7 @@ from raftudp.diagnosis import advice
 from raftudp.diagnosis.commands import Site
 from raftudp.diagnosis.environment import places_of, programs_directory
 from raftudp.diagnosis.evidence import Evidence
-from raftudp.diagnosis.finding import Case
+from raftudp.diagnosis.finding import Template
 from raftudp.diagnosis.known_servers import with_known_servers
 from raftudp.diagnosis.places import Prompt
 from raftudp.diagnosis.plan_rules import find_objection
@@ -188,10 +188,10 @@ class AdministrativeCommand:
     def _site(self) -> Site:
         return Site(self._expected, self._places)
 
-    def _refusal(self, case: Case, **facts: Any) -> ClientError:
+    def _refusal(self, case: Template, **facts: Any) -> ClientError:
         """Build the command's error from the advice text of `case`, filled in with `facts`.
 
-        See `Case.found`.
+        See `Template.found`.
         """
         facts = {"site": self._site, "timeout_s": self._settings.timeout_s, **facts}
         if case.command is not None:  # no server may have been asked yet

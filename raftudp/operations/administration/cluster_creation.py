@@ -369,7 +369,7 @@ class _Creation(AdministrativeCommand):
         )
         lines += map(str, changed_addresses(evidence))
         if self._is_durable:
-            lines.append(advice.SAVE_SET_ASIDE.problem)
+            lines.append(advice.SAVE_SET_ASIDE.text)
         if self.stays_empty:
             lines.append(CLIENTS_CONTINUE)
         if note:

@@ -26,7 +26,7 @@ from raftudp.core.store.restores.pending import memory_of
 from raftudp.diagnosis import advice, commands
 from raftudp.diagnosis.commands import NamedAddresses
 from raftudp.diagnosis.environment import places_of
-from raftudp.diagnosis.finding import Case
+from raftudp.diagnosis.finding import Fragment
 from raftudp.diagnosis.level_figure import log_level, outdated
 from raftudp.diagnosis.machine_figure import runs_other_machine
 from raftudp.errors import (
@@ -125,7 +125,7 @@ _PENDING: Final = (
     RestoreStage.CLOSED,
     RestoreStage.SWITCHING,
 )
-_GIVE_UP: Final = Case("", "{state}", "", "To give it up", commands.cancel_restore)
+_GIVE_UP: Final = Fragment(text="{state}", purpose="To give it up", command=commands.cancel_restore)
 
 
 class Restored(NamedTuple):

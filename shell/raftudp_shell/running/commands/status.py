@@ -144,7 +144,7 @@ def _problem_notes(evidence: Evidence, found: Finding) -> list[TextPart]:
 def _data_use(use: DataUse) -> str:
     """Return a line about the size of the data, with advice if little room is left."""
     if use.is_nearly_full:
-        return f"{use.text}\n{advice.NEARLY_FULL.problem}"
+        return f"{use.text}\n{advice.NEARLY_FULL.text}"
     return use.text
 
 
