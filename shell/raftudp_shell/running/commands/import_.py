@@ -35,7 +35,8 @@ from raftudp_shell.printing.long_results import joined, with_items
 from raftudp_shell.printing.reserved_keys import is_protected
 from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.import_plan import ImportPlan, SomeKeys
-from raftudp_shell.running.key_files.formats import IMPORT_FORMATS, KeyFile, check_format, read_keys
+from raftudp_shell.running.key_files.file_warnings import KeyFile
+from raftudp_shell.running.key_files.formats import IMPORT_FORMATS, check_format, read_keys
 from raftudp_shell.running.key_files.other_formats import binary_format, looks_binary
 from raftudp_shell.running.many_changes import make_changes, summary_of_counts
 from raftudp_shell.running.value_files import STANDARD_INPUT, read_chunks

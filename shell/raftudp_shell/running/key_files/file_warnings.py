@@ -1,13 +1,23 @@
 """Collects the warnings of an import or export, so that a large file gives only a few lines."""
 
 from collections import Counter
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp_shell.parsing.texts import visible
 
 EXAMPLES: Final = 3
 """Maximum number of keys or fields that one warning names."""
 NAME_CHARACTERS_SHOWN: Final = 60
+
+
+class KeyFile(NamedTuple):
+    """The result of reading a file for `import`, apart from its keys and values."""
+
+    warnings: list[str]
+    lacks_values: bool = False
+    """Whether the file is in etcd's format and has keys but no values, like the output of
+    `etcdctl get --keys-only`.
+    """
 
 
 class FileWarnings:

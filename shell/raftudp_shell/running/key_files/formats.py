@@ -6,7 +6,7 @@ from base64 import b64encode
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain, islice
 from pathlib import PurePath
-from typing import Final, NamedTuple, Protocol
+from typing import Final, Protocol
 
 from raftudp.client.inspection.json_fields import text_or_base64
 from raftudp.core.store.keys.items import Item
@@ -14,8 +14,9 @@ from raftudp_shell.parsing.arguments import WrongUsage
 from raftudp_shell.parsing.texts import text_of
 from raftudp_shell.running.key_files import env_writer
 from raftudp_shell.running.key_files.env_reader import read_env
-from raftudp_shell.running.key_files.file_warnings import FileWarnings
-from raftudp_shell.running.key_files.json_reader import ESCAPED_KEY, EXPIRES, read_json
+from raftudp_shell.running.key_files.file_warnings import FileWarnings, KeyFile
+from raftudp_shell.running.key_files.json_detection import ESCAPED_KEY, EXPIRES
+from raftudp_shell.running.key_files.json_reader import read_json
 from raftudp_shell.running.key_files.other_formats import is_section
 from raftudp_shell.running.key_files.text_window import TextWindow
 
@@ -39,16 +40,6 @@ class Values(Protocol):
 
 class ExpiringItem(Item):
     """An exported key that has a lease or a time to live."""
-
-
-class KeyFile(NamedTuple):
-    """The result of reading a file for `import`, apart from its keys and values."""
-
-    warnings: list[str]
-    lacks_values: bool
-    """Whether the file is in etcd's format and has keys but no values, like the output of
-    `etcdctl get --keys-only`.
-    """
 
 
 def check_format(name: str | None, formats: Sequence[str] = FORMATS) -> None:
@@ -167,7 +158,6 @@ def read_keys(
     if is_guessed and not _begins_as_json(window.text):
         name = "properties" if file.lower().endswith(".properties") else "env"
 
-    lacks_values = False
     if name == "env":
         read_env(window, add, lambda key: values.get(key) is not None, warnings)
     elif name == "properties":
@@ -176,8 +166,8 @@ def read_keys(
 
         read_properties(window, add, warnings, is_guessed=is_guessed)
     else:
-        lacks_values = read_json(window, name, add, on_expiring, warnings)
-    return KeyFile(warnings.lines(), lacks_values)
+        return read_json(window, name, add, on_expiring, warnings)
+    return KeyFile(warnings.lines())
 
 
 def _begins_as_json(text: str) -> bool:
