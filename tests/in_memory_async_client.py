@@ -1,6 +1,7 @@
 """The real client on an `InMemoryCluster`. A test can delay or lose its requests.
 
-The clock of the cluster stands still, so no key expires before `InMemoryCluster.run`.
+The clock of the cluster stands still, so no key expires outside `InMemoryCluster.run` and
+`run_async`.
 """
 
 import asyncio
@@ -52,9 +53,8 @@ class InMemoryLink(Link):
         self._wake()
 
     def _deliver_request(self, server: str, cluster: Cluster | None, request: Request) -> None:
-        replica = self._replicas.nodes[self._node_names[server]].replica
-        replica.handle([], [ReceivedRequest(self._origin, request, cluster)], self._replicas.now_us)
-        self._replicas.run(0)
+        node = self._replicas.nodes[self._node_names[server]]
+        self._replicas.carry_request(node, ReceivedRequest(self._origin, request, cluster))
 
     def _now_us(self) -> int:
         return monotonic_us()
@@ -86,8 +86,13 @@ async def no_fault(_operation: Any) -> None:
 class InMemoryAsyncClient(AsyncClient):
     """It sends no datagram."""
 
-    def __init__(self, replicas: InMemoryCluster, timeout_s: float) -> None:
+    def __init__(
+        self, replicas: InMemoryCluster, timeout_s: float = 10, servers: Sequence[str] = ()
+    ) -> None:
+        """`servers` are the addresses that it knows at first. By default it knows all."""
         self.replicas = replicas
+        self._first_servers = servers
+        replicas.closers.append(self.close)
         super().__init__([node.address for node in replicas.nodes.values()], timeout=timeout_s)
         self.listed: list[bytes] = []
         """The keys that lists have returned."""
@@ -97,7 +102,7 @@ class InMemoryAsyncClient(AsyncClient):
         """Runs on the way back."""
 
     def new_link(self, wake: Callable[[], None]) -> Link:
-        return InMemoryLink(self.replicas, self._places, wake)
+        return InMemoryLink(self.replicas, self._places, wake, self._first_servers)
 
     def _start(self) -> Link:
         self._open_link = self.new_link

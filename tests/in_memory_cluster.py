@@ -9,14 +9,32 @@ Messages and answers are kept until they are delivered. Time jumps from deadline
     cluster.run(ELECTION_US)
     assert cluster.value(b"a") == b"1"
 
-`cluster.connect()` returns a client that sends single requests of the protocol. For the real
-client, see `tests/in_memory_async_client.py`.
+Clients: `cluster.connect()` sends single requests of the protocol. The real client is
+`InMemoryAsyncClient(cluster)`.
+
+Faults: add a replica's name to `cut_off`, `apart`, `hidden` or `paused`.
+
+Delay and loss: `run_async` runs a coroutine, its clients and the replicas on one simulated clock.
+
+    cluster.network.delay_s = lambda message: None if type(message) is Hello else 0.015
+    cluster.run_async(InMemoryAsyncClient(cluster).put("a", "2"))
+
+A deposed leader, which has old data and still believes that it leads:
+
+    with cluster.deposing_leader() as former:
+        cluster.run(ELECTION_US)
+        cluster.write(Put(b"a", b"3"))
+
+Metering: after `cluster.start_metering()`, an iteration with too much work fails the test.
 """
 
+import asyncio
 import itertools
 import random
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Coroutine, Iterator, Sequence
+from contextlib import contextmanager
 from functools import cached_property, partial
+from typing import Any
 
 from raftudp.common.old_data.levels import KEYSPACE
 from raftudp.core.congestion.runs import cut_runs
@@ -70,6 +88,9 @@ from raftudp.server.replica.storage import MemoryStorage
 from raftudp.simulation.checks.announced_work import check_announced
 from raftudp.version import __version__
 from tests.core.store.applying import opening
+from tests.in_memory_network import Datagram, End, Network
+from tests.jumping_loop import jumping_loop
+from tests.work_meter import WorkMeter
 
 CLUSTER = Cluster(b"the-one-cluster!", 1, b"the-first-epoch!")
 BODY_BYTES = 944
@@ -180,6 +201,11 @@ class Node:
     def check_announced(self, now_us: int) -> None:
         check_announced(self.name, self.replica, self.state, now_us)
 
+    def take_messages(self) -> list[AddressedMessage]:
+        sent = self.addressed_messages
+        self.addressed_messages = []
+        return sent
+
     def take_identity(self, identity: ServerId) -> None:
         self.identity = identity
 
@@ -203,6 +229,7 @@ class InMemoryCluster:
     ) -> None:
         self.now_us = 0
         self.identity = CLUSTER
+        self.body_bytes = body_bytes
         peers = tuple((f"ss-{n}", f"127.0.0.1:{6000 + n}") for n in range(size))
         self._new_node = partial(
             Node,
@@ -219,9 +246,20 @@ class InMemoryCluster:
             )
         )
         self.cut_off: set[str] = set()
-        """Replicas that are cut off from the network."""
+        """These replicas reach no other replica. Clients still reach them."""
+        self.apart: set[str] = set()
+        """These replicas reach each other and the clients, but no other replica."""
+        self.hidden: set[str] = set()
+        """The real clients don't reach these replicas."""
+        self.paused: set[str] = set()
+        """These replicas stand still, and lose all that is sent to them."""
+        self.network = Network(self._are_linked)
+        self.meter: WorkMeter | None = None
         self.receivers: dict[Origin, Callable[[Node, Answer], None]] = {}
         """`run` gives these clients their answers. The others take them from a node."""
+        self.closers: list[Callable[[], Coroutine[Any, Any, None]]] = []
+        """`run_async` awaits them at its end, to close its clients."""
+        self._timers: dict[Node, asyncio.TimerHandle] = {}
 
     def restart(self, name: str) -> Node:
         """The pod is deleted with its data, and a new one starts under the same name."""
@@ -230,10 +268,11 @@ class InMemoryCluster:
 
     def leader(self) -> Node:
         """The leader of the greatest term that can be reached."""
+        unreachable = self.cut_off | self.paused
         leaders = [
             node
             for name, node in self.nodes.items()
-            if node.replica.latest_status.role is Role.LEADER and name not in self.cut_off
+            if node.replica.latest_status.role is Role.LEADER and name not in unreachable
         ]
         return max(leaders, key=lambda node: node.replica.latest_status.term)
 
@@ -242,43 +281,132 @@ class InMemoryCluster:
         leader = self.leader()
         return next(node for node in self.nodes.values() if node is not leader)
 
+    # ---- faults
+
+    def _are_linked(self, one: End, other: End) -> bool:
+        if isinstance(one, Origin) or isinstance(other, Origin):
+            return one not in self.hidden and other not in self.hidden
+
+        if one in self.cut_off or other in self.cut_off:
+            return False
+        return (one in self.apart) == (other in self.apart)
+
+    @contextmanager
+    def deposing_leader(self) -> Iterator[Node]:
+        """Pause the leader during a block in which the others replace it. It then continues, apart
+        from them, and still believes that it leads.
+        """
+        former = self.leader()
+        began_us = self.now_us
+        self.apart.add(former.name)
+        self.paused.add(former.name)
+
+        yield former
+
+        self.paused.remove(former.name)
+        former.replica.note_pause(self.now_us - began_us)
+        assert former.replica.latest_status.role is Role.LEADER
+
+    # ---- iterations and messages
+
+    def start_metering(self) -> None:
+        """From now on the work of each iteration is checked, and takes time."""
+        self.meter = WorkMeter(len(self.nodes))
+
+    def iterate(
+        self,
+        node: Node,
+        messages: Sequence[AddressedMessage] = (),
+        requests: Sequence[ReceivedRequest] = (),
+    ) -> None:
+        """Run an iteration of a replica. Its outputs leave at once only during `run_async`."""
+        if node.name in self.paused:
+            return
+
+        if self.meter is None:
+            node.iterate(messages, requests, self.now_us)
+        else:
+            sent = node.addressed_messages
+            duration_us = self.meter.handle(node.replica, messages, requests, sent, self.now_us)
+            node.check_announced(self.now_us)
+            self.now_us += duration_us
+
+        if loop := self.network.loop:
+            self._carry_messages(node, node.take_messages())
+            self._carry_answers(node)
+            if node in self._timers:
+                self._timers[node].cancel()
+            due_s = node.replica.next_deadline() / 1e6
+            self._timers[node] = loop.call_at(due_s, self.iterate, node)
+
+    def carry_request(self, node: Node, received: ReceivedRequest) -> None:
+        """Send the request of a real client. Its answer comes by `receivers`."""
+        is_timed = self.network.loop is not None
+        for one in cut_runs([received], 1) if is_timed else [received]:
+            datagram = Datagram(one.origin, node.name, one.request)
+            self.network.carry(datagram, self.iterate, node, (), [one])
+        if not is_timed:
+            self.run(0)
+
+    def _carry_messages(self, node: Node, messages: Sequence[AddressedMessage]) -> None:
+        for one in messages:
+            if receiver := self.nodes.get(one.receiver.name):
+                datagram = Datagram(node.name, receiver.name, one.message)
+                self.network.carry(datagram, self.iterate, receiver, [one])
+
+    def _carry_answers(self, node: Node) -> None:
+        answers = node.answers
+        node.answers = []
+        for one in answers:
+            if receive := self.receivers.get(one.origin):
+                datagram = Datagram(node.name, one.origin, one.answer)
+                self.network.carry(datagram, receive, node, one.answer)
+            else:
+                node.answers.append(one)
+
     def deliver(self) -> None:
         """Deliver all messages, encoded and decoded as on the network, until there are none."""
         while any(node.addressed_messages for node in self.nodes.values()):
-            for name, node in self.nodes.items():
-                sent = node.addressed_messages
-                node.addressed_messages = []
+            for node in self.nodes.values():
                 decoded = [
                     one._replace(message=decode_message(encode_message(one.message)))
-                    for one in sent
+                    for one in node.take_messages()
                 ]
-                for addressed in join_runs(decoded):
-                    receiver = self.nodes.get(addressed.receiver.name)
-                    if receiver and not {name, addressed.receiver.name} & self.cut_off:
-                        receiver.iterate([addressed], [], self.now_us)
+                self._carry_messages(node, join_runs(decoded))
+
+    # ---- time
 
     def run(self, duration_us: int) -> None:
-        """Let time pass."""
+        """Let time pass. Messages take none."""
         end_us = self.now_us + duration_us
+        running = [node for name, node in self.nodes.items() if name not in self.paused]
         self.deliver()
-        while (due_us := min(one.replica.next_deadline() for one in self.nodes.values())) <= end_us:
+        while (due_us := min(node.replica.next_deadline() for node in running)) <= end_us:
             self.now_us = max(self.now_us, due_us)
-            for node in self.nodes.values():
+            for node in running:
                 if node.replica.next_deadline() <= self.now_us:
-                    node.iterate([], [], self.now_us)
+                    self.iterate(node)
             self.deliver()
-        self.now_us = end_us
-        if not self.receivers:
-            return
+        self.now_us = max(self.now_us, end_us)
 
-        for node in self.nodes.values():
-            answers = node.answers
-            node.answers = []
-            for one in answers:
-                if receive := self.receivers.get(one.origin):
-                    receive(node, one.answer)
-                else:
-                    node.answers.append(one)
+        if self.receivers:
+            for node in running:
+                self._carry_answers(node)
+
+    def run_async[T](self, work: Coroutine[Any, Any, T]) -> T:
+        """Let time pass until `work` is done. Each datagram takes `network.delay_s`."""
+        with jumping_loop(self) as runner:
+            self.network.loop = runner.get_loop()
+            for node in self.nodes.values():
+                self.iterate(node)
+            try:
+                return runner.run(work)
+            finally:
+                while self.closers:
+                    runner.run(self.closers.pop(0)())
+                self.network.loop = None
+
+    # ---- administration and data
 
     def run_version(self, level: int) -> InMemoryCluster:
         """From now on the running replicas support only this feature level."""
@@ -374,7 +502,7 @@ class InMemoryClient:
         were delivered.
         """
         received = [ReceivedRequest(self.origin, request, self.cluster) for request in requests]
-        node.iterate([], received, self.replicas.now_us)
+        self.replicas.iterate(node, [], received)
         self.replicas.deliver()
         return self.take(node)
 

@@ -1,10 +1,10 @@
-"""Delays one kind of message on a `TimedNetwork`, or the reader of a watch."""
+"""Delays one kind of message of an `InMemoryCluster`, or the reader of a watch."""
 
 import asyncio
 from collections.abc import Callable
 from typing import Any
 
-from tests.timed_network import DELAY_S
+from tests.in_memory_network import DELAY_S
 
 
 def slow(kind: str, delay_s: float) -> Callable[[Any], float]:

@@ -9,7 +9,9 @@ from raftudp.core.consensus.replication_messages import AppendEntries, EntryPiec
 from raftudp.formats.wire.client_messages import Part, WriteAnswer
 from raftudp.formats.wire.part_sender import PartSender
 from raftudp.formats.wire.parts import DEFERRAL_US, FIRST_DEFERRABLE, FIRST_TRANSFER, PartReceiver
-from tests.timed_network import DELAY_S, TimedNetwork
+from tests.in_memory_async_client import InMemoryAsyncClient
+from tests.in_memory_cluster import InMemoryCluster
+from tests.in_memory_network import DELAY_S
 
 VALUE = bytes(4_000)
 PARTS = 4
@@ -26,25 +28,25 @@ def measure(
     before: Delay = usual, during: Delay = usual, value: bytes = VALUE
 ) -> tuple[list[str], float]:
     """Return the client's datagrams for one put after some others, and the put's seconds."""
-    network = TimedNetwork()
+    cluster = InMemoryCluster(3).create_cluster()
 
     async def work() -> tuple[list[str], float]:
-        network.delay_s = before
-        client = network.client()
+        cluster.network.delay_s = before
+        client = InMemoryAsyncClient(cluster)
         for _ in range(30):
             await client.put("a", value)
         await asyncio.sleep(0.05)
 
-        network.sent.clear()
-        network.delay_s = during
-        began_s = network.loop.time()
+        cluster.network.sent.clear()
+        cluster.network.delay_s = during
+        began_s = cluster.network.loop.time()
         await client.put("a", value)
-        duration_s = network.loop.time() - began_s
+        duration_s = cluster.network.loop.time() - began_s
 
         await asyncio.sleep(0.1)
-        return [name for name in network.sent if name in CLIENT_MESSAGES], duration_s
+        return [name for name in cluster.network.sent if name in CLIENT_MESSAGES], duration_s
 
-    return network.run(work())
+    return cluster.run_async(work())
 
 
 def test_a_put_of_a_few_datagrams_gets_one_datagram_back() -> None:

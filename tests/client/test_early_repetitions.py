@@ -3,8 +3,8 @@
 An early repetition is a message that is sent again before its timeout, because its answer is late.
 Each one takes a credit from a `RepetitionBudget`. raftudp/core/congestion/README.md has the rules.
 
-The tests run on the simulated clock of a `TimedNetwork`, whose `sent` lists the name of the message
-in each datagram. `follow` reads a watch until a key gets the value "last".
+The tests run on the simulated clock of `InMemoryCluster.run_async`. `network.sent` lists the name
+of the message in each datagram. `follow` reads a watch until a key gets the value "last".
 """
 
 import asyncio
@@ -19,8 +19,9 @@ import pytest
 from raftudp import OutcomeUnknown, StoreFull
 from raftudp.core.congestion.repetitions import CREDITS_MAXIMUM, RepetitionBudget
 from tests.client.delays import follow, slow
+from tests.in_memory_async_client import InMemoryAsyncClient
 from tests.in_memory_cluster import InMemoryCluster
-from tests.timed_network import DELAY_S, TimedNetwork
+from tests.in_memory_network import DELAY_S
 
 SECOND_US = 10**6
 HOUR_US = 3_600 * SECOND_US
@@ -30,8 +31,9 @@ def no_early_repetitions() -> AbstractContextManager[object]:
     return mock.patch.object(RepetitionBudget, "take", return_value=False)
 
 
-def delay_next_datagram(network: TimedNetwork, message_name: str, delay_s: float | None) -> None:
+def delay_next_datagram(cluster: InMemoryCluster, message_name: str, delay_s: float | None) -> None:
     """Later datagrams overtake it. None loses it."""
+    network = cluster.network
     network.keeps_order = delay_s is None
     ordinal = network.sent.count(message_name) + 1
 
@@ -43,53 +45,57 @@ def delay_next_datagram(network: TimedNetwork, message_name: str, delay_s: float
     network.delay_s = delay_of
 
 
-async def put_and_get(network: TimedNetwork, rounds: int) -> None:
-    client = network.client()
+async def put_and_get(cluster: InMemoryCluster, rounds: int) -> None:
+    client = InMemoryAsyncClient(cluster)
     for _ in range(rounds):
         await client.put("a", "1")
         await client.get("a")
 
 
-async def calls_with_slow_disks(network: TimedNetwork) -> None:
-    network.delay_s = slow("AppendEntriesResponse", 0.04)
-    await put_and_get(network, 80)
+async def calls_with_slow_disks(cluster: InMemoryCluster) -> None:
+    cluster.network.delay_s = slow("AppendEntriesResponse", 0.04)
+    await put_and_get(cluster, 80)
 
 
-async def calls_with_random_pauses(network: TimedNetwork) -> None:
+async def calls_with_random_pauses(cluster: InMemoryCluster) -> None:
     random = Random(1)
-    network.delay_s = lambda _: random.uniform(0.005, 0.04) if random.random() < 0.05 else DELAY_S
-    await put_and_get(network, 1_500)
+    cluster.network.delay_s = lambda _: (
+        random.uniform(0.005, 0.04) if random.random() < 0.05 else DELAY_S
+    )
+    await put_and_get(cluster, 1_500)
 
 
-async def writes_with_a_follower_down(network: TimedNetwork) -> None:
-    network.cluster.cut_off.add(network.cluster.follower().name)
-    client = network.client()
+async def writes_with_a_follower_down(cluster: InMemoryCluster) -> None:
+    cluster.paused.add(cluster.follower().name)
+    client = InMemoryAsyncClient(cluster)
     for _ in range(30):
         await client.put("a", "1")
         await asyncio.sleep(0.03)
 
 
-async def watch_with_a_slow_consumer(network: TimedNetwork) -> None:
-    watching = asyncio.create_task(follow(network.client(), "a", 0.03))
-    client = network.client()
+async def watch_with_a_slow_consumer(cluster: InMemoryCluster) -> None:
+    watching = asyncio.create_task(follow(InMemoryAsyncClient(cluster), "a", 0.03))
+    client = InMemoryAsyncClient(cluster)
     for value in ["1"] * 50 + ["last"]:
         await client.put("a", value)
         await asyncio.sleep(0.04)
     await watching
 
 
-async def two_clients_share_a_lock(network: TimedNetwork) -> None:
+async def two_clients_share_a_lock(cluster: InMemoryCluster) -> None:
     async def hold_repeatedly(client: Any) -> None:
         for _ in range(60):
             async with client.lock("n"):
                 await asyncio.sleep(0.04)
 
-    await asyncio.gather(hold_repeatedly(network.client()), hold_repeatedly(network.client()))
+    await asyncio.gather(
+        hold_repeatedly(InMemoryAsyncClient(cluster)), hold_repeatedly(InMemoryAsyncClient(cluster))
+    )
 
 
-async def many_watches_of_one_client(network: TimedNetwork) -> None:
-    client = network.client()
-    writer = network.client()
+async def many_watches_of_one_client(cluster: InMemoryCluster) -> None:
+    client = InMemoryAsyncClient(cluster)
+    writer = InMemoryAsyncClient(cluster)
     keys = [f"{n:04}" for n in range(10_000)]
     watching = asyncio.gather(*(follow(client, key) for key in keys))
     await asyncio.sleep(2)
@@ -110,12 +116,12 @@ async def many_watches_of_one_client(network: TimedNetwork) -> None:
     ],
 )
 def test_a_network_without_loss_pays_little(
-    workload: Callable[[TimedNetwork], Awaitable[None]],
+    workload: Callable[[InMemoryCluster], Awaitable[None]],
 ) -> None:
     def count_datagrams() -> int:
-        network = TimedNetwork()
-        network.run(workload(network))
-        return len(network.sent)
+        cluster = InMemoryCluster(3).create_cluster()
+        cluster.run_async(workload(cluster))
+        return len(cluster.network.sent)
 
     with no_early_repetitions():
         without_repetitions = count_datagrams()
@@ -126,19 +132,19 @@ def test_a_network_without_loss_pays_little(
 @pytest.mark.parametrize("lost_message", ["Watch", "WatchPage"])
 def test_an_idle_watch_is_repaired_only_after_a_change(lost_message: str) -> None:
     async def run() -> None:
-        writer = network.client()
+        writer = InMemoryAsyncClient(cluster)
         await writer.put("a", "1")
-        watching = asyncio.create_task(follow(network.client(), "a"))
+        watching = asyncio.create_task(follow(InMemoryAsyncClient(cluster), "a"))
         await asyncio.sleep(2)
-        delay_next_datagram(network, lost_message, None)
+        delay_next_datagram(cluster, lost_message, None)
         with mock.patch.object(RepetitionBudget, "take") as take_credit:
             await asyncio.sleep(1)
         assert not take_credit.called
         await writer.put("a", "last")
         await asyncio.wait_for(watching, 0.01)
 
-    network = TimedNetwork()
-    network.run(run())
+    cluster = InMemoryCluster(3).create_cluster()
+    cluster.run_async(run())
 
 
 @pytest.mark.parametrize("late_message", ["Write", "AppendEntriesResponse", "WriteAnswer"])
@@ -147,44 +153,44 @@ def test_a_late_write_is_in_the_log_once(late_message: str, is_session_expired: 
     """An expired session costs two more entries, and the caller notices nothing."""
 
     async def run() -> None:
-        client = network.client()
+        client = InMemoryAsyncClient(cluster)
         await client.put("a", "1")
         await asyncio.sleep(0.1)
         if is_session_expired:
-            for node in network.cluster.nodes.values():
+            for node in cluster.nodes.values():
                 node.state._sessions.by_client.clear()
-        replica = network.cluster.leader().replica
-        network.delay_s = slow(late_message, 0.02)
+        replica = cluster.leader().replica
+        cluster.network.delay_s = slow(late_message, 0.02)
         entries_before = replica.log_entries
-        network.sent = []
+        cluster.network.sent = []
         if late_message != "AppendEntriesResponse":
-            delay_next_datagram(network, late_message, 0.02)
+            delay_next_datagram(cluster, late_message, 0.02)
         await client.put("a", "2")
         await asyncio.sleep(0.1)
         expected_entries = 3 if is_session_expired else 1
         assert replica.log_entries - entries_before == expected_entries
-        assert network.sent.count("Write") > expected_entries
-        assert "Hello" not in network.sent
+        assert cluster.network.sent.count("Write") > expected_entries
+        assert "Hello" not in cluster.network.sent
 
-    network = TimedNetwork()
-    network.run(run())
+    cluster = InMemoryCluster(3).create_cluster()
+    cluster.run_async(run())
 
 
 @pytest.mark.parametrize("late_message", ["Write", "WriteRefused"])
 def test_a_late_refusal_of_a_write_is_still_certain(late_message: str) -> None:
     async def run() -> None:
-        client = network.client()
+        client = InMemoryAsyncClient(cluster)
         with suppress(StoreFull):
             await client.put("a", "1")
-        network.sent = []
-        delay_next_datagram(network, late_message, 0.04)
+        cluster.network.sent = []
+        delay_next_datagram(cluster, late_message, 0.04)
         with pytest.raises(StoreFull):
             await client.put("b", "1")
-        assert network.sent.count("Write") == 2 and not network.cluster.leader().watcher.reports
+        assert cluster.network.sent.count("Write") == 2 and not cluster.leader().watcher.reports
 
-    network = TimedNetwork(InMemoryCluster(3, data_bytes_maximum=1).create_cluster())
-    network.cluster.leader().watcher.reports.clear()
-    network.run(run())
+    cluster = InMemoryCluster(3, data_bytes_maximum=1).create_cluster()
+    cluster.leader().watcher.reports.clear()
+    cluster.run_async(run())
 
 
 @pytest.mark.parametrize(("delay_s", "error"), [(0.04, StoreFull), (None, OutcomeUnknown)])
@@ -194,84 +200,84 @@ def test_a_refused_second_copy_of_a_write_waits_for_the_first(
     """Each write would fit alone, so the leader asks for both again."""
 
     async def run() -> None:
-        client = network.client()
+        client = InMemoryAsyncClient(cluster)
         await client.put("a", "1" * 200)
-        delay_next_datagram(network, "Write", delay_s)
+        delay_next_datagram(cluster, "Write", delay_s)
         with pytest.raises(error):
             await asyncio.wait_for(asyncio.gather(*(client.put(k, "1" * 300) for k in "bc")), 1)
         await asyncio.sleep(1)
         assert await client.get("b")
 
-    network = TimedNetwork(InMemoryCluster(3, data_bytes_maximum=1_000).create_cluster())
-    network.run(run())
+    cluster = InMemoryCluster(3, data_bytes_maximum=1_000).create_cluster()
+    cluster.run_async(run())
 
 
 def test_a_repeated_lock_wait_that_crosses_its_turn_takes_no_place_in_the_queue() -> None:
     async def run() -> None:
-        holder = network.client().lock("n")
-        waiter = network.client().lock("n")
+        holder = InMemoryAsyncClient(cluster).lock("n")
+        waiter = InMemoryAsyncClient(cluster).lock("n")
         await holder.acquire()
-        network.delay_s = slow("LockTurn", 0.02)
+        cluster.network.delay_s = slow("LockTurn", 0.02)
         acquiring = asyncio.create_task(waiter.acquire())
         await asyncio.sleep(0.02)
         await holder.release()
         await acquiring
-        (queue,) = network.cluster.leader().replica.service.lock_queues.by_key.values()
-        assert network.sent.count("LockWait") == 2 and not queue.waiting
+        (queue,) = cluster.leader().replica.service.lock_queues.by_key.values()
+        assert cluster.network.sent.count("LockWait") == 2 and not queue.waiting
         await waiter.release()
 
-    network = TimedNetwork()
-    network.run(run())
+    cluster = InMemoryCluster(3).create_cluster()
+    cluster.run_async(run())
 
 
 def test_a_replica_repeats_answers_only_within_its_budget() -> None:
     async def run() -> None:
-        client = network.client()
-        writer = network.client()
+        client = InMemoryAsyncClient(cluster)
+        writer = InMemoryAsyncClient(cluster)
         keys = [f"{n:02}" for n in range(60)]
         watching = asyncio.gather(*(follow(client, key) for key in keys))
         await asyncio.sleep(0.1)
-        network.sent = []
+        cluster.network.sent = []
         await asyncio.gather(watching, *(writer.put(key, "last") for key in keys))
         await asyncio.sleep(0.5)
-        assert 0 < network.sent.count("WatchPage") - len(keys) <= 3 * CREDITS_MAXIMUM
+        assert 0 < cluster.network.sent.count("WatchPage") - len(keys) <= 3 * CREDITS_MAXIMUM
 
-    network = TimedNetwork()
-    network.run(run())
+    cluster = InMemoryCluster(3).create_cluster()
+    cluster.run_async(run())
 
 
 def test_the_search_for_the_leader_shows_a_new_client_that_the_link_is_long() -> None:
-    network = TimedNetwork()
-    network.delay_s = lambda _: 0.015
-    network.run(put_and_get(network, 1))
-    assert (network.sent.count("Write"), network.sent.count("Read")) == (2, 1)
+    cluster = InMemoryCluster(3).create_cluster()
+    cluster.network.delay_s = lambda _: 0.015
+    cluster.run_async(put_and_get(cluster, 1))
+    assert (cluster.network.sent.count("Write"), cluster.network.sent.count("Read")) == (2, 1)
 
 
 def test_the_attempt_to_take_a_lock_confirms_that_the_turn_has_arrived() -> None:
     async def run() -> None:
-        holder = network.client().lock("n")
-        waiter = network.client().lock("n")
+        holder = InMemoryAsyncClient(cluster).lock("n")
+        waiter = InMemoryAsyncClient(cluster).lock("n")
         async with holder:
             acquiring = asyncio.create_task(waiter.acquire())
             await asyncio.sleep(0.1)
         await acquiring
         await asyncio.sleep(0.1)
-        assert network.sent.count("LockTurn") == 1
+        assert cluster.network.sent.count("LockTurn") == 1
         await waiter.release()
 
-    network = TimedNetwork()
-    network.run(run())
+    cluster = InMemoryCluster(3).create_cluster()
+    cluster.run_async(run())
 
 
 def test_an_administrative_request_is_not_repeated_early() -> None:
-    network = TimedNetwork()
-    network.delay_s = slow("Admin", 0.05)
+    cluster = InMemoryCluster(3).create_cluster()
+    cluster.network.delay_s = slow("Admin", 0.05)
 
     async def run() -> None:
-        await network.client().transfer()
+        await InMemoryAsyncClient(cluster).transfer()
 
-    network.run(run())
-    assert network.sent.count("Admin") == 1
+    cluster.run_async(run())
+    assert cluster.network.sent.count("Admin") == 1
 
 
 def test_the_budget_limits_an_overload_and_recovers_in_a_quiet_hour() -> None:
@@ -293,54 +299,54 @@ def test_lists_that_are_always_slow_stop_being_repeated() -> None:
     """Their timeout follows their own round trips, although writes and gets are fast."""
 
     async def run() -> None:
-        client = network.client()
+        client = InMemoryAsyncClient(cluster)
         await client.put("a", "1")
         await client.list("")
-        network.keeps_order = False
-        network.delay_s = slow("RangePage", 0.3)
+        cluster.network.keeps_order = False
+        cluster.network.delay_s = slow("RangePage", 0.3)
         for list_calls in (10, 5):
-            network.sent = []
+            cluster.network.sent = []
             for _ in range(list_calls):
                 await client.list("")
-        assert network.sent.count("RangePage") == 5
+        assert cluster.network.sent.count("RangePage") == 5
 
-    network = TimedNetwork()
-    network.run(run())
+    cluster = InMemoryCluster(3).create_cluster()
+    cluster.run_async(run())
 
 
 def test_a_watch_whose_answers_are_always_late_stops_doubting_its_replica() -> None:
     async def run() -> None:
-        watching = asyncio.create_task(follow(network.client(), "a"))
-        network.keeps_order = False
-        network.delay_s = slow("WatchPage", 0.5)
+        watching = asyncio.create_task(follow(InMemoryAsyncClient(cluster), "a"))
+        cluster.network.keeps_order = False
+        cluster.network.delay_s = slow("WatchPage", 0.5)
         await asyncio.sleep(10)
-        assert "Status" in network.sent
-        network.sent = []
+        assert "Status" in cluster.network.sent
+        cluster.network.sent = []
         await asyncio.sleep(10)
-        assert "Watch" in network.sent and "Status" not in network.sent
+        assert "Watch" in cluster.network.sent and "Status" not in cluster.network.sent
         watching.cancel()
 
-    network = TimedNetwork()
-    network.run(run())
+    cluster = InMemoryCluster(3).create_cluster()
+    cluster.run_async(run())
 
 
 def test_lost_answers_do_not_lengthen_the_timeout_of_a_busy_watch() -> None:
     """Each fourth answer is lost, and no early repetition repairs that."""
 
     async def run() -> None:
-        writer = network.client()
-        async with network.client().watch("a") as watch:
+        writer = InMemoryAsyncClient(cluster)
+        async with InMemoryAsyncClient(cluster).watch("a") as watch:
             for number in range(40):
                 next_change = asyncio.ensure_future(anext(aiter(watch)))
                 await asyncio.sleep(0.01)
                 if number % 4 == 3:
-                    delay_next_datagram(network, "WatchPage", None)
+                    delay_next_datagram(cluster, "WatchPage", None)
                 await writer.put("a", "1")
                 await asyncio.wait_for(next_change, 0.4)
 
     with no_early_repetitions():
-        network = TimedNetwork()
-        network.run(run())
+        cluster = InMemoryCluster(3).create_cluster()
+        cluster.run_async(run())
 
 
 def test_repetitions_that_help_do_not_use_up_the_budget() -> None:

@@ -26,7 +26,7 @@ STILL_SLOW = {"transfer": {"Admin", "AdminAnswer"}}
 )
 def test_a_lost_datagram_costs_milliseconds(name: str, tmp_path: Path) -> None:
     def time_ms(run: Run) -> float:
-        return run.network.run(run.measure(OPERATIONS[name]))
+        return run.cluster.run_async(run.measure(OPERATIONS[name]))
 
     usual = Run(tmp_path, None)
     usual_ms = time_ms(usual)

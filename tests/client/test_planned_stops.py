@@ -13,10 +13,11 @@ import pytest
 
 from raftudp.server.replica.requests.lock_queues import REJOIN_US
 from raftudp.server.replica.requests.watch_requests import TICK_US
+from raftudp.server.runtime.stopping.graceful_shutdown import ANNOUNCEMENT_US, GracefulShutdown
 from tests.client.delays import follow, slow
 from tests.client.timed_operations import IN_EACH_RUN, OPERATIONS, Run
-from tests.in_memory_cluster import InMemoryCluster
-from tests.timed_network import TimedNetwork
+from tests.in_memory_async_client import InMemoryAsyncClient
+from tests.in_memory_cluster import InMemoryCluster, Node
 
 DELAY_MS_MAXIMUM = 50
 STARTS_MS = {"leader": (-400, -100, 0, 2, 11, 700), "follower": (-48, 0)}
@@ -25,6 +26,27 @@ WITH_WAITERS = {"lock", "long lock", "elected worker", "http lock"}
 """A new leader lets the waiters for a lock ask again first, so that they keep their order."""
 IMPOSSIBLE = {("without a follower", "leader"), ("handover", "follower")}
 """The first would leave no majority. In the second, leadership returns from the stopping server."""
+
+
+def stop(cluster: InMemoryCluster, node: Node) -> None:
+    """Begin to stop a replica, with the steps that its event loop takes after SIGTERM."""
+    loop = asyncio.get_running_loop()
+    replica = node.replica
+    shutdown = GracefulShutdown(cluster.now_us, 10**7, leaves=False, peers=cluster.nodes)
+
+    def take_step() -> None:
+        status = replica.status(cluster.now_us)
+        if shutdown.should_announce_end(status):
+            replica.announce_end(cluster.now_us)
+            loop.call_later(ANNOUNCEMENT_US / 1e6, cluster.paused.add, node.name)
+        else:
+            if shutdown.should_transfer_leadership(status, cluster.now_us):
+                replica.transfer_leadership(cluster.now_us)
+            loop.call_later(0.005, take_step)
+        cluster.iterate(node)
+
+    replica.ask_to_stop(cluster.now_us, leaves=False)
+    take_step()
 
 
 async def time_ms(work: Awaitable[object]) -> float:
@@ -38,17 +60,17 @@ def duration_ms(name: str, directory: Path, role: str | None = None, start_ms: i
     async def operation(run: Run) -> None:
         nonlocal took_ms
         if role is not None:
-            cluster = run.network.cluster
+            cluster = run.cluster
             others = [node for node in cluster.nodes.values() if node is not cluster.leader()]
             # Some operations depend on the first follower.
             node = cluster.leader() if role == "leader" else others[-1]
-            run.network.loop.call_later(max(start_ms, 0) / 1e3, run.network.stop, node)
+            cluster.network.loop.call_later(max(start_ms, 0) / 1e3, stop, cluster, node)
         await asyncio.sleep(max(-start_ms, 0) / 1e3)
         took_ms = await time_ms(OPERATIONS[name](run))
 
     took_ms = 0.0
     run = Run(directory, None)
-    run.network.run(run.measure(operation))
+    run.cluster.run_async(run.measure(operation))
     return took_ms
 
 
@@ -88,22 +110,22 @@ def test_quiet_watches_and_an_idle_worker_have_moved(name: str, count: int) -> N
 
     async def run() -> None:
         nonlocal queue
-        client = network.client()
-        writer = network.client()
-        queue = network.client().queue("jobs/", str)
+        client = InMemoryAsyncClient(cluster)
+        writer = InMemoryAsyncClient(cluster)
+        queue = InMemoryAsyncClient(cluster).queue("jobs/", str)
         watches = [follow(client, "a" * (1 + length)) for length in range(count)]
         waiting = asyncio.gather(queue.work(work), *watches)
         await asyncio.sleep(2)
-        network.stop(network.cluster.nodes[name])
+        stop(cluster, cluster.nodes[name])
         await asyncio.sleep(0.3)
-        assert name in network.cluster.cut_off
+        assert name in cluster.paused
         await writer.put("a" * count, "last")
         await writer.queue("jobs/", str).put("x")
         assert await time_ms(waiting) < DELAY_MS_MAXIMUM
 
     queue: Any = None
-    network = TimedNetwork()
-    network.run(run())
+    cluster = InMemoryCluster(3).create_cluster()
+    cluster.run_async(run())
 
 
 @pytest.mark.parametrize("name", ["ss-0", "ss-1", "ss-2"])
@@ -114,17 +136,17 @@ def test_a_busy_program_never_pauses(name: str) -> None:
         await reader.get("a", stale=True)
 
     async def run() -> None:
-        async with network.client().watch("a") as watch:
-            network.loop.call_later(0.1, network.stop, network.cluster.nodes[name])
-            while network.loop.time() < end_s:
+        async with InMemoryAsyncClient(cluster).watch("a") as watch:
+            cluster.network.loop.call_later(0.1, stop, cluster, cluster.nodes[name])
+            while cluster.network.loop.time() < end_s:
                 assert await time_ms(step(aiter(watch))) < DELAY_MS_MAXIMUM
-        assert name in network.cluster.cut_off
+        assert name in cluster.paused
 
-    network = TimedNetwork()
-    writer = network.client()
-    reader = network.client()
-    end_s = network.cluster.now_us / 1e6 + 0.5
-    network.run(run())
+    cluster = InMemoryCluster(3).create_cluster()
+    writer = InMemoryAsyncClient(cluster)
+    reader = InMemoryAsyncClient(cluster)
+    end_s = cluster.now_us / 1e6 + 0.5
+    cluster.run_async(run())
 
 
 @pytest.mark.parametrize("seed", range(6))
@@ -132,9 +154,8 @@ def test_a_watch_does_not_wait_for_unreachable_servers_in_turn(seed: int) -> Non
     """The client can reach only the leader and one of its four followers."""
 
     async def run() -> None:
-        cluster = network.cluster
-        old = network.cluster.leader()
-        client = network.client()
+        old = cluster.leader()
+        client = InMemoryAsyncClient(cluster)
         await client.get("a")
         client._link.session._random.seed(seed)
         following = asyncio.create_task(follow(client, "a"))
@@ -142,29 +163,29 @@ def test_a_watch_does_not_wait_for_unreachable_servers_in_turn(seed: int) -> Non
         reachable = {old.address, cluster.follower().address}
         deliver = client._link._deliver_request
         client._link._deliver_request = lambda to, *rest: to in reachable and deliver(to, *rest)
-        network.stop(old)
+        stop(cluster, old)
         await asyncio.sleep(0.1)
         assert cluster.leader().address not in reachable
-        await network.client().put("a", "last")
+        await InMemoryAsyncClient(cluster).put("a", "last")
         assert await time_ms(following) < 2 * DELAY_MS_MAXIMUM
 
-    network = TimedNetwork(InMemoryCluster(5).create_cluster())
-    network.run(run())
+    cluster = InMemoryCluster(5).create_cluster()
+    cluster.run_async(run())
 
 
 @pytest.mark.parametrize("late", ["TimeoutNow", "RequestVoteResponse"])
 def test_the_search_backs_off_during_a_slow_handover(late: str) -> None:
     async def run() -> None:
-        client = network.client()
+        client = InMemoryAsyncClient(cluster)
         await client.put("a", "1")
-        network.delay_s = slow(late, 0.14)
-        network.sent = []
-        network.stop(network.cluster.leader())
+        cluster.network.delay_s = slow(late, 0.14)
+        cluster.network.sent = []
+        stop(cluster, cluster.leader())
         assert await time_ms(client.put("a", "2")) > 140
-        assert network.sent.count("Hello") <= 6 * 3
+        assert cluster.network.sent.count("Hello") <= 6 * 3
 
-    network = TimedNetwork()
-    network.run(run())
+    cluster = InMemoryCluster(3).create_cluster()
+    cluster.run_async(run())
 
 
 def test_a_replica_that_announces_its_end_answers_no_server() -> None:
@@ -180,35 +201,37 @@ def test_a_replica_that_announces_its_end_answers_no_server() -> None:
 def test_a_client_that_ignores_the_announcement_waits_no_longer_than_after_a_crash() -> None:
     """Clients up to 0.11.2 do that."""
 
-    def delay_ms(end: Callable[[TimedNetwork], None]) -> float:
+    def delay_ms(end: Callable[[InMemoryCluster], None]) -> float:
         async def run() -> float:
-            following = asyncio.create_task(follow(network.client(), "a"))
+            following = asyncio.create_task(follow(InMemoryAsyncClient(cluster), "a"))
             await asyncio.sleep(0.6)
-            end(network)
+            end(cluster)
             await asyncio.sleep(0.3)
-            return await time_ms(asyncio.gather(following, network.client().put("a", "last")))
+            return await time_ms(
+                asyncio.gather(following, InMemoryAsyncClient(cluster).put("a", "last"))
+            )
 
         with mock.patch("raftudp.client.session.client_session.ALL_WATCHES", -1):
-            network = TimedNetwork()
-            return network.run(run())
+            cluster = InMemoryCluster(3).create_cluster()
+            return cluster.run_async(run())
 
-    after_crash_ms = delay_ms(lambda one: one.cluster.cut_off.add(one.cluster.leader().name))
-    assert delay_ms(lambda one: one.stop(one.cluster.leader())) <= after_crash_ms + 1
+    after_crash_ms = delay_ms(lambda one: one.paused.add(one.leader().name))
+    assert delay_ms(lambda one: stop(one, one.leader())) <= after_crash_ms + 1
 
 
 def test_the_next_process_of_a_replica_can_announce_its_end_too() -> None:
     async def run() -> None:
-        client = network.client()
-        node = network.cluster.leader()
+        client = InMemoryAsyncClient(cluster)
+        node = cluster.leader()
         following = asyncio.create_task(follow(client, "a"))
         await asyncio.sleep(0.1)
         roster = client._link.session.roster
         roster.note_end(roster.servers[node.address], b"an older process")
         await asyncio.sleep(2)
-        network.stop(node)
+        stop(cluster, node)
         await asyncio.sleep(0.2)
-        await network.client().put("a", "last")
+        await InMemoryAsyncClient(cluster).put("a", "last")
         assert await time_ms(following) < DELAY_MS_MAXIMUM
 
-    network = TimedNetwork()
-    network.run(run())
+    cluster = InMemoryCluster(3).create_cluster()
+    cluster.run_async(run())

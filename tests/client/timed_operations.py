@@ -1,4 +1,4 @@
-"""Each kind of operation on a `TimedNetwork`, for tests that disturb it."""
+"""Each kind of operation in `InMemoryCluster.run_async`, for tests that disturb it."""
 
 import asyncio
 import json
@@ -16,7 +16,9 @@ from raftudp.gateways.shared.gateway import Gateway
 from raftudp.gateways.shared.gateway_log import GatewayLog
 from raftudp.gateways.shared.settings import GatewaySettings
 from tests.gateways.http.world import ADMINISTRATOR_TOKEN, GATEWAY_API
-from tests.timed_network import DELAY_S, TimedNetwork
+from tests.in_memory_async_client import InMemoryAsyncClient
+from tests.in_memory_cluster import InMemoryCluster
+from tests.in_memory_network import DELAY_S
 
 # When the awaited event comes. By the later time, a waiting request has had an empty answer.
 SOON_S = 0.01
@@ -27,26 +29,26 @@ class Run:
     """Two clients that have made a call. Datagrams count from `begin` on."""
 
     def __init__(self, directory: Path, lost: int | None) -> None:
-        self.network = TimedNetwork()
+        self.cluster = InMemoryCluster(3).create_cluster()
         self.stack = AsyncExitStack()
         self._directory = directory
         self._lost = lost
 
     async def measure(self, operation: Callable[[Run], Awaitable[object]]) -> float:
-        self.one = self.network.client()
-        self.other = self.network.client()
+        self.one = InMemoryAsyncClient(self.cluster)
+        self.other = InMemoryAsyncClient(self.cluster)
         for client in (self.one, self.other):
             await client.put("a", "1")
         async with self.stack:
             self._first = 0
             await operation(self)
-            self.datagrams = self.network.sent[self._first :]
-            return self.network.loop.time() * 1e3
+            self.datagrams = self.cluster.network.sent[self._first :]
+            return self.cluster.network.loop.time() * 1e3
 
     def begin(self) -> None:
-        sent = self.network.sent
+        sent = self.cluster.network.sent
         self._first = len(sent)
-        self.network.delay_s = lambda _: (
+        self.cluster.network.delay_s = lambda _: (
             None if len(sent) - 1 - self._first == self._lost else DELAY_S
         )
 
@@ -59,7 +61,9 @@ class Run:
         self.stack.push_async_callback(gateway.close)
         connections = api(gateway)
         self.stack.push_async_callback(connections.close, 0)
-        self._listener = await self.network.loop.create_server(connections.new, "127.0.0.1", 0)
+        self._listener = await self.cluster.network.loop.create_server(
+            connections.new, "127.0.0.1", 0
+        )
         self.stack.callback(self._listener.close)
 
     async def http(self, request: str, body: object = None, until: bytes = b"}") -> bytes:
@@ -98,7 +102,7 @@ async def two_writes(run: Run) -> None:
 
 
 async def without_a_follower(run: Run) -> None:
-    run.network.cluster.cut_off.add(run.network.cluster.follower().name)
+    run.cluster.paused.add(run.cluster.follower().name)
     run.begin()
     await two_writes(run)
     assert await run.one.get("a")
@@ -106,7 +110,7 @@ async def without_a_follower(run: Run) -> None:
 
 async def first_call_with_one_address(run: Run) -> None:
     run.begin()
-    await run.network.client([run.network.cluster.follower().address]).put("a", "2")
+    await InMemoryAsyncClient(run.cluster, servers=[run.cluster.follower().address]).put("a", "2")
 
 
 async def several_datagrams(run: Run) -> None:
@@ -147,7 +151,7 @@ async def watch_of_a_long_value(run: Run) -> None:
 
 async def watch_at_a_follower(run: Run) -> None:
     """A client with many watches asks any replica."""
-    cluster = run.network.cluster
+    cluster = run.cluster
     follower = run.one._link.session.roster.server_at(cluster.follower().address)
     with mock.patch.object(PendingChanges, "_choose", return_value=follower):
         await watch(run)
@@ -214,11 +218,11 @@ async def etcd_lock(run: Run) -> None:
 
 async def handover(run: Run) -> None:
     """As when the leader is stopped."""
-    cluster = run.network.cluster
-    old = run.network.cluster.leader()
+    cluster = run.cluster
+    old = run.cluster.leader()
     run.begin()
     old.replica.transfer_leadership(cluster.now_us)
-    run.network.iterate(old)
+    run.cluster.iterate(old)
     await two_writes(run)
     assert cluster.leader() is not old
 
@@ -231,7 +235,7 @@ OPERATIONS = {
     "update": call(lambda run: run.one.update("a", lambda value: value * 2)),
     "increment": call(lambda run: run.one.increment("a")),
     "delete": call(lambda run: run.one.delete("a")),
-    "first call": call(lambda run: run.network.client().put("a", "2")),
+    "first call": call(lambda run: InMemoryAsyncClient(run.cluster).put("a", "2")),
     "transfer": call(lambda run: run.one.transfer()),
     "quiet watch": partial(watch, pause_s=LATER_S),
     "long lock": partial(lock, pause_s=LATER_S),

@@ -1,7 +1,7 @@
 """The most expensive inputs within the limits, on a store of a million keys.
 
 Each test is a row. It names the requests, actions and operations that it covers, and checks their
-answers. `MeteredCluster` checks the work of every iteration. Where one request is already more than
+answers. A `WorkMeter` checks the work of every iteration. Where one request is already more than
 an iteration takes in, a few callers stand for the crowd: more would only make the test longer.
 """
 
@@ -44,14 +44,8 @@ from raftudp.server.replica.requests.intake import SMALL_COMMAND_BYTES
 from raftudp.server.replica.snapshots.compaction import Compaction
 from tests.in_memory_cluster import BODY_BYTES, CLUSTER, Node
 from tests.server.replica.client_requests import list_of
-from tests.server.replica.metered_cluster import (
-    KEYS,
-    VALUE,
-    Events,
-    MeteredCluster,
-    key,
-    million_keys,
-)
+from tests.server.replica.crowd import KEYS, VALUE, Crowd, key, metered_cluster, million_keys
+from tests.work_meter import Events
 
 CROWD = DATAGRAMS_PER_WAKEUP
 FEW = 3
@@ -68,7 +62,7 @@ SECOND = 1_000_000
 HOUR_MS = 3_600_000
 TOKEN = b"a backup's token"
 ROWS: dict[str, tuple[type, ...]] = {}
-Start = Callable[..., MeteredCluster]
+Start = Callable[..., Crowd]
 
 
 def row[F: Callable[..., None]](*types: type) -> Callable[[F], F]:
@@ -93,44 +87,44 @@ def test_every_request_action_and_operation_has_a_row() -> None:
 @pytest.fixture
 def start(request: pytest.FixtureRequest) -> Iterator[Start]:
     """Starts the cluster of a row. At the end, it finishes the work that is left."""
-    started: list[MeteredCluster] = []
+    started: list[Crowd] = []
 
-    def start_cluster(*arguments: Any, **settings: Any) -> MeteredCluster:
-        cluster = MeteredCluster(*arguments, **settings)
-        started.append(cluster)
-        if len(cluster.stores) == 1:  # they would make a snapshot of a gigabyte
-            cluster.add_keys(LARGE_KEYS, LARGEST)
-        return cluster
+    def start_crowd(callers: int = 1, *, are_applications: bool = False, **options: Any) -> Crowd:
+        crowd = Crowd(metered_cluster(**options), callers, are_applications=are_applications)
+        started.append(crowd)
+        if len(crowd.stores) == 1:  # they would make a snapshot of a gigabyte
+            crowd.add_keys(LARGE_KEYS, LARGEST)
+        return crowd
 
     million_keys()
     with Events.counting():
-        yield start_cluster
-        (cluster,) = started
-        cluster.leader.replica._snapshots.backups.drop()
-        cluster.settle()
-    assert cluster.seen >= set(ROWS[request.function.__name__])
+        yield start_crowd
+        (crowd,) = started
+        crowd.leader.replica._snapshots.backups.drop()
+        crowd.settle()
+    assert crowd.seen >= set(ROWS[request.function.__name__])
 
 
 @pytest.fixture(params=["one caller", "crowd", "crowd in trouble"])
-def cluster(request: pytest.FixtureRequest, start: Start) -> MeteredCluster:
+def crowd(request: pytest.FixtureRequest, start: Start) -> Crowd:
     """The last crowd has the application key, on a store near its limit, during a backup."""
     if request.param != "crowd in trouble":
         return start(1 if request.param == "one caller" else CROWD)
     return in_trouble(start, CROWD)
 
 
-def in_trouble(start: Start, callers: int) -> MeteredCluster:
-    cluster = start(callers, are_applications=True, data_bytes_maximum=1_831 * limits.MIB)
-    cluster.add_keys(LONG_KEYS)
-    cluster.ask([wire.Backup(0, TOKEN, 0)], [cluster.administrator])
-    cluster.execute([commands.Put(b"a", b"")])
-    assert cluster.store.is_frozen and cluster.leader.replica.service.writes.data_limit.is_near
-    return cluster
+def in_trouble(start: Start, callers: int) -> Crowd:
+    crowd = start(callers, are_applications=True, data_bytes_maximum=1_831 * limits.MIB)
+    crowd.add_keys(LONG_KEYS)
+    crowd.ask([wire.Backup(0, TOKEN, 0)], [crowd.administrator])
+    crowd.execute([commands.Put(b"a", b"")])
+    assert crowd.store.is_frozen and crowd.leader.replica.service.writes.data_limit.is_near
+    return crowd
 
 
-def each(cluster: MeteredCluster, request: wire.Request, most: int = CROWD) -> list[Any]:
+def each(crowd: Crowd, request: wire.Request, most: int = CROWD) -> list[Any]:
     """Each caller sends this request."""
-    return cluster.ask([request] * min(most, len(cluster.callers)))
+    return crowd.ask([request] * min(most, len(crowd.callers)))
 
 
 def outcomes(results: Sequence[wire.WriteResult]) -> set[Outcome]:
@@ -172,45 +166,43 @@ def names(prefix: bytes, count: int) -> list[bytes]:
 )
 def test_small_questions(start: Start) -> None:
     """A full batch of each kind, for the largest cluster."""
-    cluster = start(CROWD, size=limits.VOTERS_MAXIMUM)
-    cluster.execute([commands.PutWithTtl(b"a", b"", HOUR_MS, None, None)] * CROWD)
-    assert all(one.is_open for one in each(cluster, wire.Hello(0)))
-    assert {len(one.followers) for one in each(cluster, wire.Status(0))} == {6}
+    crowd = start(CROWD, size=limits.VOTERS_MAXIMUM)
+    crowd.execute([commands.PutWithTtl(b"a", b"", HOUR_MS, None, None)] * CROWD)
+    assert all(one.is_open for one in each(crowd, wire.Hello(0)))
+    assert {len(one.followers) for one in each(crowd, wire.Status(0))} == {6}
     history = admin_wire.HistoryRequest(
         0, limits.INTEGER_MAXIMUM, limits.LOG_ENTRIES_MAXIMUM, False
     )
-    assert {len(one.entries) for one in each(cluster, history)} == {limits.LOG_ENTRIES_MAXIMUM}
-    summaries = each(cluster, history._replace(with_summaries=True), most=40)
+    assert {len(one.entries) for one in each(crowd, history)} == {limits.LOG_ENTRIES_MAXIMUM}
+    summaries = each(crowd, history._replace(with_summaries=True), most=40)
     assert {one.entries[-1].summary for one in summaries} == {"put with ttl a"}
-    assert {one.restore_id for one in each(cluster, admin_wire.RestoreRequest(0))} == {0}
-    assert len({one.challenge for one in each(cluster, admin_wire.ChallengeRequest(0))}) == CROWD
-    assert all(one.left_us for one in each(cluster, wire.LifetimeRequest(0, b"a")))
+    assert {one.restore_id for one in each(crowd, admin_wire.RestoreRequest(0))} == {0}
+    assert len({one.challenge for one in each(crowd, admin_wire.ChallengeRequest(0))}) == CROWD
+    assert all(one.left_us for one in each(crowd, wire.LifetimeRequest(0, b"a")))
 
 
 @row(wire.InvitationRequest, wire.TermRequest, wire.ConfirmedRead)
 def test_confirmed_reads(start: Start) -> None:
     """A full batch of each kind, for the largest cluster."""
-    cluster = start(CROWD, size=limits.VOTERS_MAXIMUM)
-    cluster.execute([commands.PutWithTtl(b"a", b"", HOUR_MS, None, None)] * CROWD)
-    _, term, needed, followers = each(cluster, wire.InvitationRequest(0))[0]
-    assert {one.term for one in each(cluster, wire.TermRequest(0))} == {term}
+    crowd = start(CROWD, size=limits.VOTERS_MAXIMUM)
+    crowd.execute([commands.PutWithTtl(b"a", b"", HOUR_MS, None, None)] * CROWD)
+    _, term, needed, followers = each(crowd, wire.InvitationRequest(0))[0]
+    assert {one.term for one in each(crowd, wire.TermRequest(0))} == {term}
 
-    served = cluster.leader.replica.service.reads.served
+    served = crowd.leader.replica.service.reads.served
     read = wire.ConfirmedRead(0, term, followers[:needed], wire.LifetimeRequest(1, b"a"))
-    cluster.send([read] * CROWD)
-    cluster.run(100_000)
-    assert cluster.leader.replica.service.reads.served == served + CROWD
+    crowd.send([read] * CROWD)
+    crowd.run(100_000)
+    assert crowd.leader.replica.service.reads.served == served + CROWD
 
 
 @row(wire.AddressRequest, admin_wire.DiagnosisRequest)
 def test_requests_for_the_transport(start: Start) -> None:
     """They reach a replica only in parts, and are then malformed."""
-    cluster = start(CROWD)
-    cluster.send(
-        [wire.AddressRequest(0, "ss-0:6000"), admin_wire.DiagnosisRequest(0)] * (CROWD // 2)
-    )
-    cluster.settle()
-    assert cluster.leader.replica.service.refusals["malformed"] == CROWD
+    crowd = start(CROWD)
+    crowd.send([wire.AddressRequest(0, "ss-0:6000"), admin_wire.DiagnosisRequest(0)] * (CROWD // 2))
+    crowd.settle()
+    assert crowd.leader.replica.service.refusals["malformed"] == CROWD
 
 
 @row(
@@ -226,10 +218,10 @@ def test_requests_for_the_transport(start: Start) -> None:
 )
 def test_administration(start: Start) -> None:
     """No action depends on the size of the store."""
-    cluster = start(CROWD, size=3)
+    crowd = start(CROWD, size=3)
     expected: dict[admin_wire.AdminAction, object] = {
         admin_wire.CreateCluster(
-            CLUSTER._replace(cluster_id=b"another cluster!"), cluster.cluster.membership
+            CLUSTER._replace(cluster_id=b"another cluster!"), crowd.cluster.membership
         ): (wire.RefusalReason.ALREADY_BOUND),
         admin_wire.OpenCluster(CLUSTER): None,
         admin_wire.OpenForRestore(CLUSTER._replace(epoch=9)): wire.RefusalReason.ALREADY_BOUND,
@@ -239,11 +231,11 @@ def test_administration(start: Start) -> None:
         admin_wire.Stop(): None,
     }
     for action, refusal in expected.items():
-        assert set(map(refusal_in, cluster.administer(action))) == {refusal}, action
-    cluster.cluster.cut_off.add(cluster.leader.name)
-    cluster.run(5 * SECOND)
+        assert set(map(refusal_in, crowd.administer(action))) == {refusal}, action
+    crowd.cluster.cut_off.add(crowd.leader.name)
+    crowd.run(5 * SECOND)
     recovery = admin_wire.RecoverEpoch(CLUSTER._replace(epoch=2, epoch_id=b"the second epoch"))
-    assert None in map(refusal_in, cluster.administer(recovery))
+    assert None in map(refusal_in, crowd.administer(recovery))
 
 
 def refusal_in(answer: object) -> object:
@@ -253,15 +245,13 @@ def refusal_in(answer: object) -> object:
 @row(admin_wire.RemoveMember)
 def test_removal_of_a_member(start: Start) -> None:
     """One request of the crowd removes it."""
-    cluster = start(CROWD, size=3)
-    assert None in map(
-        refusal_in, cluster.administer(admin_wire.RemoveMember(follower(cluster).name))
-    )
-    assert len(cluster.leader.replica.latest_status.membership.members) == 2
+    crowd = start(CROWD, size=3)
+    assert None in map(refusal_in, crowd.administer(admin_wire.RemoveMember(follower(crowd).name)))
+    assert len(crowd.leader.replica.latest_status.membership.members) == 2
 
 
-def follower(cluster: MeteredCluster) -> Node:
-    return cluster.cluster.follower()
+def follower(crowd: Crowd) -> Node:
+    return crowd.cluster.follower()
 
 
 # ---- reads
@@ -269,29 +259,29 @@ def follower(cluster: MeteredCluster) -> Node:
 
 @row(wire.Read)
 @pytest.mark.parametrize("stale", [True, False])
-def test_most_gets(cluster: MeteredCluster, stale: bool) -> None:
+def test_most_gets(crowd: Crowd, stale: bool) -> None:
     """Keys all over the store."""
     gets = tuple(wire.GetRequest(0, key(977 * n)) for n in range(COMMANDS_PER_REQUEST_MAXIMUM))
-    assert {one.value for one in each(cluster, wire.Read(stale, gets), 20)} == {VALUE}
-    assert {one.value for one in each(cluster, wire.Read(stale, gets[:8]))} == {VALUE}
+    assert {one.value for one in each(crowd, wire.Read(stale, gets), 20)} == {VALUE}
+    assert {one.value for one in each(crowd, wire.Read(stale, gets[:8]))} == {VALUE}
 
 
 @row(wire.Read, wire.PartsArrived)
-def test_gets_of_the_largest_values(cluster: MeteredCluster) -> None:
+def test_gets_of_the_largest_values(crowd: Crowd) -> None:
     """Together they are more than the memory for answers."""
-    gets = tuple(wire.GetRequest(0, one) for one in LARGE_KEYS[: 40 // len(cluster.callers) + 1])
-    assert all(one.value == LARGEST for one in each(cluster, wire.Read(False, gets), 160))
+    gets = tuple(wire.GetRequest(0, one) for one in LARGE_KEYS[: 40 // len(crowd.callers) + 1])
+    assert all(one.value == LARGEST for one in each(crowd, wire.Read(False, gets), 160))
 
 
 @row(wire.PartsArrived)
 def test_answers_in_the_smallest_datagrams(start: Start) -> None:
     """Also with acknowledgements that have a gap."""
-    cluster = start(CROWD, body_bytes=BODY_BYTES)
-    cluster.add_keys([b"medium"], bytes(32_000))
-    results = cluster.send([wire.Read(False, (wire.GetRequest(0, b"medium"),))] * CROWD)
-    cluster.run(100)
-    senders = cluster.leader.replica.service.sender.large_messages._clients
-    cluster.post(
+    crowd = start(CROWD, body_bytes=BODY_BYTES)
+    crowd.add_keys([b"medium"], bytes(32_000))
+    results = crowd.send([wire.Read(False, (wire.GetRequest(0, b"medium"),))] * CROWD)
+    crowd.run(100)
+    senders = crowd.leader.replica.service.sender.large_messages._clients
+    crowd.post(
         [
             (one.origin, wire.PartsArrived((wire.ArrivedParts(transfer, bytes([0b101])),)))
             for one in senders.values()
@@ -302,22 +292,22 @@ def test_answers_in_the_smallest_datagrams(start: Start) -> None:
 
 
 @row(wire.RangePages)
-def test_lists(cluster: MeteredCluster) -> None:
+def test_lists(crowd: Crowd) -> None:
     """The most keys, and the most bytes."""
-    pages = each(cluster, list_of(0, b"", LIST_ITEMS_MAXIMUM, after=key(500_000)), 64)
+    pages = each(crowd, list_of(0, b"", LIST_ITEMS_MAXIMUM, after=key(500_000)), 64)
     assert {(len(one.page.keys), one.page.keys[0]) for one in pages} == {(1_000, key(500_001))}
-    assert {len(one.page.keys) for one in each(cluster, list_of(0, b"k", 1, stale=True))} == {1}
-    pages = each(cluster, list_of(0, b"large", 2, stale=True), 64)
+    assert {len(one.page.keys) for one in each(crowd, list_of(0, b"k", 1, stale=True))} == {1}
+    pages = each(crowd, list_of(0, b"large", 2, stale=True), 64)
     assert all(one.page.records[0].endswith(LARGEST) for one in pages)
 
 
 @row(wire.RangePages)
-def test_lists_of_many_pages(cluster: MeteredCluster) -> None:
+def test_lists_of_many_pages(crowd: Crowd) -> None:
     """Each page is read when the link has room for it."""
-    count = min(len(cluster.callers), 32)
+    count = min(len(crowd.callers), 32)
     most = limits.LIST_PAGES_BYTES_MAXIMUM
-    last = each(cluster, list_of(0, b"k", 64_000 // count, size_bytes=most), count)
-    cluster.run_until(lambda: len(cluster.pages) + count == 64)
+    last = each(crowd, list_of(0, b"k", 64_000 // count, size_bytes=most), count)
+    crowd.run_until(lambda: len(crowd.pages) + count == 64)
     assert {one.page.keys[-1] for one in last} == {key(64_000 // count - 1)}
 
 
@@ -327,36 +317,36 @@ def range_of(start: bytes, end: bytes, revision: int = 0, limit: int | None = No
 
 
 @row(wire.RangePages)
-def test_ranges(cluster: MeteredCluster) -> None:
+def test_ranges(crowd: Crowd) -> None:
     """All keys are counted."""
-    total = len(cluster.store)
-    assert {one.page.total for one in each(cluster, range_of(*EVERYTHING, limit=0))} == {total}
-    assert {len(one.page.keys) for one in each(cluster, range_of(*EVERYTHING), 64)} == {1_000}
-    answers = each(cluster, range_of(LARGE_KEYS[0], b""), 64)
+    total = len(crowd.store)
+    assert {one.page.total for one in each(crowd, range_of(*EVERYTHING, limit=0))} == {total}
+    assert {len(one.page.keys) for one in each(crowd, range_of(*EVERYTHING), 64)} == {1_000}
+    answers = each(crowd, range_of(LARGE_KEYS[0], b""), 64)
     assert all(one.page.records[0].endswith(LARGEST) for one in answers)
 
 
 @row(wire.RangePages)
-def test_ranges_at_an_old_revision(cluster: MeteredCluster) -> None:
+def test_ranges_at_an_old_revision(crowd: Crowd) -> None:
     """Before many changes in the range, and before the deletion of half the store."""
-    revision = cluster.add_history(map(key, range(MANY)))
-    cluster.execute([steps(key_commands.DeleteRange(key(MANY), key(MANY + 100_000)))])
-    answers = each(cluster, range_of(key(7), b"", revision))
+    revision = crowd.add_history(map(key, range(MANY)))
+    crowd.execute([steps(key_commands.DeleteRange(key(MANY), key(MANY + 100_000)))])
+    answers = each(crowd, range_of(key(7), b"", revision))
     assert {one.page.records[0][-len(VALUE) :] for one in answers} == {VALUE}
-    answers = each(cluster, range_of(b"k", b"l", revision), FEW)
+    answers = each(crowd, range_of(b"k", b"l", revision), FEW)
     assert {(one.page.total, one.page.keys[-1]) for one in answers} == {(KEYS, key(999))}
 
 
 @row(wire.RangePages)
-def test_series_of_pages_at_an_old_revision(cluster: MeteredCluster) -> None:
+def test_series_of_pages_at_an_old_revision(crowd: Crowd) -> None:
     """Each page undoes many changes, in steps."""
-    revision = cluster.add_history(map(key, range(MANY)))
+    revision = crowd.add_history(map(key, range(MANY)))
     fetch = key_commands.GetRange(b"k", b"l", 3_000, False)
     most = limits.LIST_PAGES_BYTES_MAXIMUM
     for for_etcd in (False, True):
-        last = each(cluster, wire.RangePages(0, False, fetch, revision, None, for_etcd, most), FEW)
+        last = each(crowd, wire.RangePages(0, False, fetch, revision, None, for_etcd, most), FEW)
         assert {(one.page.keys[-1], one.revision) for one in last} == {(key(2_999), revision)}
-    firsts = each(cluster, wire.RangePages(0, True, fetch, 0, None, False, 0), 64)
+    firsts = each(crowd, wire.RangePages(0, True, fetch, 0, None, False, 0), 64)
     assert {(one.page.total, len(one.page.keys)) for one in firsts} == {(1_001, 1_000)}
 
 
@@ -387,75 +377,75 @@ READING = {
 @pytest.mark.parametrize("name", READING)
 def test_transactions_that_read(start: Start, name: str) -> None:
     """They succeed, so nothing has ended early."""
-    cluster = start()
-    answers = each(cluster, wire.TxnRequest(0, False, encode_operation(READING[name])))
+    crowd = start()
+    answers = each(crowd, wire.TxnRequest(0, False, encode_operation(READING[name])))
     assert {decode_result(one.result)[0].succeeded for one in answers} == {(True,)}
 
 
 @row(wire.TxnRequest)
-def test_small_transactions_that_read(cluster: MeteredCluster) -> None:
+def test_small_transactions_that_read(crowd: Crowd) -> None:
     """They are decoded for their estimate."""
     transaction = encode_operation(steps(*[key_commands.GetRange(b"a", b"", 0, False)] * 30))
-    answers = each(cluster, wire.TxnRequest(0, True, transaction))
+    answers = each(crowd, wire.TxnRequest(0, True, transaction))
     assert {len(decode_result(one.result)[1]) for one in answers} == {30}
 
 
 @row(wire.LeaseRequest, wire.LeaseCheck, wire.RenewLeases, wire.LeasesRequest)
 def test_questions_about_leases(start: Start) -> None:
     """The longest pages, and the largest renewals."""
-    cluster = start(CROWD)
+    crowd = start(CROWD)
     leases = [lease_name(number) for number in range(1, 5_000)]
-    cluster.add_times(leases, HOUR_MS, are_leases=True)
-    cluster.add_keys(LONG_KEYS, lease=1)
-    pages = each(cluster, wire.LeaseRequest(0, 1, b"\0\0"), 64)
+    crowd.add_times(leases, HOUR_MS, are_leases=True)
+    crowd.add_keys(LONG_KEYS, lease=1)
+    pages = each(crowd, wire.LeaseRequest(0, 1, b"\0\0"), 64)
     assert {len(one.keys) for one in pages} == {limits.LIST_BYTES_MAXIMUM // KEY_BYTES_MAXIMUM}
-    assert all(one.more for one in each(cluster, wire.LeaseCheck(0, 1, b"\0")))
-    assert all(one.more for one in each(cluster, wire.LeasesRequest(0, None)))
+    assert all(one.more for one in each(crowd, wire.LeaseCheck(0, 1, b"\0")))
+    assert all(one.more for one in each(crowd, wire.LeasesRequest(0, None)))
     renewal = wire.renewal_of(b"".join(leases[: wire.RENEWALS_MAXIMUM]))
-    assert {ttl_ms for one in each(cluster, renewal) for ttl_ms in one.ttls_ms} == {HOUR_MS}
+    assert {ttl_ms for one in each(crowd, renewal) for ttl_ms in one.ttls_ms} == {HOUR_MS}
 
 
 @row(wire.Backup, wire.BackupSaved)
 def test_backup(start: Start) -> None:
     """With as many sessions and results as a store keeps. The crowd asks for blocks."""
-    cluster = start(CROWD, size=2)
-    add_sessions(cluster)
-    cluster.ask([wire.Backup(0, TOKEN, 0)])
-    cluster.run_until(lambda: cluster.store.is_frozen)
-    cluster.settle()
-    assert {len(one.data) for one in each(cluster, wire.Backup(0, TOKEN, 0))} == {256 * limits.KIB}
-    assert set(map(type, each(cluster, wire.BackupSaved(0, TOKEN)))) == {wire.BackupNoted}
+    crowd = start(CROWD, size=2)
+    add_sessions(crowd)
+    crowd.ask([wire.Backup(0, TOKEN, 0)])
+    crowd.run_until(lambda: crowd.store.is_frozen)
+    crowd.settle()
+    assert {len(one.data) for one in each(crowd, wire.Backup(0, TOKEN, 0))} == {256 * limits.KIB}
+    assert set(map(type, each(crowd, wire.BackupSaved(0, TOKEN)))) == {wire.BackupNoted}
 
 
 @row(wire.MemberBackup)
 def test_member_backup(start: Start) -> None:
     """The same for a member's own copy."""
-    cluster = start(CROWD, size=2)
-    add_sessions(cluster)
+    crowd = start(CROWD, size=2)
+    add_sessions(crowd)
     request = wire.MemberBackup(0, TOKEN, 0)
-    cluster.ask([request])
-    cluster.settle()
-    assert {len(one.data) for one in each(cluster, request)} == {256 * limits.KIB}
+    crowd.ask([request])
+    crowd.settle()
+    assert {len(one.data) for one in each(crowd, request)} == {256 * limits.KIB}
 
 
-def add_sessions(cluster: MeteredCluster, full_count: int = 50) -> None:
+def add_sessions(crowd: Crowd, full_count: int = 50) -> None:
     results = tuple(number for n in range(1, 1_025) for number in (n, 0, 1))
     full = [FrozenSession(b"full %11d" % n, 1, 1, results) for n in range(full_count)]
     empty = [FrozenSession(b"none %11d" % n, 1, 1, ()) for n in range(9_000)]
-    for node in cluster.cluster.nodes.values():
+    for node in crowd.cluster.nodes.values():
         node.state._sessions.load(SessionsSlice((*full, *empty)))
 
 
 @row(admin_wire.DigestRequest)
 def test_digest(start: Start) -> None:
     """The crowd asks while it is computed."""
-    cluster = start(CROWD)
-    cluster.execute([key_commands.DeletePrefix(b"large/0")])
-    request = admin_wire.DigestRequest(0, cluster.leader.replica.last_applied + 1)
-    assert all(one.is_expected for one in each(cluster, request))
-    cluster.execute([commands.Put(key(0), b"")])
-    cluster.settle()
-    assert {one.keys_count for one in each(cluster, request)} == {KEYS + 24}
+    crowd = start(CROWD)
+    crowd.execute([key_commands.DeletePrefix(b"large/0")])
+    request = admin_wire.DigestRequest(0, crowd.leader.replica.last_applied + 1)
+    assert all(one.is_expected for one in each(crowd, request))
+    crowd.execute([commands.Put(key(0), b"")])
+    crowd.settle()
+    assert {one.keys_count for one in each(crowd, request)} == {KEYS + 24}
 
 
 # ---- watches and locks
@@ -466,24 +456,24 @@ def events_after(revision: int, start: bytes, end: bytes, wait_ms: int = 0) -> w
 
 
 @row(wire.Watch)
-def test_watches_that_resume(cluster: MeteredCluster) -> None:
+def test_watches_that_resume(crowd: Crowd) -> None:
     """Far back, for quiet keys and for keys with many changes."""
-    after = cluster.add_history(map(key, range(MANY)))
+    after = crowd.add_history(map(key, range(MANY)))
     quiet = [wire.watch_of(0, b"quiet/%d" % n, Place(after), 0) for n in range(1_000)]
-    assert {one.changes for one in cluster.ask(quiet)} == {b""}
-    answers = each(cluster, events_after(after, b"k", b"l"), 32)
+    assert {one.changes for one in crowd.ask(quiet)} == {b""}
+    answers = each(crowd, events_after(after, b"k", b"l"), 32)
     assert {len(one.events) for one in answers} == {LIST_ITEMS_MAXIMUM}
-    answers = each(cluster, wire.watch_of(0, b"k", Place(after), 0), FEW)
-    within = cluster.store.changed_at - 1  # the revision is too large for one page
+    answers = each(crowd, wire.watch_of(0, b"k", Place(after), 0), FEW)
+    within = crowd.store.changed_at - 1  # the revision is too large for one page
     assert {one.place for one in answers} == {Place(within, 1 + LIST_ITEMS_MAXIMUM)}
 
 
 @row(wire.Watch)
-def test_watches_within_a_large_revision(cluster: MeteredCluster) -> None:
+def test_watches_within_a_large_revision(crowd: Crowd) -> None:
     """Its first page, and the next one."""
-    after = cluster.add_history(map(key, range(MANY)))
-    (first,) = each(cluster, wire.watch_of(0, b"k", Place(after), 0), 1)
-    for page in each(cluster, wire.watch_of(0, b"k", first.place, 0), 32):
+    after = crowd.add_history(map(key, range(MANY)))
+    (first,) = each(crowd, wire.watch_of(0, b"k", Place(after), 0), 1)
+    for page in each(crowd, wire.watch_of(0, b"k", first.place, 0), 32):
         changes = decode_page(page.changes, after, page.revision)
         assert [change.key for change in changes[:1]] == [key(LIST_ITEMS_MAXIMUM)]
 
@@ -491,23 +481,23 @@ def test_watches_within_a_large_revision(cluster: MeteredCluster) -> None:
 @row(wire.Watch)
 def test_a_watch_from_before_the_history(start: Start) -> None:
     """The records of its keys prove that nothing was missed."""
-    cluster = start()
-    after = cluster.add_history(())
-    cluster.execute([commands.Put(b"z", b"")])
-    cluster.store.history.changes.begins_after = after + 1
-    (answer,) = each(cluster, events_after(after, key(0), key(2 * MANY)))
+    crowd = start()
+    after = crowd.add_history(())
+    crowd.execute([commands.Put(b"z", b"")])
+    crowd.store.history.changes.begins_after = after + 1
+    (answer,) = each(crowd, events_after(after, key(0), key(2 * MANY)))
     assert (answer.failure, answer.events) == (key_commands.Failure.NONE, ())
 
 
-def watches(cluster: MeteredCluster, prefixes: Sequence[bytes], *, for_locks: bool = False) -> Any:
+def watches(crowd: Crowd, prefixes: Sequence[bytes], *, for_locks: bool = False) -> Any:
     """They wait for the longest time."""
-    after = cluster.leader.replica.last_applied
+    after = crowd.leader.replica.last_applied
     wait_ms = limits.WATCH_WAIT_MS_MAXIMUM
     if for_locks:
-        results = cluster.send([wire.LockWait(0, one, after, wait_ms) for one in prefixes])
+        results = crowd.send([wire.LockWait(0, one, after, wait_ms) for one in prefixes])
     else:
-        results = cluster.send([wire.watch_of(0, one, Place(after), wait_ms) for one in prefixes])
-    cluster.settle()
+        results = crowd.send([wire.watch_of(0, one, Place(after), wait_ms) for one in prefixes])
+    crowd.settle()
     return results
 
 
@@ -515,18 +505,18 @@ def watches(cluster: MeteredCluster, prefixes: Sequence[bytes], *, for_locks: bo
 @pytest.mark.parametrize("prefixes", [1, 4_000])
 def test_all_watches_wake_at_once(start: Start, prefixes: int) -> None:
     """One transaction changes the keys of all."""
-    cluster = start(CROWD)
-    results = watches(cluster, [key(n % prefixes) for n in range(WATCHES_MAXIMUM)])
-    cluster.execute([commands.Transaction((), tuple((key(n), b"") for n in range(prefixes)), ())])
+    crowd = start(CROWD)
+    results = watches(crowd, [key(n % prefixes) for n in range(WATCHES_MAXIMUM)])
+    crowd.execute([commands.Transaction((), tuple((key(n), b"") for n in range(prefixes)), ())])
     assert {len(decode_page(one.changes, 0, one.revision)) for one in results()} == {1}
 
 
 @row(wire.Watch)
 def test_watches_of_a_large_change(start: Start) -> None:
     """Prefixes of each length. All get the largest value."""
-    cluster = start(CROWD)
-    results = watches(cluster, [LONG_KEYS[0][: 16 * n] for n in range(CROWD)])
-    cluster.execute([commands.Put(LONG_KEYS[0], LARGEST)])
+    crowd = start(CROWD)
+    results = watches(crowd, [LONG_KEYS[0][: 16 * n] for n in range(CROWD)])
+    crowd.execute([commands.Put(LONG_KEYS[0], LARGEST)])
     assert all(len(one.changes) > VALUE_BYTES_MAXIMUM for one in results())
 
 
@@ -534,28 +524,28 @@ def test_watches_of_a_large_change(start: Start) -> None:
 @pytest.mark.parametrize("for_locks", [False, True], ids=["watches", "one lock"])
 def test_all_watches_end_at_once(start: Start, for_locks: bool) -> None:
     """Their time is up."""
-    cluster = start(CROWD)
-    results = watches(cluster, [key(0)] * WATCHES_MAXIMUM, for_locks=for_locks)
-    cluster.run(11 * SECOND)
+    crowd = start(CROWD)
+    results = watches(crowd, [key(0)] * WATCHES_MAXIMUM, for_locks=for_locks)
+    crowd.run(11 * SECOND)
     assert {one.changes for one in results()} == {b""}
 
 
 @row(wire.LockWait)
 def test_the_longest_queue_of_a_lock(start: Start) -> None:
     """The crowd releases it."""
-    cluster = start(CROWD)
-    watches(cluster, [key(0)] * WATCHES_MAXIMUM, for_locks=True)
-    cluster.execute([commands.Transaction((), (), (key(0),))] * CROWD)
-    assert any(isinstance(one, wire.LockTurn) for one in cluster.results.values())
+    crowd = start(CROWD)
+    watches(crowd, [key(0)] * WATCHES_MAXIMUM, for_locks=True)
+    crowd.execute([commands.Transaction((), (), (key(0),))] * CROWD)
+    assert any(isinstance(one, wire.LockTurn) for one in crowd.results.values())
 
 
 @row(wire.LockWait)
 def test_all_locks_are_released_at_once(start: Start) -> None:
     """Some have the largest values."""
-    cluster = start(CROWD)
+    crowd = start(CROWD)
     locks = [*LARGE_KEYS, *map(key, range(WATCHES_MAXIMUM - len(LARGE_KEYS)))]
-    results = watches(cluster, locks, for_locks=True)
-    cluster.execute([key_commands.DeletePrefix(b"")])
+    results = watches(crowd, locks, for_locks=True)
+    crowd.execute([key_commands.DeletePrefix(b"")])
     assert set(map(type, results())) == {wire.LockTurn}
 
 
@@ -563,7 +553,7 @@ def test_all_locks_are_released_at_once(start: Start) -> None:
 
 
 @row(wire.Write, commands.Put, key_commands.PlainPut, commands.Delete)
-def test_most_commands(cluster: MeteredCluster) -> None:
+def test_most_commands(crowd: Crowd) -> None:
     """Full Writes, and a full batch of small ones."""
     keys = [key(977 * number) for number in range(COMMANDS_PER_REQUEST_MAXIMUM)]
     for make in (
@@ -572,9 +562,9 @@ def test_most_commands(cluster: MeteredCluster) -> None:
         commands.Delete,
     ):
         operations = list(map(make, keys))
-        writes = [cluster.write(one, operations) for one in cluster.callers[:6]]
-        assert Outcome.DONE in outcomes(cluster.ask(writes)) <= {Outcome.DONE, Outcome.ABSENT}
-    assert outcomes(cluster.execute([commands.Put(one, bytes(400)) for one in LONG_KEYS])) == {
+        writes = [crowd.write(one, operations) for one in crowd.callers[:6]]
+        assert Outcome.DONE in outcomes(crowd.ask(writes)) <= {Outcome.DONE, Outcome.ABSENT}
+    assert outcomes(crowd.execute([commands.Put(one, bytes(400)) for one in LONG_KEYS])) == {
         Outcome.DONE
     }
 
@@ -582,65 +572,65 @@ def test_most_commands(cluster: MeteredCluster) -> None:
 @row(wire.Part, commands.CompareAndSet)
 def test_the_largest_commands(start: Start) -> None:
     """The last parts of many arrive together."""
-    cluster = start(24)
+    crowd = start(24)
     swaps = [commands.CompareAndSet(one, LARGEST, LARGEST) for one in LARGE_KEYS]
-    assert outcomes(cluster.execute(swaps)) == {Outcome.DONE}
+    assert outcomes(crowd.execute(swaps)) == {Outcome.DONE}
 
 
 @row(wire.Part, commands.Put)
 def test_large_commands_with_followers(start: Start) -> None:
     """In the smallest datagrams."""
-    cluster = start(4, size=3, body_bytes=BODY_BYTES)
-    assert outcomes(cluster.execute([commands.Put(one, LARGEST) for one in LONG_KEYS])) == {
+    crowd = start(4, size=3, body_bytes=BODY_BYTES)
+    assert outcomes(crowd.execute([commands.Put(one, LARGEST) for one in LONG_KEYS])) == {
         Outcome.DONE
     }
 
 
 @row(commands.CompareAndSet, commands.PutWithTtl, commands.RenewTtl, commands.Delete)
-def test_small_commands_for_large_values(cluster: MeteredCluster) -> None:
+def test_small_commands_for_large_values(crowd: Crowd) -> None:
     """The values are not copied to compare them."""
     for make in (
         lambda one: commands.CompareAndSet(one, b"", b""),
         lambda one: commands.PutWithTtl(one, b"", HOUR_MS, b"", 1),
         lambda one: commands.RenewTtl(one, b"", HOUR_MS),
     ):
-        assert outcomes(cluster.execute(list(map(make, LARGE_KEYS)))) == {Outcome.DIFFERENT}
-    assert outcomes(cluster.execute(list(map(commands.Delete, LARGE_KEYS)))) == {Outcome.DONE}
+        assert outcomes(crowd.execute(list(map(make, LARGE_KEYS)))) == {Outcome.DIFFERENT}
+    assert outcomes(crowd.execute(list(map(commands.Delete, LARGE_KEYS)))) == {Outcome.DONE}
 
 
 @row(commands.PutWithTtl, commands.RenewTtl)
 def test_most_times_to_live(start: Start) -> None:
     """With fencing tokens, for which the leader encodes each command again."""
-    cluster = start(FEW)
+    crowd = start(FEW)
     size_bytes = limits.COMMAND_BYTES_MAXIMUM // COMMANDS_PER_REQUEST_MAXIMUM - 64
     keys = [one[-size_bytes:] for one in LONG_KEYS[:COMMANDS_PER_REQUEST_MAXIMUM]]
     puts = [commands.PutWithTtl(one, b"", HOUR_MS, None, 1) for one in keys]
-    assert outcomes(cluster.ask(cluster.writes(puts))) == {Outcome.DONE}
-    renewals = [commands.RenewTtl(one, cluster.store.get(one).revision, HOUR_MS) for one in keys]
-    assert outcomes(cluster.ask(cluster.writes(renewals))) == {Outcome.DONE}
+    assert outcomes(crowd.ask(crowd.writes(puts))) == {Outcome.DONE}
+    renewals = [commands.RenewTtl(one, crowd.store.get(one).revision, HOUR_MS) for one in keys]
+    assert outcomes(crowd.ask(crowd.writes(renewals))) == {Outcome.DONE}
 
 
 @row(commands.OpenSession)
 def test_sessions_that_push_out_full_ones(start: Start) -> None:
     """Each new session frees the results of an old one."""
-    cluster = start()
-    add_sessions(cluster)
-    assert all(one.opened_at for one in cluster.connect(1_200, are_applications=True))
-    assert cluster.leader.state._sessions.results_count == 0
+    crowd = start()
+    add_sessions(crowd)
+    assert all(one.opened_at for one in crowd.connect(1_200, are_applications=True))
+    assert crowd.leader.state._sessions.results_count == 0
 
 
 @row(commands.Put, commands.Delete)
 def test_commands_that_skip_sequence_numbers(start: Start) -> None:
     """Each one says that the client has the results of a whole window."""
-    cluster = start(CROWD)
+    crowd = start(CROWD)
     for operation in (commands.Put(b"a", b""), commands.Delete(b"b")):
-        for caller in cluster.callers:
+        for caller in crowd.callers:
             caller.sequence += limits.SESSION_OUTSTANDING_MAXIMUM
-        assert outcomes(cluster.execute([operation] * CROWD)) <= {Outcome.DONE, Outcome.ABSENT}
+        assert outcomes(crowd.execute([operation] * CROWD)) <= {Outcome.DONE, Outcome.ABSENT}
 
 
 @row(commands.Transaction)
-def test_transactions(cluster: MeteredCluster) -> None:
+def test_transactions(crowd: Crowd) -> None:
     """The most changes, the most expectations, and the most that never wait for their turn."""
     keys = [key(211 * number) for number in range(TRANSACTION_KEYS_MAXIMUM)]
     for transaction in (
@@ -648,9 +638,9 @@ def test_transactions(cluster: MeteredCluster) -> None:
         commands.Transaction((), tuple((one, bytes(760)) for one in keys), ()),
         commands.Transaction((), (), tuple(keys)),
     ):
-        assert outcomes(cluster.execute([transaction] * 2)) == {Outcome.DONE}
+        assert outcomes(crowd.execute([transaction] * 2)) == {Outcome.DONE}
     small = commands.Transaction(((b"", 0),) * (SMALL_COMMAND_BYTES // 2 - 32), (), ())
-    assert outcomes(cluster.execute([small] * 32)) == {Outcome.DONE}
+    assert outcomes(crowd.execute([small] * 32)) == {Outcome.DONE}
 
 
 def nested(depth: int) -> key_commands.Txn:
@@ -677,48 +667,48 @@ WRITING = {
 @pytest.mark.parametrize("name", WRITING)
 def test_transactions_of_etcd(start: Start, name: str) -> None:
     """With the application key, on a store near its limit, during a backup."""
-    cluster = in_trouble(start, 2)
-    results = cluster.execute([WRITING[name]] * (2 if name == "puts" else 1))
+    crowd = in_trouble(start, 2)
+    results = crowd.execute([WRITING[name]] * (2 if name == "puts" else 1))
     assert {(one.failure, one.succeeded[0]) for one in receipts(results)} == {(0, True)}
 
 
 @row(key_commands.Txn)
-def test_small_transactions_of_etcd(cluster: MeteredCluster) -> None:
+def test_small_transactions_of_etcd(crowd: Crowd) -> None:
     """Each has as many parts as a command can have that never waits for its turn."""
     transaction = steps(*[steps()] * (SMALL_COMMAND_BYTES // 5 - 16))
-    assert {one.failure for one in receipts(cluster.execute([transaction] * 32))} == {0}
+    assert {one.failure for one in receipts(crowd.execute([transaction] * 32))} == {0}
     transaction = key_commands.Txn((exists(key(0)),), (assign(key(0)),), ())
-    assert {one.failure for one in receipts(cluster.execute([transaction] * CROWD))} == {0}
+    assert {one.failure for one in receipts(crowd.execute([transaction] * CROWD))} == {0}
 
 
 @row(key_commands.Txn, commands.Put)
 def test_writes_after_many_deleted_ranges_during_a_backup(start: Start) -> None:
     """The backup still needs these ranges."""
-    cluster = in_trouble(start, CROWD)
+    crowd = in_trouble(start, CROWD)
     ranges = [key_commands.DeleteRange(key(KEYS - 20 * n - 20), key(KEYS)) for n in range(PARTS)]
-    assert sum(receipts(cluster.execute([steps(*ranges)]))[0].numbers) == 20 * PARTS
-    assert cluster.store.is_frozen
-    assert outcomes(cluster.execute([commands.Put(one, b"") for one in names(b"n", CROWD)])) == {0}
+    assert sum(receipts(crowd.execute([steps(*ranges)]))[0].numbers) == 20 * PARTS
+    assert crowd.store.is_frozen
+    assert outcomes(crowd.execute([commands.Put(one, b"") for one in names(b"n", CROWD)])) == {0}
 
 
 @row(key_commands.Increment)
-def test_increments(cluster: MeteredCluster) -> None:
+def test_increments(crowd: Crowd) -> None:
     """Each creates a key and a lease. A large value is not copied."""
     new = [
         key_commands.Increment(one, 1, n, 60_000) for n, one in enumerate(names(b"n", CROWD), 2**40)
     ]
-    assert {one.failure for one in receipts(cluster.execute(new))} == {key_commands.Failure.NONE}
-    results = cluster.execute([key_commands.Increment(LARGE_KEYS[0], 1)] * CROWD)
+    assert {one.failure for one in receipts(crowd.execute(new))} == {key_commands.Failure.NONE}
+    results = crowd.execute([key_commands.Increment(LARGE_KEYS[0], 1)] * CROWD)
     assert {one.failure for one in receipts(results)} == {key_commands.Failure.DIFFERENT}
 
 
 @row(key_commands.DeletePrefix)
-def test_deletions_of_prefixes(cluster: MeteredCluster) -> None:
+def test_deletions_of_prefixes(crowd: Crowd) -> None:
     """The most keys that are deleted one by one, and then all others. The clean-up follows."""
-    results = cluster.execute([key_commands.DeletePrefix(key(1_000 * n)[:-3]) for n in range(24)])
+    results = crowd.execute([key_commands.DeletePrefix(key(1_000 * n)[:-3]) for n in range(24)])
     assert {one.numbers for one in receipts(results)} == {(1_000,)}
-    count = len(cluster.store)
-    results = cluster.execute([key_commands.DeletePrefix(b"")] * CROWD)
+    count = len(crowd.store)
+    results = crowd.execute([key_commands.DeletePrefix(b"")] * CROWD)
     assert sum(one.numbers[0] for one in receipts(results)) == count
 
 
@@ -732,7 +722,7 @@ def test_deletions_of_prefixes(cluster: MeteredCluster) -> None:
 )
 def test_short_commands_of_etcd(start: Start) -> None:
     """Full Writes of each kind."""
-    cluster = start()
+    crowd = start()
     numbers = range(1, COMMANDS_PER_REQUEST_MAXIMUM + 1)
     for operations, failure in (
         (
@@ -751,32 +741,32 @@ def test_short_commands_of_etcd(start: Start) -> None:
         ),
         ([key_commands.Compact(1 << 52)] * len(numbers), key_commands.Failure.FUTURE_REVISION),
     ):
-        results = cluster.ask(cluster.writes(operations))
+        results = crowd.ask(crowd.writes(operations))
         assert {one.failure for one in receipts(results)} == {failure}, operations[0]
 
 
 @row(key_commands.AdvanceEpoch)
 def test_the_first_reads_after_a_recovery(start: Start) -> None:
     """They wait until the revisions have advanced."""
-    cluster = start(CROWD)
-    cluster.leader.replica.service._keyspace.epoch += 1
-    before = cluster.store.revision
-    assert set(each(cluster, range_of(key(0), b""))) == {wire.RefusalReason.NOT_READY}
-    cluster.execute([commands.Put(b"a", b"")])
-    assert all(one.revision > before + 9 for one in each(cluster, range_of(key(0), b"")))
+    crowd = start(CROWD)
+    crowd.leader.replica.service._keyspace.epoch += 1
+    before = crowd.store.revision
+    assert set(each(crowd, range_of(key(0), b""))) == {wire.RefusalReason.NOT_READY}
+    crowd.execute([commands.Put(b"a", b"")])
+    assert all(one.revision > before + 9 for one in each(crowd, range_of(key(0), b"")))
 
 
 @row(key_commands.AdvanceEpoch)
 def test_a_recovery_that_has_no_confirmed_key(start: Start) -> None:
     """The survivor has restarted, and no leader has told it what is committed."""
-    cluster = start(2)
-    cluster.add_keys(names(b"n", MANY))
+    crowd = start(2)
+    crowd.add_keys(names(b"n", MANY))
     advance = leader_command(key_commands.AdvanceEpoch(0, 2, confirmed=0))
-    cluster.leader.replica._inputs.append(CommandsProposed("revisions", [advance]))
-    cluster.execute([commands.Put(b"a", b"")])
+    crowd.leader.replica._inputs.append(CommandsProposed("revisions", [advance]))
+    crowd.execute([commands.Put(b"a", b"")])
     assert (
-        min(item.revision for item in cluster.store.items())
-        > cluster.store.revisions.before_advance
+        min(item.revision for item in crowd.store.items())
+        > crowd.store.revisions.before_advance
         > 0
     )
 
@@ -784,10 +774,10 @@ def test_a_recovery_that_has_no_confirmed_key(start: Start) -> None:
 @row(key_commands.FinishRestore)
 def test_the_end_of_a_restore(start: Start) -> None:
     """It looks at all keys."""
-    cluster = start(2)
-    cluster.add_keys(names(b"n", MANY))
-    results = cluster.execute([key_commands.FinishRestore(1 << 40, 0)] * 2)
-    assert receipts(results)[-1].revision == cluster.store.revisions.compacted
+    crowd = start(2)
+    crowd.add_keys(names(b"n", MANY))
+    results = crowd.execute([key_commands.FinishRestore(1 << 40, 0)] * 2)
+    assert receipts(results)[-1].revision == crowd.store.revisions.compacted
 
 
 def largest_blocks() -> list[restore_commands.RestoreBlock]:
@@ -811,123 +801,121 @@ def largest_blocks() -> list[restore_commands.RestoreBlock]:
 def test_a_restore(start: Start) -> None:
     """One is given up. The next one replaces a million keys, and keeps many locks."""
     blocks = largest_blocks()
-    cluster = start(len(blocks))
+    crowd = start(len(blocks))
     locks = names(limits.LOCK_PREFIX, MANY // 10)
-    cluster.add_keys(locks)
-    cluster.administer(admin_wire.RaiseLevel(LEVEL_SUPPORTED))
+    crowd.add_keys(locks)
+    crowd.administer(admin_wire.RaiseLevel(LEVEL_SUPPORTED))
     begin = restore_commands.BeginRestore(1, "", restore_commands.Source.SAME_CLUSTER, 0, 0, False)
     for end in (
         restore_commands.CancelRestore(),
         restore_commands.SwitchRestore(1, len(blocks), 0),
     ):
-        results = cluster.execute([begin]) + cluster.execute(blocks) + cluster.execute([end])
+        results = crowd.execute([begin]) + crowd.execute(blocks) + crowd.execute([end])
         assert outcomes(results) == {Outcome.DONE}
-    assert len(cluster.store) == len(locks) + blocks[0].records + blocks[-1].records
+    assert len(crowd.store) == len(locks) + blocks[0].records + blocks[-1].records
 
 
-def begin_keeping_switch(cluster: MeteredCluster, *prefixes: bytes) -> Callable[[], list[Any]]:
-    cluster.administer(admin_wire.RaiseLevel(LEVEL_SUPPORTED))
+def begin_keeping_switch(crowd: Crowd, *prefixes: bytes) -> Callable[[], list[Any]]:
+    crowd.administer(admin_wire.RaiseLevel(LEVEL_SUPPORTED))
     keeping = restore_commands.Keeping(restore_commands.LeaseRule.LIVE, prefixes)
-    sender = [cluster.administrator]
+    sender = [crowd.administrator]
     blocks = largest_blocks()
-    state = cluster.leader.state
+    state = crowd.leader.state
     for one in (
         restore_commands.BeginRestore(
             1, "", restore_commands.Source.SAME_CLUSTER, 0, 0, False, keeping=keeping
         ),
         *blocks,
     ):
-        assert outcomes(cluster.execute([one], sender)) == {Outcome.DONE}
-    results = cluster.send(
-        [cluster.write(*sender, [restore_commands.SwitchRestore(1, len(blocks), 0)])], sender
+        assert outcomes(crowd.execute([one], sender)) == {Outcome.DONE}
+    results = crowd.send(
+        [crowd.write(*sender, [restore_commands.SwitchRestore(1, len(blocks), 0)])], sender
     )
-    cluster.run_until(lambda: state.restore.new_store is not None)
+    crowd.run_until(lambda: state.restore.new_store is not None)
     return results
 
 
 @row(restore_commands.SwitchRestore)
 def test_a_switch_that_keeps_many_keys(start: Start) -> None:
     """By a huge lease, among many other leases, and by the most prefixes."""
-    cluster = start()
+    crowd = start()
     most = limits.RESTORE_KEPT_PREFIXES_MAXIMUM
     held = names(b"n", MANY // 5)
-    cluster.add_keys(held, lease=1)
-    cluster.add_times(list(map(lease_name, range(1, MANY // 5))), HOUR_MS, are_leases=True)
-    results = begin_keeping_switch(cluster, *(key(100 * number)[:-2] for number in range(most)))
+    crowd.add_keys(held, lease=1)
+    crowd.add_times(list(map(lease_name, range(1, MANY // 5))), HOUR_MS, are_leases=True)
+    results = begin_keeping_switch(crowd, *(key(100 * number)[:-2] for number in range(most)))
     assert outcomes(results()) == {Outcome.DONE}
-    assert len(cluster.store) == len(held) + 100 * most
+    assert len(crowd.store) == len(held) + 100 * most
 
 
 @row(commands.RenewTtl, key_commands.KeepLease, wire.RenewLeases, wire.Read, wire.LifetimeRequest)
 def test_renewals_during_a_switch(start: Start) -> None:
     """A crowd gets each kind of early answer, while the sessions have many results."""
-    cluster = start(CROWD)
+    crowd = start(CROWD)
     lock = limits.LOCK_PREFIX + b"large"
-    add_sessions(cluster, full_count=500)
-    taken, _ = cluster.execute(
+    add_sessions(crowd, full_count=500)
+    taken, _ = crowd.execute(
         [
             commands.PutWithTtl(lock, bytes(32_000), HOUR_MS, None, None),
             key_commands.GrantLease(1, HOUR_MS),
         ]
     )
-    results = begin_keeping_switch(cluster, key(0)[:-5])
-    before = cluster.store
-    renewals = cluster.ask(cluster.writes([commands.RenewTtl(lock, taken.revision, HOUR_MS)] * FEW))
+    results = begin_keeping_switch(crowd, key(0)[:-5])
+    before = crowd.store
+    renewals = crowd.ask(crowd.writes([commands.RenewTtl(lock, taken.revision, HOUR_MS)] * FEW))
     assert outcomes(renewals) == {Outcome.DONE}
     assert not any(
-        one.failure for one in receipts(cluster.execute([key_commands.KeepLease(1)] * CROWD))
+        one.failure for one in receipts(crowd.execute([key_commands.KeepLease(1)] * CROWD))
     )
-    assert {one.ttls_ms for one in each(cluster, wire.renewal_of(lease_name(1)))} == {(HOUR_MS,)}
+    assert {one.ttls_ms for one in each(crowd, wire.renewal_of(lease_name(1)))} == {(HOUR_MS,)}
     read = wire.Read(False, (wire.GetRequest(0, lock),))
-    assert {one.revision for one in each(cluster, read)} == {taken.revision}
-    assert all(one.left_us for one in each(cluster, wire.LifetimeRequest(0, lock)))
-    assert cluster.store is before and outcomes(results()) == {Outcome.DONE}
+    assert {one.revision for one in each(crowd, read)} == {taken.revision}
+    assert all(one.left_us for one in each(crowd, wire.LifetimeRequest(0, lock)))
+    assert crowd.store is before and outcomes(results()) == {Outcome.DONE}
 
 
 # ---- the replica's own work
 
 
-def with_huge_lease(start: Start, ttl_ms: int) -> MeteredCluster:
-    cluster = start(2)
-    cluster.add_keys(names(b"n", MANY), lease=1)
-    cluster.add_times([lease_name(1)], ttl_ms, are_leases=True)
-    return cluster
+def with_huge_lease(start: Start, ttl_ms: int) -> Crowd:
+    crowd = start(2)
+    crowd.add_keys(names(b"n", MANY), lease=1)
+    crowd.add_times([lease_name(1)], ttl_ms, are_leases=True)
+    return crowd
 
 
 @row(key_commands.ExpireLease)
 def test_a_huge_lease_expires(start: Start) -> None:
     """All its keys are deleted by one command."""
-    cluster = with_huge_lease(start, 1_000)
-    cluster.run_until(lambda: cluster.store.leases.get(1) is None)
-    state = cluster.leader.state
-    cluster.run_until(lambda: not state.is_half_applied)  # the lease ends with its first keys
-    assert len(cluster.store) == KEYS + len(LARGE_KEYS)
+    crowd = with_huge_lease(start, 1_000)
+    crowd.run_until(lambda: crowd.store.leases.get(1) is None)
+    state = crowd.leader.state
+    crowd.run_until(lambda: not state.is_half_applied)  # the lease ends with its first keys
+    assert len(crowd.store) == KEYS + len(LARGE_KEYS)
 
 
 @row(key_commands.RevokeLease, wire.LeaseRequest)
 def test_a_huge_lease_whose_keys_were_just_deleted(start: Start) -> None:
     """Its index still has them."""
-    cluster = with_huge_lease(start, HOUR_MS)
-    cluster.execute([steps(key_commands.DeleteRange(b"n", b"n/%07d" % (MANY - 1)))])
-    assert each(cluster, wire.LeaseRequest(0, 1, b""), 1)[0].keys == (b"n/%07d" % (MANY - 1),)
+    crowd = with_huge_lease(start, HOUR_MS)
+    crowd.execute([steps(key_commands.DeleteRange(b"n", b"n/%07d" % (MANY - 1)))])
+    assert each(crowd, wire.LeaseRequest(0, 1, b""), 1)[0].keys == (b"n/%07d" % (MANY - 1),)
     assert (
-        receipts(cluster.execute([key_commands.RevokeLease(1)]))[0].failure
+        receipts(crowd.execute([key_commands.RevokeLease(1)]))[0].failure
         is key_commands.Failure.NONE
     )
-    assert len(cluster.store) == KEYS + len(LARGE_KEYS)
+    assert len(crowd.store) == KEYS + len(LARGE_KEYS)
 
 
 @row(key_commands.Txn, key_commands.RevokeLease)
 def test_the_rights_on_a_huge_lease(start: Start) -> None:
     """With the most prefixes, and then with an index that is full of deleted keys."""
-    cluster = with_huge_lease(start, HOUR_MS)
+    crowd = with_huge_lease(start, HOUR_MS)
     put = key_commands.Txn((), (key_commands.PutKey(b"own", b"", 1),))
     tenths = tuple(b"n/%04d" % number for number in range(TOKEN_PREFIXES_MAXIMUM))
-    results = cluster.execute(
-        [put._replace(within=tenths), key_commands.RevokeLease(1, tenths)] * 16
-    )
+    results = crowd.execute([put._replace(within=tenths), key_commands.RevokeLease(1, tenths)] * 16)
     assert {one.failure for one in receipts(results)} == {key_commands.Failure.LEASE_FORBIDDEN}
-    results = cluster.execute(
+    results = crowd.execute(
         [steps(key_commands.DeleteRange(b"n", b"o")), put._replace(within=(b"own",))]
     )
     assert {one.failure for one in receipts(results)} == {key_commands.Failure.NONE}
@@ -936,58 +924,58 @@ def test_the_rights_on_a_huge_lease(start: Start) -> None:
 @row(commands.ExpireKey, key_commands.ExpireLease)
 def test_many_times_to_live_end_at_once(start: Start) -> None:
     """Of keys and of leases."""
-    cluster = start()
-    cluster.add_times(list(map(key, range(MANY // 20))), 1_000, are_leases=False)
-    cluster.add_times(list(map(lease_name, range(1, MANY // 20))), 1_000, are_leases=True)
-    cluster.run_until(lambda: not (cluster.store.ttls or cluster.store.leases.times))
-    assert cluster.store.get(key(0)) is None
+    crowd = start()
+    crowd.add_times(list(map(key, range(MANY // 20))), 1_000, are_leases=False)
+    crowd.add_times(list(map(lease_name, range(1, MANY // 20))), 1_000, are_leases=True)
+    crowd.run_until(lambda: not (crowd.store.ttls or crowd.store.leases.times))
+    assert crowd.store.get(key(0)) is None
 
 
 @row(key_commands.Tick, key_commands.LogRenewal, wire.RenewLeases)
 def test_many_long_leases_are_renewed_after_a_tick(start: Start) -> None:
     """Each needs a log entry."""
-    cluster = start()
+    crowd = start()
     size = wire.RENEWALS_MAXIMUM
     leases = list(map(lease_name, range(1, 1 + 50 * size)))
-    cluster.add_times(leases, HOUR_MS, are_leases=True)
-    cluster.run_until(lambda: cluster.store.clock.reading_us)
+    crowd.add_times(leases, HOUR_MS, are_leases=True)
+    crowd.run_until(lambda: crowd.store.clock.reading_us)
     renewals = [wire.renewal_of(b"".join(leases[at::50])) for at in range(50)]
-    cluster.ask(renewals)
-    cluster.settle()
-    assert {one.ttls_ms for one in cluster.ask(renewals)} == {(HOUR_MS,) * size}
+    crowd.ask(renewals)
+    crowd.settle()
+    assert {one.ttls_ms for one in crowd.ask(renewals)} == {(HOUR_MS,) * size}
 
 
 @row(admin_wire.Transfer)
 def test_a_new_leader_takes_over(start: Start) -> None:
     """It reads all times to live, and the old one forgets them."""
-    cluster = start(size=2)
-    cluster.add_times(list(map(key, range(MANY))), HOUR_MS, are_leases=False)
-    cluster.settle()
-    successor = follower(cluster)
-    cluster.administer(admin_wire.Transfer(successor.name))
-    cluster.run_until(lambda: successor.replica.latest_status.role is Role.LEADER)
-    cluster.settle()
+    crowd = start(size=2)
+    crowd.add_times(list(map(key, range(MANY))), HOUR_MS, are_leases=False)
+    crowd.settle()
+    successor = follower(crowd)
+    crowd.administer(admin_wire.Transfer(successor.name))
+    crowd.run_until(lambda: successor.replica.latest_status.role is Role.LEADER)
+    crowd.settle()
     assert len(successor.replica.service.ttl_expiry._ends) == MANY
 
 
 @row(wire.Write, wire.Read, wire.LockWait)
 def test_a_leader_with_full_queues_steps_down(start: Start) -> None:
     """It refuses all that wait."""
-    cluster = start(64, size=2)
-    locks = watches(cluster, list(map(key, range(WATCHES_MAXIMUM))), for_locks=True)
-    cluster.cluster.cut_off.add(follower(cluster).name)
-    cluster.is_time_stopped = True
+    crowd = start(64, size=2)
+    locks = watches(crowd, list(map(key, range(WATCHES_MAXIMUM))), for_locks=True)
+    crowd.cluster.cut_off.add(follower(crowd).name)
+    crowd.cluster.meter.is_time_stopped = True
     gets = wire.Read(False, (wire.GetRequest(0, b"a"),) * COMMANDS_PER_REQUEST_MAXIMUM)
     puts = [commands.Put(b"a", b"")] * COMMANDS_PER_REQUEST_MAXIMUM
     waiting = []
-    for caller in cluster.callers:
-        waiting.append(cluster.send([gets, cluster.write(caller, puts)], [caller]))
-        cluster.settle()
-    service = cluster.leader.replica.service
+    for caller in crowd.callers:
+        waiting.append(crowd.send([gets, crowd.write(caller, puts)], [caller]))
+        crowd.settle()
+    service = crowd.leader.replica.service
     assert len(service.writes) == len(service.reads) == limits.PENDING_WRITES_MAXIMUM
-    cluster.is_time_stopped = False
-    cluster.run_until(lambda: cluster.leader.replica.latest_status.role is not Role.LEADER)
-    cluster.settle()
+    crowd.cluster.meter.is_time_stopped = False
+    crowd.run_until(lambda: crowd.leader.replica.latest_status.role is not Role.LEADER)
+    crowd.settle()
     refusals = {one for results in (locks, *waiting) for one in results()}
     assert refusals == {wire.RefusalReason.NOT_LEADER, wire.RefusalReason.PENDING_LOST}
 
@@ -995,31 +983,31 @@ def test_a_leader_with_full_queues_steps_down(start: Start) -> None:
 @row(commands.Put)
 def test_a_snapshot_is_made_loaded_and_freed(start: Start) -> None:
     """The follower replaces a store of the same size."""
-    cluster = start(CROWD, size=3, compaction=Compaction(entries=16))
-    cluster.add_keys(LARGE_KEYS[:8], LARGEST)
-    cluster.add_keys(names(b"n", MANY // 5), lease=1)
-    cluster.add_times([lease_name(1)], HOUR_MS, are_leases=True)
-    behind = follower(cluster).replica
+    crowd = start(CROWD, size=3, compaction=Compaction(entries=16))
+    crowd.add_keys(LARGE_KEYS[:8], LARGEST)
+    crowd.add_keys(names(b"n", MANY // 5), lease=1)
+    crowd.add_times([lease_name(1)], HOUR_MS, are_leases=True)
+    behind = follower(crowd).replica
     old_store = behind._state_machine.store
-    cluster.cluster.cut_off.add(behind.latest_status.identity.name)
-    cluster.execute([commands.Put(one, b"") for one in names(b"o", CROWD)])
-    cluster.run(SECOND)
-    cluster.cluster.cut_off.clear()
-    cluster.run_until(lambda: not old_store.records.blocks)
-    assert behind.keys_count == len(cluster.store)
+    crowd.cluster.cut_off.add(behind.latest_status.identity.name)
+    crowd.execute([commands.Put(one, b"") for one in names(b"o", CROWD)])
+    crowd.run(SECOND)
+    crowd.cluster.cut_off.clear()
+    crowd.run_until(lambda: not old_store.records.blocks)
+    assert behind.keys_count == len(crowd.store)
 
 
 @row(key_commands.Txn, wire.TxnRequest, wire.RenewLeases)
 def test_the_largest_steps_together(start: Start) -> None:
     """Transactions are taken in, applied and read, with a full batch of renewals."""
-    cluster = in_trouble(start, 4)
+    crowd = in_trouble(start, 4)
     leases = [lease_name(number + 1) for number in range(wire.RENEWALS_MAXIMUM)]
-    cluster.add_times(leases, HOUR_MS, are_leases=True)
+    crowd.add_times(leases, HOUR_MS, are_leases=True)
     reading = wire.TxnRequest(
         0, True, encode_operation(steps(*[key_commands.GetRange(b"", b"", 0, True)] * PARTS))
     )
-    writing = [cluster.write(one, [READING["comparisons"]]) for one in cluster.callers]
-    results = cluster.ask([*writing, *[reading] * 4, *[wire.renewal_of(b"".join(leases))] * 248])
+    writing = [crowd.write(one, [READING["comparisons"]]) for one in crowd.callers]
+    results = crowd.ask([*writing, *[reading] * 4, *[wire.renewal_of(b"".join(leases))] * 248])
     assert (
         list(map(type, results))
         == [wire.Called] * 4 + [wire.TxnAnswer] * 4 + [wire.RenewalAnswer] * 248
@@ -1054,10 +1042,10 @@ class Talkative:
         pass
 
 
-def with_machine(start: Start, callers: int) -> MeteredCluster:
-    cluster = start(callers, machine=Talkative)
-    assert set(map(refusal_in, cluster.administer(admin_wire.StartMachine()))) == {None}
-    return cluster
+def with_machine(start: Start, callers: int) -> Crowd:
+    crowd = start(callers, machine=Talkative)
+    assert set(map(refusal_in, crowd.administer(admin_wire.StartMachine()))) == {None}
+    return crowd
 
 
 @row(
@@ -1070,50 +1058,50 @@ def with_machine(start: Start, callers: int) -> MeteredCluster:
 )
 def test_calls_and_queries(start: Start) -> None:
     """The largest commands and results. Repeated calls get their results again."""
-    cluster = with_machine(start, CROWD)
-    write = cluster.write(cluster.callers[0], [commands.Call(b"")] * 400)
+    crowd = with_machine(start, CROWD)
+    write = crowd.write(crowd.callers[0], [commands.Call(b"")] * 400)
     for _ in range(2):
-        assert {len(one.data) for one in cluster.ask([write])} == {64 * limits.KIB}
-        cluster.run(6 * SECOND)
-    assert {one.status for one in cluster.execute([commands.Call(LARGEST_CALL)] * FEW)} == {
+        assert {len(one.data) for one in crowd.ask([write])} == {64 * limits.KIB}
+        crowd.run(6 * SECOND)
+    assert {one.status for one in crowd.execute([commands.Call(LARGEST_CALL)] * FEW)} == {
         commands.CallStatus.DONE
     }
     assert all(
-        one.data == LARGEST_CALL for one in each(cluster, wire.Ask(0, False, LARGEST_CALL), 100)
+        one.data == LARGEST_CALL for one in each(crowd, wire.Ask(0, False, LARGEST_CALL), 100)
     )
     state = LARGEST_CALL[: -limits.DIGEST_BYTES]
     restore = commands.RestoreMachine(
         "Talkative", 0, 1, b"", state + hashlib.sha256(state).digest()
     )
-    assert {one.data for one in cluster.execute([restore] * FEW)} == {commands.RESTORED}
+    assert {one.data for one in crowd.execute([restore] * FEW)} == {commands.RESTORED}
 
 
 @row(wire.Backup)
 def test_a_backup_of_many_results_of_calls(start: Start) -> None:
     """They are cut into slices when they are read."""
-    cluster = with_machine(start, 1)
+    crowd = with_machine(start, 1)
     results = CallResultsSlice(range(-6 * MANY, 0), [b"\0"] * (6 * MANY))
-    cluster.leader.state._sessions.load_call_results(results)
-    cluster.ask([wire.Backup(0, TOKEN, 0)])
-    cluster.execute([commands.Put(b"a", b"")])
-    assert cluster.store.is_frozen
+    crowd.leader.state._sessions.load_call_results(results)
+    crowd.ask([wire.Backup(0, TOKEN, 0)])
+    crowd.execute([commands.Put(b"a", b"")])
+    assert crowd.store.is_frozen
 
 
 def skip_a_command(start: Start, action: Callable[[int], admin_wire.AdminAction]) -> None:
     """Only the leader had the memory for it. The commands after it are checked in steps. But they
     are applied at once, so they are few here.
     """
-    cluster = start(size=3, machine=Talkative)
-    cluster.administer(admin_wire.StartMachine())
-    add_sessions(cluster)
+    crowd = start(size=3, machine=Talkative)
+    crowd.administer(admin_wire.StartMachine())
+    add_sessions(crowd)
     Talkative.has_memory = True
-    index = cluster.execute([commands.Call(b"too much")])[0].revision
-    cluster.ask(cluster.writes([commands.Put(b"a", b"")] * COMMANDS_PER_REQUEST_MAXIMUM))
-    cluster.cluster.cut_off.add(cluster.leader.name)
-    cluster.run(2 * SECOND)
-    cluster.leader = cluster.cluster.leader()
-    assert refusal_in(*cluster.administer(action(index))) is None
-    cluster.run_until(lambda: cluster.store.get(b"a"))
+    index = crowd.execute([commands.Call(b"too much")])[0].revision
+    crowd.ask(crowd.writes([commands.Put(b"a", b"")] * COMMANDS_PER_REQUEST_MAXIMUM))
+    crowd.cluster.cut_off.add(crowd.leader.name)
+    crowd.run(2 * SECOND)
+    crowd.leader = crowd.cluster.leader()
+    assert refusal_in(*crowd.administer(action(index))) is None
+    crowd.run_until(lambda: crowd.store.get(b"a"))
 
 
 @row(admin_wire.SkipCommand)

@@ -14,10 +14,10 @@ from raftudp.feature_level import LASTING_TIMES
 from raftudp.limits import ITERATION_SHARE_WORK, LOCK_PREFIX
 from raftudp.server.replica.expiry.ttl_expiry import LeaseExpiry, TtlExpiry
 from raftudp.server.replica.scheduling.log_work import LogWork
+from tests import work_meter
 from tests.core.store.applying import execute
 from tests.core.store.keyspace_programs import enabled
-from tests.server.replica import metered_cluster
-from tests.server.replica.metered_cluster import MeteredCluster, key
+from tests.server.replica.crowd import Crowd, key, metered_cluster
 
 SECOND = 1_000_000
 TTL_MS = 1_000
@@ -39,12 +39,12 @@ WRITES: dict[str, Callable[[int], list[Operation]]] = {
 def test_the_delay_in_a_flood_is_bounded(
     kind: str, level: int, callers: int, batch: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(metered_cluster, "WORK_US", 8)  # a slow machine needs fewer writes
-    cluster = MeteredCluster(callers, level=level)
+    monkeypatch.setattr(work_meter, "WORK_US", 8)  # a slow machine needs fewer writes
+    crowd = Crowd(metered_cluster(level=level), callers)
     numbers = itertools.count(1)
     ends: deque[tuple[int, TimesToLive, bytes]] = deque()
     begin = TtlExpiry._begin
-    check = cluster.check
+    check = crowd.cluster.meter.check
     delays_us = []
 
     def note_begin(expiry: TtlExpiry, name: bytes, now_us: int) -> None:
@@ -54,38 +54,38 @@ def test_the_delay_in_a_flood_is_bounded(
     def note_ends(*arguments: Any) -> None:
         check(*arguments)
         while ends and ends[0][1].get(ends[0][2]) is None:
-            delays_us.append(cluster.cluster.now_us - ends.popleft()[0])
+            delays_us.append(crowd.cluster.now_us - ends.popleft()[0])
 
     monkeypatch.setattr(TtlExpiry, "_begin", note_begin)
-    monkeypatch.setattr(cluster, "check", note_ends)
-    end_us = cluster.cluster.now_us + 6 * SECOND
-    while cluster.cluster.now_us < end_us:
-        own = {one: [WRITES[kind](next(numbers)) for _ in range(batch)] for one in cluster.callers}
+    monkeypatch.setattr(crowd.cluster.meter, "check", note_ends)
+    end_us = crowd.cluster.now_us + 6 * SECOND
+    while crowd.cluster.now_us < end_us:
+        own = {one: [WRITES[kind](next(numbers)) for _ in range(batch)] for one in crowd.callers}
         for step in range(len(WRITES[kind](0))):
-            cluster.ask([cluster.write(one, [each[step] for each in own[one]]) for one in own])
-    cluster.run_until(lambda: not ends)
+            crowd.ask([crowd.write(one, [each[step] for each in own[one]]) for one in own])
+    crowd.run_until(lambda: not ends)
     # At level 9, one cheap command creates a key and a lease. Nothing slows the first of them.
     limit_s = 1.5 if level < LASTING_TIMES else 0.5
     assert 0 <= min(delays_us) <= max(delays_us) < limit_s * SECOND
 
 
 @pytest.fixture
-def burst() -> MeteredCluster:
+def burst() -> Crowd:
     """As after a change of leader: many times have ended at once, 0.15 s ago."""
-    cluster = MeteredCluster(64)
-    cluster.add_times(list(map(key, range(10_000))), 1_000, are_leases=False)
-    cluster.execute([PutWithTtl(LOCK, b"", 1_150, 0, 0), GrantLease(1, 1_130)])
-    cluster.run(1_350_000)
-    return cluster
+    crowd = Crowd(metered_cluster(), 64)
+    crowd.add_times(list(map(key, range(10_000))), 1_000, are_leases=False)
+    crowd.execute([PutWithTtl(LOCK, b"", 1_150, 0, 0), GrantLease(1, 1_130)])
+    crowd.run(1_350_000)
+    return crowd
 
 
-def test_locks_and_leases_do_not_wait_for_other_keys(burst: MeteredCluster) -> None:
+def test_locks_and_leases_do_not_wait_for_other_keys(burst: Crowd) -> None:
     burst.run(SECOND // 10)
     assert burst.store.ttls
     assert (burst.store.get(LOCK), burst.store.leases.get(1)) == (None, None)
 
 
-def test_late_expiry_slows_only_the_writes_that_add_to_it(burst: MeteredCluster) -> None:
+def test_late_expiry_slows_only_the_writes_that_add_to_it(burst: Crowd) -> None:
     def ended_during(write: Callable[[int], Operation]) -> int:
         before = burst.leader.state.last_applied
         burst.execute(list(map(write, range(2, 66))))

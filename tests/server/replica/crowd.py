@@ -1,14 +1,11 @@
-"""Replicas with a million keys and a crowd of callers. The work of each iteration is checked.
+"""A crowd of callers at a metered `InMemoryCluster` with a million keys.
 
-The counted work could be wrong. So the interpreter also counts the calls and the rounds of loops,
-and an iteration must not have many more of them than its work explains. Time passes with the work.
+Datagrams wait in an inbox, so that each iteration of a replica gets as many as it can take.
 """
 
 import itertools
-import sys
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Iterable, Sequence
 from functools import cache
 from typing import Any
 
@@ -19,8 +16,8 @@ from raftudp.core.store.keys.leases import lease_name
 from raftudp.core.store.keys.ordered_records import OrderedRecords
 from raftudp.core.store.keys.records import KeyValue, record_of
 from raftudp.core.store.keys.slices import TtlsSlice
+from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.core.store.untracked import untracked
-from raftudp.core.store.work import BYTES_PER_KEY
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.formats.encoding.records import encode_command
 from raftudp.formats.wire import admin_messages as admin_wire
@@ -32,28 +29,18 @@ from raftudp.limits import (
     DATAGRAM_BYTES_LOOPBACK,
     DATAGRAMS_PER_WAKEUP,
     ENVELOPE_BYTES_MAXIMUM,
-    ITERATION_SHARE_WORK,
-    ITERATION_WORK_MAXIMUM,
     PART_BYTES_OVERHEAD,
     REPEATED_WITHIN_US,
     REVISION_BYTES,
-    STEP_WORK_MAXIMUM,
 )
-from raftudp.server.replica.guards.data_limit import UNLIMITED
 from raftudp.server.replica.received import Origin, ReceivedRequest
-from raftudp.server.replica.scheduling.budget import WorkBudget
-from raftudp.server.replica.snapshots.compaction import Compaction
 from tests.core.store.applying import opening
 from tests.in_memory_cluster import CLUSTER, ELECTION_US, InMemoryCluster, Node
+from tests.in_memory_network import Datagram
 
 KEYS = 1_000_000
 VALUE = b"sixteen bytes..."
 LOOPBACK_BODY_BYTES = DATAGRAM_BYTES_LOOPBACK - ENVELOPE_BYTES_MAXIMUM
-WORK_US = 2
-EVENTS_PER_WORK = 16
-"""Most work takes 2 to 5 calls and rounds of loops for each key."""
-UNCOUNTED_WORK = ITERATION_SHARE_WORK // 2
-"""For the core's step, and all else that each iteration does once."""
 PATIENCE_US = 300_000_000
 
 
@@ -69,34 +56,26 @@ def million_keys() -> OrderedRecords:
     return records
 
 
-class Events:
-    """Counts calls and rounds of loops."""
+def metered_cluster(
+    size: int = 1,
+    level: int = LEVEL_SUPPORTED,
+    body_bytes: int = LOOPBACK_BODY_BYTES,
+    **options: Any,
+) -> InMemoryCluster:
+    """A cluster with a million keys. They are put there directly, which is much faster."""
+    cluster = InMemoryCluster(size, body_bytes=body_bytes, **options).run_version(level)
+    cluster.create_cluster().run(ELECTION_US)  # no work of the start is measured
 
-    @classmethod
-    @contextmanager
-    def counting(cls) -> Iterator[None]:
-        monitoring = sys.monitoring
-        events = sys.monitoring.events
-        numbers = itertools.count()
-        tool = monitoring.PROFILER_ID
+    source = million_keys()
+    for node in cluster.nodes.values():
+        records = node.state.store.records
+        records.blocks = [untracked(block.copy()) for block in source.blocks]
+        records.lower_bounds = source.lower_bounds.copy()
+        records.key_count = len(source)
+        records.size_bytes = source.size_bytes
 
-        def note(_code: object, _offset: int, _target: int = 0) -> None:
-            next(numbers)
-
-        monitoring.use_tool_id(tool, "costs")
-        for event in (events.PY_START, events.JUMP):
-            monitoring.register_callback(tool, event, note)
-        monitoring.set_events(tool, events.PY_START | events.JUMP)
-        cls.read = staticmethod(numbers.__next__)
-        try:
-            yield
-        finally:
-            monitoring.set_events(tool, 0)
-            monitoring.free_tool_id(tool)
-
-    @staticmethod
-    def read() -> int:
-        return 0
+    cluster.start_metering()
+    return cluster
 
 
 class Caller:
@@ -111,52 +90,30 @@ class Caller:
         self.parts = PartReceiver()
 
 
-class MeteredCluster:
+class Crowd:
     """Request number n of a list comes from caller n, round and round."""
 
     def __init__(
-        self,
-        callers: int = 1,
-        *,
-        size: int = 1,
-        are_applications: bool = False,
-        machine: type | None = None,
-        data_bytes_maximum: int = UNLIMITED,
-        body_bytes: int = LOOPBACK_BODY_BYTES,
-        compaction: Compaction = Compaction(),  # noqa: B008  # immutable
-        level: int = LEVEL_SUPPORTED,
+        self, cluster: InMemoryCluster, callers: int = 1, *, are_applications: bool = False
     ) -> None:
-        self.cluster = InMemoryCluster(size, compaction, data_bytes_maximum, machine, body_bytes)
-        self.cluster.run_version(level)
-        self.cluster.create_cluster().run(ELECTION_US)  # no work of the start is measured
+        self.cluster = cluster
         self.leader = self.cluster.leader()
         self.seen: set[type] = set()
         """The types of all requests, actions and operations that a replica has got."""
         self.results: dict[tuple[Origin, int], Any] = {}
         """By caller, and the number of the request or the negative sequence number."""
         self.pages: list[w.RangePage] = []
-        self.is_time_stopped = False
-        self._body_bytes = body_bytes
         self._numbers = itertools.count(1)
         self._inboxes: dict[str, deque[AddressedMessage | ReceivedRequest]] = {}
         self._callers: dict[Origin, Caller] = {}
         for name, node in self.cluster.nodes.items():
             self._inboxes[name] = deque()
-            self._fill(node)
+            self._note_operations(node.state)
         self.administrator = self.connect(1, are_applications=False)[0]
         self.callers = self.connect(callers, are_applications=are_applications)
 
-    # ---- what a store has at the start. It is put there directly, which is much faster.
-
-    def _fill(self, node: Node) -> None:
-        state = node.state
-        source = million_keys()
-        records = state.store.records
+    def _note_operations(self, state: ReplicatedState) -> None:
         decode = state._decode
-        records.blocks = [untracked(block.copy()) for block in source.blocks]
-        records.lower_bounds = source.lower_bounds.copy()
-        records.key_count = len(source)
-        records.size_bytes = source.size_bytes
 
         def noting_decode(data: bytes) -> Command:
             command = decode(data)
@@ -164,6 +121,8 @@ class MeteredCluster:
             return command
 
         state._decode = noting_decode
+
+    # ---- what a store has at the start. It is put there directly, which is much faster.
 
     @property
     def store(self) -> KeyValueStore:
@@ -303,12 +262,12 @@ class MeteredCluster:
         """Large requests become parts. Their last parts arrive together, as late as possible."""
         inbox = self._inboxes[(node or self.leader).name]
         last = []
-        size = self._body_bytes - PART_BYTES_OVERHEAD
+        size = self.cluster.body_bytes - PART_BYTES_OVERHEAD
         for origin, request in requests:
             self.seen.update((type(request), type(getattr(request, "action", None))))
             body = encode_message(request)
             datagrams = [decode_request(body)]  # it must be within the limits
-            if len(body) > self._body_bytes:
+            if len(body) > self.cluster.body_bytes:
                 transfer = FIRST_TRANSFER + next(self._numbers)
                 count = -(-len(body) // size)
                 datagrams = [
@@ -392,40 +351,12 @@ class MeteredCluster:
 
     def _iterate(self, node: Node) -> None:
         inbox = self._inboxes[node.name]
-        cluster = self.cluster
         batch = [inbox.popleft() for _ in range(min(len(inbox), DATAGRAMS_PER_WAKEUP))]
         messages = [one for one in batch if isinstance(one, AddressedMessage)]
         requests = join_runs([one for one in batch if isinstance(one, ReceivedRequest)], 1)
-        outgoing_bytes = node.replica.service.sender.large_messages.outgoing_bytes
-        before = Events.read()
-        node.replica.handle(messages, requests, cluster.now_us)
-        events = Events.read() - before
-        work = node.replica.budget.work
-        node.check_announced(cluster.now_us)
-        sent = node.addressed_messages
-        node.addressed_messages = []
-        self.check(node.replica.budget, events, raft_work(messages) + raft_work(sent))
-        if not self.is_time_stopped:
-            cluster.now_us += 20 + WORK_US * work // len(cluster.nodes)
-        for addressed in sent:
-            receiver = addressed.receiver.name
-            if not {node.name, receiver} & cluster.cut_off:
-                self._inboxes[receiver].append(addressed)
-        # Bytes are copied without any call. A large answer is encoded when its transfer begins.
-        added_bytes = node.replica.service.sender.large_messages.outgoing_bytes - outgoing_bytes
-        assert added_bytes // BYTES_PER_KEY <= work + UNCOUNTED_WORK
+        self.cluster.iterate(node, messages, requests)
+
+        for one in node.take_messages():
+            datagram = Datagram(node.name, one.receiver.name, one.message)
+            self.cluster.network.carry(datagram, self._inboxes[one.receiver.name].append, one)
         self._receive(node)
-
-    def check(self, budget: WorkBudget, events: int, of_raft: int) -> None:
-        """Few rows fill all shares at once. So each share is checked too."""
-        assert budget.work <= ITERATION_WORK_MAXIMUM
-        assert -budget.requests <= 2 * budget.share + 3 * STEP_WORK_MAXIMUM
-        assert -min(budget.commands, budget.answers, budget.reads) <= STEP_WORK_MAXIMUM
-        assert max(-budget.housekeeping, budget.expiry) <= budget.share
-        allowed = EVENTS_PER_WORK * (budget.work + of_raft + UNCOUNTED_WORK)
-        assert events <= allowed, f"only {budget.work} were counted"
-
-
-def raft_work(messages: Sequence[AddressedMessage]) -> int:
-    """Raft's messages are outside the budget."""
-    return sum([4 + len(getattr(one.message, "entries", ())) for one in messages])
