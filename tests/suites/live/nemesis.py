@@ -11,7 +11,7 @@ from collections.abc import Callable
 
 from tests.suites.integration.relay import DrawnFaults
 from tests.suites.integration.replicas import RealCluster
-from tests.suites.live.lab import Lab
+from tests.suites.live.switch import Switch
 
 HELD_S = (0.6, 2.2)
 """The duration of a fault."""
@@ -25,8 +25,8 @@ EMPTY_RETURN_SHARE = 0.5
 class Nemesis:
     """Causes faults in a cluster for a while."""
 
-    def __init__(self, lab: Lab, cluster: RealCluster, clients: list[str], seed: int) -> None:
-        self._lab = lab
+    def __init__(self, switch: Switch, cluster: RealCluster, clients: list[str], seed: int) -> None:
+        self._switch = switch
         self._cluster = cluster
         self._clients = clients
         self._random = random.Random(seed)
@@ -74,7 +74,7 @@ class Nemesis:
             time.sleep(self._random.uniform(*HELD_S))
             if undo is not None:
                 undo()
-            self._lab.heal()
+            self._switch.heal()
 
     def _cause_fault(self) -> Callable[[], None] | None:
         if not self._deck:
@@ -138,27 +138,27 @@ class Nemesis:
     def _deafen_leader(self) -> None:
         """The leader receives nothing from the servers, but they receive its messages."""
         leader = self._cluster.last_elected()
-        self._lab.cut(leader, [name for name in self._cluster.names if name != leader])
+        self._switch.cut(leader, [name for name in self._cluster.names if name != leader])
 
     def _mute_leader(self) -> None:
         """No server receives messages of the leader, but it receives theirs."""
         leader = self._cluster.last_elected()
         for name in self._cluster.names:
             if name != leader:
-                self._lab.cut(name, [leader])
+                self._switch.cut(name, [leader])
 
     def _lose(self) -> None:
         """Every host loses some datagrams."""
         share = round(self._random.uniform(0.1, 0.4), 2)
         for host in [*self._cluster.names, *self._clients]:
-            self._lab.lose(host, share)
+            self._switch.lose(host, share)
 
     def _storm(self) -> None:
         """Datagrams are delayed, reordered, repeated and lost."""
         delay_ms = self._random.choice([5.0, 30.0, 150.0])
         doubling = self._random.uniform(0.05, 0.5)
         loss = self._random.uniform(0.03, 0.1)
-        self._lab.set_faults(DrawnFaults(loss, doubling, delay_ms))
+        self._switch.set_faults(DrawnFaults(loss, doubling, delay_ms))
 
     def _part(self, group: list[str], hosts: list[str]) -> None:
         self._cut_both(group, [host for host in hosts if host not in group])
@@ -166,4 +166,4 @@ class Nemesis:
     def _cut_both(self, one: list[str], other: list[str]) -> None:
         for receivers, senders in ((one, other), (other, one)):
             for receiver in receivers:
-                self._lab.cut(receiver, senders)
+                self._switch.cut(receiver, senders)

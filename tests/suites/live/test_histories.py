@@ -15,6 +15,7 @@ from tests.suites.live.checking import check_linearizable
 from tests.suites.live.clients import ClientProcess, Plan
 from tests.suites.live.lab import Lab, why_not
 from tests.suites.live.nemesis import Nemesis
+from tests.suites.live.switch import Switch
 
 CLIENT_HOSTS = ["c-0", "c-1"]
 THREADS = 4
@@ -36,13 +37,14 @@ class Run:
     def __init__(self, replicas: int, duration_s: float, seed: int, directory: Path) -> None:
         names = [f"ss-{number}" for number in range(replicas)]
         with ExitStack() as stack:
-            self.lab = lab = stack.enter_context(Lab([*names, *CLIENT_HOSTS]))
+            lab = stack.enter_context(Lab([*names, *CLIENT_HOSTS]))
+            self.switch = Switch(lab)
             self.cluster = cluster = stack.enter_context(lab.cluster(names, directory))
             clients = [
                 stack.enter_context(ClientProcess(lab, host, plan(cluster, number, seed)))
                 for number, host in enumerate(CLIENT_HOSTS)
             ]
-            self.nemesis = Nemesis(lab, cluster, CLIENT_HOSTS, seed)
+            self.nemesis = Nemesis(self.switch, cluster, CLIENT_HOSTS, seed)
             self.nemesis.cause_faults(duration_s)
             self.operations = [one for client in clients for one in client.finish()]
             self.ended = cluster.ended()
@@ -53,8 +55,8 @@ class Run:
         struck = ", ".join(f"{name} {count}" for name, count in sorted(self.nemesis.struck.items()))
         return (
             f"{len(self.operations)} operations {dict(self.outcomes)}; leaders of"
-            f" {len(self.elections)} terms; struck: {struck}; {self.lab.dropped} packets dropped"
-            f" by rules; on the wire {dict(self.lab.carried)}"
+            f" {len(self.elections)} terms; struck: {struck}; {self.switch.dropped} packets dropped"
+            f" by rules; on the wire {dict(self.switch.carried)}"
         )
 
 
@@ -77,8 +79,8 @@ def check_something_happened(run: Run) -> None:
     assert run.outcomes["done"] >= OPERATIONS_MINIMUM
     assert set(run.nemesis.struck) == set(run.nemesis.names), "every fault strikes"
     assert len(run.elections) > run.nemesis.struck["kill"] + 1
-    assert run.lab.dropped > 0
-    carried = run.lab.carried
+    assert run.switch.dropped > 0
+    carried = run.switch.carried
     assert min(carried[what] for what in ("delayed", "doubled", "overtaken", "lost")) > 0
 
 

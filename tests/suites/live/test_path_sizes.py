@@ -1,17 +1,15 @@
 """Datagrams have the size that each path carries, on real networks and without a setting."""
 
 import json
-import subprocess
 import sys
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Callable, Mapping
 from pathlib import Path
 
 import pytest
 
-from tests.suites.integration.replicas import ROOT, RealCluster, clean_environment, until_timeout
-from tests.suites.live.lab import run, why_not
-from tests.suites.live.routed_lab import MTU, RoutedLab
+from tests.suites.integration.replicas import RealCluster, until_timeout
+from tests.suites.live.lab import Lab, run, tell, why_not
+from tests.suites.live.router import MTU, Router
 
 WHY_NOT = why_not()
 NAMES = ["a", "b", "c"]
@@ -37,25 +35,16 @@ with Client(sys.argv[1], key_file=sys.argv[2], timeout=60) as client:
 """
 
 
-@contextmanager
-def running_client(cluster: RealCluster, lab: RoutedLab) -> Iterator[Callable[[], None]]:
+def start_client(cluster: RealCluster, lab: Lab) -> Callable[[], None]:
     """A function that writes and reads a large value, and waits until all replicas have it."""
     words = [sys.executable, "-c", CLIENT, cluster.servers, str(cluster.key_file)]
-    pipe = subprocess.PIPE
-    settings = clean_environment()
-    with subprocess.Popen(
-        lab.command("client", *words), stdin=pipe, stdout=pipe, text=True, cwd=ROOT, env=settings
-    ) as process:
+    process = lab.start("client", *words)
 
-        def transfer() -> None:
-            assert process.stdin is not None and process.stdout is not None
-            print(file=process.stdin, flush=True)
-            assert process.stdout.readline() == "done\n"
+    def transfer() -> None:
+        tell(process)
+        assert process.stdout.readline() == "done\n"
 
-        try:
-            yield transfer
-        finally:
-            process.kill()
+    return transfer
 
 
 def logged_sizes(cluster: RealCluster, name: str) -> dict[str, int]:
@@ -65,19 +54,21 @@ def logged_sizes(cluster: RealCluster, name: str) -> dict[str, int]:
 
 
 def expect_full_packets(
-    cluster: RealCluster, lab: RoutedLab, transfer: Callable[[], None], mtus: Mapping[str, int]
+    cluster: RealCluster, router: Router, transfer: Callable[[], None], mtus: Mapping[str, int]
 ) -> None:
     """Soon a transfer has packets as large as the MTU towards each host, and no fragments."""
     leader = cluster.last_elected()
     paths = [("client", leader), *((leader, host) for host in HOSTS if host != leader)]
-    headers_bytes = 48 if lab.addresses[leader].startswith("[") else 28
+    headers_bytes = 48 if cluster.addresses[leader].startswith("[") else 28
     sizes = {name: mtus[name] - headers_bytes for name in NAMES if name != leader}
     seen = None
     # A piece is cut for its longest fields, so it can be some bytes shorter than a probe.
-    counts = {path: lab.count_packets(*path, mtus[path[1]] - 64, mtus[path[1]]) for path in paths}
+    counts = {
+        path: router.count_packets(*path, mtus[path[1]] - 64, mtus[path[1]]) for path in paths
+    }
     for _ in until_timeout():
         before = {path: count() for path, count in counts.items()}
-        fragments = list(map(lab.reassembled, HOSTS))
+        fragments = list(map(router.reassembled, HOSTS))
         transfer()
         not_full = [
             path
@@ -86,7 +77,7 @@ def expect_full_packets(
         ]
         seen = (
             not_full,
-            list(map(lab.reassembled, HOSTS)) == fragments,
+            list(map(router.reassembled, HOSTS)) == fragments,
             logged_sizes(cluster, leader),
         )
         if seen == ([], True, sizes):
@@ -111,19 +102,20 @@ def test_each_path_gets_its_size_also_after_it_has_shrunk(
     No request fails, and the leader stays.
     """
     mtus = {"a": MTU, "b": 1_500, "c": 1_420, "client": 4_000}
-    with RoutedLab(HOSTS, has_ipv4=not has_ipv6, has_ipv6=has_ipv6, drops_icmp=drops_icmp) as lab:
+    with Lab(HOSTS) as lab:
+        router = Router(lab, has_ipv4=not has_ipv6, has_ipv6=has_ipv6, drops_icmp=drops_icmp)
         for host, mtu in mtus.items():
-            lab.narrow(host, mtu)
+            router.narrow(host, mtu)
         options = ("--election-timeout-ms", "1000-2000")  # shorter than it takes to notice
         with lab.cluster(NAMES, tmp_path, options=options) as cluster:
-            with running_client(cluster, lab) as transfer:
-                expect_full_packets(cluster, lab, transfer, mtus)
-                assert list(map(lab.reassembled, HOSTS)) == [0, 0, 0, 0]
-                elections = cluster.elections()
-                for host in HOSTS:
-                    lab.narrow(host, narrowest)
-                expect_full_packets(cluster, lab, transfer, dict.fromkeys(HOSTS, narrowest))
-                assert cluster.elections() == elections
+            transfer = start_client(cluster, lab)
+            expect_full_packets(cluster, router, transfer, mtus)
+            assert list(map(router.reassembled, HOSTS)) == [0, 0, 0, 0]
+            elections = cluster.elections()
+            for host in HOSTS:
+                router.narrow(host, narrowest)
+            expect_full_packets(cluster, router, transfer, dict.fromkeys(HOSTS, narrowest))
+            assert cluster.elections() == elections
             where = ("--servers", cluster.servers, "--key-file", str(cluster.key_file))
             status = (sys.executable, "-m", "raftudp", "status", cluster.last_elected(), "--json")
             told = json.loads(run(*lab.command("client", *status, *where)))

@@ -19,6 +19,7 @@ from tests.suites.integration.replicas import RealCluster, time_s, until_timeout
 from tests.suites.live.checking import check_linearizable
 from tests.suites.live.clients import ClientProcess, Plan
 from tests.suites.live.lab import Lab, why_not
+from tests.suites.live.switch import Switch
 from tests.suites.live.watcher import Watcher
 
 NAMES = ["ss-0", "ss-1", "ss-2"]
@@ -53,6 +54,7 @@ class Returns:
         """
         with ExitStack() as stack:
             lab = stack.enter_context(Lab([*NAMES, *CLIENT_HOSTS]))
+            switch = Switch(lab)
             self._cluster = cluster = stack.enter_context(lab.cluster(NAMES, directory))
             watcher = stack.enter_context(Watcher(lab, CLIENT_HOSTS[0], cluster))
             self._instance_ids = {name: watcher.wait_for_voter(name) for name in NAMES}
@@ -60,14 +62,14 @@ class Returns:
                 stack.enter_context(ClientProcess(lab, host, plan(cluster, number, seed)))
                 for number, host in enumerate(CLIENT_HOSTS)
             ]
-            lab.set_faults(DRIZZLE)
+            switch.set_faults(DRIZZLE)
             for number in range(RETURNS):
                 leader = cluster.last_elected()
                 victim = NAMES[number // 2 % 3] if number % 2 else leader
                 if victim == leader:
                     self.leaders_killed += 1
                 self._return(victim, watcher)
-            lab.heal()
+            switch.heal()
             self.operations = [one for client in clients for one in client.finish()]
             self.ended = cluster.ended()
             self.elections = cluster.elections()

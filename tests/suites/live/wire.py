@@ -1,4 +1,4 @@
-"""The network between the hosts of a `Lab`. It forwards Ethernet frames, and may lose, repeat,
+"""The program behind a `Switch`. It forwards Ethernet frames, and may lose, repeat,
 delay and reorder those with UDP.
 
 It runs as a process of its own in the namespace where the interfaces of all hosts end (`python -m

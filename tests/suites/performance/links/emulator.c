@@ -1,19 +1,17 @@
 /* Joins network namespaces by links with delay, a rate, a queue and random loss.
  *
- * Usage: emulator HOSTS. It creates the namespaces, each with the device `uplink`, and prints their
- * file descriptors in one line. Host n has the address 10.99.0.(n + 1). Each line of the input
+ * Usage: emulator HOSTS. It creates the devices uplink0, uplink1, ..., and prints an empty line. The
+ * address of the host that gets device n must end with n + 1. Each line of the input
  *
  *     ROUND_TRIP_MS MBIT QUEUE_MS LOSS_PERCENT
  *
- * changes all links, and is answered with the bytes that each host has sent so far. The program
- * ends with its input. The namespaces end with their last process.
+ * changes all links, and is answered with an empty line. The program ends with its input.
  */
 #define _GNU_SOURCE
 #include <fcntl.h>
 #include <linux/if.h>
 #include <linux/if_tun.h>
 #include <poll.h>
-#include <sched.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -38,7 +36,6 @@ typedef struct {
     Packet *ring; /* packets in the queue or on their way, in the order of their arrival */
     int oldest, count;
     int64_t free_ns; /* when the queue will be empty */
-    long long sent_bytes;
 } Uplink;
 
 static Uplink uplinks[HOSTS_MAXIMUM];
@@ -58,16 +55,13 @@ static void require(int condition, const char *what) {
     }
 }
 
-static void create_host(Uplink *uplink) {
-    struct ifreq device = {.ifr_name = "uplink", .ifr_flags = IFF_TUN | IFF_NO_PI};
-    require(unshare(CLONE_NEWNET) == 0, "create a network namespace");
-    int name_space = open("/proc/self/ns/net", O_RDONLY);
+static void create_device(Uplink *uplink) {
+    struct ifreq device = {.ifr_name = "uplink%d", .ifr_flags = IFF_TUN | IFF_NO_PI};
     uplink->device = open("/dev/net/tun", O_RDWR | O_NONBLOCK);
-    require(name_space >= 0 && uplink->device >= 0, "open /dev/net/tun");
+    require(uplink->device >= 0, "open /dev/net/tun");
     require(ioctl(uplink->device, TUNSETIFF, &device) == 0, "create a device");
     uplink->ring = calloc(RING_PACKETS, sizeof(Packet));
     require(uplink->ring != NULL, "allocate memory");
-    printf("%d ", name_space);
 }
 
 /* Take the packets that a host has sent, and calculate when they arrive. */
@@ -78,7 +72,6 @@ static void accept_packets(Uplink *uplink) {
         packet->bytes = (int)read(uplink->device, packet->data, PACKET_BYTES);
         if (packet->bytes < 0) return;
         if (packet->bytes < 20 || packet->data[0] >> 4 != 4) continue; /* only IPv4 */
-        uplink->sent_bytes += packet->bytes;
         if (uplink->free_ns < now) uplink->free_ns = now;
         if (uplink->free_ns - now > queue_ms * 1e6 || uplink->count == RING_PACKETS - 1) continue;
         uplink->free_ns += (int64_t)(packet->bytes * 8e3 / mbit);
@@ -105,7 +98,6 @@ static void read_settings(void) {
     char line[200];
     if (!fgets(line, sizeof line, stdin)) exit(0);
     sscanf(line, "%lf %lf %lf %lf", &round_trip_ms, &mbit, &queue_ms, &loss_percent);
-    for (int host = 0; host < hosts; host++) printf("%lld ", uplinks[host].sent_bytes);
     puts("");
 }
 
@@ -119,7 +111,7 @@ int main(int argc, char **argv) {
     setlinebuf(stdout);
     srand48(now_ns());
     for (int host = 0; host < hosts; host++) {
-        create_host(&uplinks[host]);
+        create_device(&uplinks[host]);
         inputs[host] = (struct pollfd){uplinks[host].device, POLLIN, 0};
     }
     inputs[hosts] = (struct pollfd){STDIN_FILENO, POLLIN, 0};

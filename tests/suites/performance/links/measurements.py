@@ -1,18 +1,21 @@
-"""Clusters on test hosts, whose links have delay and loss."""
+"""Clusters in a `Lab` whose links have delay and loss."""
 
-import secrets
+import json
+import subprocess
 import sys
 import time
 from contextlib import ExitStack
 from statistics import fmean
+from typing import Any
 
+from tests.suites.live.lab import Lab, tell, why_not
 from tests.suites.performance.etcd_members import member_command
 from tests.suites.performance.figures import ROOT
-from tests.suites.performance.links.hosts import Hosts, Link, address_of, build_emulator
-from tests.suites.performance.sides import TIMEOUT_S, Side, etcd_version, raftudp_version
+from tests.suites.performance.links.uplinks import Link, Uplinks
+from tests.suites.performance.measuring import AbsentError
+from tests.suites.performance.sides import Side, etcd_version, raftudp_version
 
-SERVERS = (0, 1, 2)
-CLIENT = 3
+SERVERS = ("ss-0", "ss-1", "ss-2")
 LINK = Link(30, 100)
 WRITERS = 16
 
@@ -27,9 +30,16 @@ class DistantSide(Side):
         super().__init__()
         self._stack = ExitStack()
 
-    def create_hosts(self) -> None:
-        hosts = Hosts(build_emulator(self.directory), CLIENT + 1, self.directory, TIMEOUT_S)
-        self.hosts = self._stack.enter_context(hosts)
+    def create_lab(self) -> None:
+        if reason := why_not():
+            raise AbsentError(reason)
+        self.lab = self._stack.enter_context(Lab([*SERVERS, "client"]))
+        self.uplinks = Uplinks(self.lab, self.directory)
+
+    def begin_task(self, task: str, **arguments: object) -> subprocess.Popen[str]:
+        """Start a function of `tasks.py` on the clients' host."""
+        module = "tests.suites.performance.links.tasks"
+        return self.lab.start("client", sys.executable, "-m", module, task, json.dumps(arguments))
 
     def stop(self) -> None:
         self._stack.close()
@@ -42,24 +52,15 @@ class DistantRaftudp(DistantSide):
         return raftudp_version(ROOT)
 
     def start(self) -> None:
-        self.create_hosts()
-        key_file = self.directory / "key"
-        key_file.write_text(secrets.token_hex(32))
-        key_file.chmod(0o600)
-        servers = [f"{address_of(host)}:6000" for host in SERVERS]
-        self.place = {"servers": servers, "key_file": str(key_file)}
+        self.create_lab()
+        disks = {name: self.directory / f"data-{name}" for name in SERVERS}
+        cluster = self.lab.cluster(SERVERS, self.directory, disks=disks)
+        cluster.sources = dict.fromkeys(SERVERS, ROOT)
+        self._stack.enter_context(cluster)
 
-        named = ",".join(f"ss-{host}={servers[host]}" for host in SERVERS)
-        marker = self.directory / "marker"
-        options = (f"--servers={named}", f"--key-file={key_file}", f"--marker={marker}")
-        raftudp = (sys.executable, "-m", "raftudp")
-        for host in SERVERS:
-            own = (f"--name=ss-{host}", f"--listen={servers[host]}")
-            disk = f"--data-directory={self.directory / f'data-{host}'}"
-            self.hosts.start(host, *raftudp, "serve", *own, disk, *options)
-
-        self.hosts.start(CLIENT, *raftudp, "init", *options)
-        self.hosts.result_of(self.hosts.begin_task(CLIENT, "leader", place=self.place))
+        servers = list(cluster.addresses.values())
+        self.place = {"servers": servers, "key_file": str(cluster.key_file)}
+        result_of(self.begin_task("leader", place=self.place))
 
 
 class DistantEtcd(DistantSide):
@@ -69,14 +70,21 @@ class DistantEtcd(DistantSide):
         return etcd_version()
 
     def start(self) -> None:
-        self.create_hosts()
-        peers = [f"{address_of(host)}:2380" for host in SERVERS]
-        members = [f"{address_of(host)}:2379" for host in SERVERS]
-        for host in SERVERS:
-            self.hosts.start(host, *member_command(host, members, peers, self.directory))
+        self.create_lab()
+        peers = [f"{self.lab.addresses[host]}:2380" for host in SERVERS]
+        members = [f"{self.lab.addresses[host]}:2379" for host in SERVERS]
+        for number, host in enumerate(SERVERS):
+            command = member_command(number, members, peers, self.directory)
+            self.lab.start(host, *command, stderr=subprocess.DEVNULL)
 
-        task = self.hosts.begin_task(CLIENT, "etcd_leader", servers=members)
-        self.place = {"servers": self.hosts.result_of(task)}
+        self.place = {"servers": result_of(self.begin_task("etcd_leader", servers=members))}
+
+
+def result_of(task: subprocess.Popen[str]) -> Any:
+    """The next value that a task prints. Raises AbsentError."""
+    if line := task.stdout.readline():
+        return json.loads(line)
+    raise AbsentError("a program failed with the error above")
 
 
 def slowest_writes_ms(side: DistantSide, seconds: float) -> float:
@@ -84,16 +92,13 @@ def slowest_writes_ms(side: DistantSide, seconds: float) -> float:
 
     The clients connect without loss, so that a lost handshake does not set their timeouts.
     """
-    hosts = side.hosts
-    hosts.set_links(LINK)
-    task = hosts.begin_task(
-        CLIENT, "small_writes", system=side.system, place=side.place, clients=WRITERS
-    )
-    hosts.result_of(task)
+    side.uplinks.change(LINK)
+    task = side.begin_task("small_writes", system=side.system, place=side.place, clients=WRITERS)
+    result_of(task)
 
-    hosts.set_links(LINK._replace(loss_percent=1))
-    hosts.tell(task)
+    side.uplinks.change(LINK._replace(loss_percent=1))
+    tell(task)
     time.sleep(seconds)
-    hosts.tell(task)
-    sorted_s = hosts.result_of(task)
+    tell(task)
+    sorted_s = result_of(task)
     return fmean(sorted_s[len(sorted_s) * 95 // 100 :]) * 1e3
