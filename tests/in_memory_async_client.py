@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
 from raftudp import AsyncClient
+from raftudp.client.async_state import AsyncState
 from raftudp.client.connection.link import Link
 from raftudp.client.results import Listing
 from raftudp.client.session.confirmed_reads import Addressed
@@ -17,6 +18,7 @@ from raftudp.client.session.roster import AnswerSource
 from raftudp.common.clock import monotonic_us
 from raftudp.core.congestion.runs import Run
 from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.diagnosis.places import NOWHERE
 from raftudp.errors import ClientError, OutcomeUnknown
 from raftudp.formats.wire.client_messages import Answer, Request
 from raftudp.formats.wire.codec import decode_request, encode_message
@@ -83,8 +85,43 @@ async def no_fault(_operation: Any) -> None:
     """The request goes on at once."""
 
 
+class FaultyState(AsyncState):
+    """It passes each operation through the faults of its client."""
+
+    def __init__(self, client: InMemoryAsyncClient, timeout_s: float) -> None:
+        self.client = client
+        super().__init__(client.new_link, NOWHERE, timeout_s)
+
+    async def result_of(self, operation: Any, timeout_s: float) -> Any:
+        try:
+            await self.client.before(operation)
+            result = await super().result_of(operation, timeout_s)
+            if isinstance(result, Listing):
+                self.client.listed += [item.key for item in result.items]
+            await self.client.after(operation)
+        except ClientError as error:
+            return error
+        return result
+
+    def begin_for(self, operation: Any, timeout_s: float, receive: Any) -> Any:
+        """Faults may wait, so they need a task."""
+
+        async def run() -> None:
+            try:
+                receive(await self.result_of(operation, timeout_s))
+            except Exception as bug:
+                receive(bug)
+
+        task = self.loop.create_task(run())
+        given_up = OutcomeUnknown("it was cancelled", "")
+        task.add_done_callback(lambda _: task.cancelled() and receive(given_up))
+        return task.cancel
+
+
 class InMemoryAsyncClient(AsyncClient):
     """It sends no datagram."""
+
+    _raftudp_state_type = FaultyState
 
     def __init__(
         self, replicas: InMemoryCluster, timeout_s: float = 10, servers: Sequence[str] = ()
@@ -93,7 +130,7 @@ class InMemoryAsyncClient(AsyncClient):
         self.replicas = replicas
         self._first_servers = servers
         replicas.closers.append(self.close)
-        super().__init__([node.address for node in replicas.nodes.values()], timeout=timeout_s)
+        self._raftudp_state = self._raftudp_state_type(self, timeout_s)
         self.listed: list[bytes] = []
         """The keys that lists have returned."""
         self.before: Fault = no_fault
@@ -102,39 +139,10 @@ class InMemoryAsyncClient(AsyncClient):
         """Runs on the way back."""
 
     def new_link(self, wake: Callable[[], None]) -> Link:
-        return InMemoryLink(self.replicas, self._places, wake, self._first_servers)
-
-    def _start(self) -> Link:
-        self._open_link = self.new_link
-        return super()._start()
+        return InMemoryLink(self.replicas, NOWHERE, wake, self._first_servers)
 
     async def status(self, **_: Any) -> list[Any]:
         return []
-
-    async def _result_of(self, operation: Any, timeout_s: float) -> Any:
-        try:
-            await self.before(operation)
-            result = await super()._result_of(operation, timeout_s)
-            if isinstance(result, Listing):
-                self.listed += [item.key for item in result.items]
-            await self.after(operation)
-        except ClientError as error:
-            return error
-        return result
-
-    def _begin_for(self, operation: Any, timeout_s: float, receive: Any) -> Any:
-        """Faults may wait, so they need a task."""
-
-        async def run() -> None:
-            try:
-                receive(await self._result_of(operation, timeout_s))
-            except Exception as bug:
-                receive(bug)
-
-        task = self._loop.create_task(run())
-        given_up = OutcomeUnknown("it was cancelled", "")
-        task.add_done_callback(lambda _: task.cancelled() and receive(given_up))
-        return task.cancel
 
 
 class Pause:

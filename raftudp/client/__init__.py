@@ -14,9 +14,9 @@ Reading order:
   datagram
 - `fast_path`: a shorter way for one small request
 - `link`: the session with a socket and a clock
-- `blocking_client`, `blocking_base` and `session_thread`: the blocking client
-- `async_client`: the one for asyncio
-- `client_base`: their settings; `methods`: the logic of their methods; `calls`: runs a request
+- `blocking_client`, `blocking_state` and `session_thread`: the blocking client
+- `async_client` and `async_state`: the one for asyncio
+- `client_base`: what both share; `methods`: the logic of their methods; `calls`: runs a request
 - `contention`: the retries of `update`; `change_scope`: keeps them in one recovery epoch
 - `admin_calls`: builds the requests that change servers or the cluster
 - `keys`, `steps`, `restore_requests` and `many_keys`: calls for other parts of raftudp

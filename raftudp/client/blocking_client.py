@@ -1,16 +1,13 @@
 """The blocking client. Any thread can call it, and a thread of its own runs the session."""
 
 import builtins
-import threading
-import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from datetime import timedelta
-from functools import partial
-from typing import TYPE_CHECKING, Any, Self, overload
+from typing import Any, Self, overload
 
-from raftudp.client import calls, methods
-from raftudp.client.blocking_base import BlockingBase
+from raftudp.client import calls
+from raftudp.client.blocking_state import BlockingState
 from raftudp.client.calls import (
     DIAGNOSIS_TIMEOUT_S,
     LOCK_TTL_S,
@@ -21,19 +18,19 @@ from raftudp.client.calls import (
     LeaseOrId,
     NoCondition,
 )
+from raftudp.client.client_base import ClientBase
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.deletion import Deletion
 from raftudp.client.inspection.comparison import Comparison
-from raftudp.client.keys import Keyspace, LeaseInfo
+from raftudp.client.keys import LeaseInfo
 from raftudp.client.keys.leases import Lease, existing_lease, new_lease
 from raftudp.client.keys.presence import PresenceJob
 from raftudp.client.keys.watches import new_watch
 from raftudp.client.locks import leader_loop
 from raftudp.client.locks.blocks import KeptBlock
 from raftudp.client.locks.held_lock import Held, Lock
-from raftudp.client.locks.keeper_job import KeeperJob
 from raftudp.client.locks.lock_progress import Holder
-from raftudp.client.locks.thread_keeper import ThreadKeeper
+from raftudp.client.methods import AsyncMethods, lifetimes
 from raftudp.client.queues.job_queue import JobQueue
 from raftudp.client.queues.queue_keys import QueueKeys
 from raftudp.client.results import (
@@ -55,7 +52,6 @@ from raftudp.client.results import (
 from raftudp.client.typed.view import TypedView
 from raftudp.client.watches.mirror import Mirror
 from raftudp.client.watches.watch_iterator import Watch
-from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.keys.commands import AdvanceRevision
 from raftudp.core.store.keys.items import Item
 from raftudp.diagnosis.reports import Explanation
@@ -63,11 +59,8 @@ from raftudp.errors import ClientError
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer, HistoryAnswer
 from raftudp.limits import INTEGER_MAXIMUM, REVISION_MINIMUM_MAXIMUM
 
-if TYPE_CHECKING:
-    from raftudp.client.connection.link import Link
 
-
-class Client(BlockingBase):
+class Client(ClientBase):
     """A client of a cluster. Calls block, and any number of threads can use it.
 
         with Client(["127.0.0.1:6000", "127.0.0.1:6001"], key_file="key") as client:
@@ -86,6 +79,9 @@ class Client(BlockingBase):
     watches stay with the parent.
     """
 
+    _raftudp_state_type = BlockingState
+    _raftudp_state: BlockingState
+
     def __enter__(self) -> Self:
         return self
 
@@ -100,19 +96,7 @@ class Client(BlockingBase):
 
         If jobs of a queue run, the client stays open for them, and closes when they have ended.
         """
-        self._raftudp_close()
-
-    def _raftudp_close(self) -> None:
-        delays = [work.delays_close(self._raftudp_close) for work in self._raftudp_work.copy()]
-        if any(delays):
-            return
-        self._finalizer.detach()
-        self._raftudp_thread.end()
-        self._raftudp_thread.join()
-
-    def _begin_anew(self) -> None:
-        self._directory.forget_clusters()
-        self._thread.renew(self._open_link(self._thread.wake))
+        self._raftudp_state.close()
 
     # -- keys and values --------------------------------------------------------------------------
 
@@ -143,7 +127,7 @@ class Client(BlockingBase):
         With `keep_lease` or `must_exist`, an absent key raises KeyNotFound, and is not written.
         """
         return run_blocking(
-            methods.put,
+            AsyncMethods.put,
             self,
             key,
             value,
@@ -170,7 +154,9 @@ class Client(BlockingBase):
         revision, and FutureRevision if it does not exist yet.
         See raftudp/docs/reference/keys.md#reads.
         """
-        return run_blocking(methods.get, self, key, revision=revision, stale=stale, timeout=timeout)
+        return run_blocking(
+            AsyncMethods.get, self, key, revision=revision, stale=stale, timeout=timeout
+        )
 
     def delete(
         self,
@@ -184,7 +170,7 @@ class Client(BlockingBase):
         With `expected`, the key is deleted only if it has this value, or this revision if
         `expected` is a number. The result is false if the key was absent or did not match.
         """
-        return run_blocking(methods.delete, self, key, expected=expected, timeout=timeout)
+        return run_blocking(AsyncMethods.delete, self, key, expected=expected, timeout=timeout)
 
     def delete_prefix(self, prefix: str | bytes, *, timeout: float | None = None) -> PrefixDeleted:
         """Delete all keys that begin with `prefix`, at one revision. There may be any number.
@@ -192,7 +178,7 @@ class Client(BlockingBase):
         Locks and raftudp's own keys are not deleted, unless the prefix begins with `raftudp/lock/`
         or `raftudp/system/`.
         """
-        return run_blocking(methods.delete_prefix, self, prefix, timeout=timeout)
+        return run_blocking(AsyncMethods.delete_prefix, self, prefix, timeout=timeout)
 
     def compare_and_set(
         self,
@@ -211,7 +197,7 @@ class Client(BlockingBase):
         key.
         """
         return run_blocking(
-            methods.compare_and_set,
+            AsyncMethods.compare_and_set,
             self,
             key,
             expected,
@@ -235,19 +221,19 @@ class Client(BlockingBase):
         Watches do not see a renewal, and the revision does not change. The result is false if the
         key has expired, was changed, or has no time to live.
         """
-        return run_blocking(methods.renew, self, key, revision, ttl, timeout=timeout)
+        return run_blocking(AsyncMethods.renew, self, key, revision, ttl, timeout=timeout)
 
     def lifetime(self, key: str | bytes, *, timeout: float | None = None) -> float | None:
         """How many seconds `key` lives at most, if nobody renews its time to live or its lease.
         None if it is absent, or has neither.
         """
-        return run_blocking(methods.lifetime, self, key, timeout=timeout)
+        return run_blocking(AsyncMethods.lifetime, self, key, timeout=timeout)
 
     def lifetimes(
         self, keys: Iterable[bytes], *, timeout: float | None = None
     ) -> Iterator[tuple[bytes, float | None]]:
         """Each key with its `lifetime`, faster than one call for each."""
-        return methods.lifetimes(self, keys, timeout=timeout)
+        return lifetimes(self._raftudp_state, keys, timeout=timeout)
 
     def transact(
         self,
@@ -266,7 +252,7 @@ class Client(BlockingBase):
         With `lease`, the keys of `put` end with that lease. `expect` can't name a lock then.
         """
         return run_blocking(
-            methods.transact, self, expect, put, delete, lease=lease, timeout=timeout
+            AsyncMethods.transact, self, expect, put, delete, lease=lease, timeout=timeout
         )
 
     def call(self, command: str | bytes, *, timeout: float | None = None) -> bytes:
@@ -274,7 +260,7 @@ class Client(BlockingBase):
 
         Raises NotDone if the state machine rejects the command or fails.
         """
-        return run_blocking(methods.call, self, command, timeout=timeout)
+        return run_blocking(AsyncMethods.call, self, command, timeout=timeout)
 
     def ask(
         self, query: str | bytes, *, stale: bool = False, timeout: float | None = None
@@ -284,7 +270,7 @@ class Client(BlockingBase):
         Linearizable; or with `stale`, from what any one server holds, which may be older. Raises
         NotDone if the state machine rejects the query or fails.
         """
-        return run_blocking(methods.ask, self, query, stale=stale, timeout=timeout)
+        return run_blocking(AsyncMethods.ask, self, query, stale=stale, timeout=timeout)
 
     def update(
         self,
@@ -313,7 +299,13 @@ class Client(BlockingBase):
         time was nearly over: nothing was changed. After OutcomeUnknown, it may have been changed.
         """
         return run_blocking(
-            methods.update, self, key, function, ttl=ttl, keep_lease=keep_lease, timeout=timeout
+            AsyncMethods.update,
+            self,
+            key,
+            function,
+            ttl=ttl,
+            keep_lease=keep_lease,
+            timeout=timeout,
         )
 
     def increment(
@@ -333,11 +325,11 @@ class Client(BlockingBase):
         Raises InvalidValue if the value is not an integer, and InvalidRequest if the key has its
         own time to live and `ttl` is missing. See raftudp/docs/reference/keys.md#counters.
         """
-        return run_blocking(methods.increment, self, key, by, ttl=ttl, timeout=timeout)
+        return run_blocking(AsyncMethods.increment, self, key, by, ttl=ttl, timeout=timeout)
 
     def count(self, prefix: str | bytes = "", *, timeout: float | None = None) -> int:
         """The number of keys that begin with `prefix`. This is much faster than a list."""
-        return run_blocking(methods.count, self, prefix, timeout=timeout)
+        return run_blocking(AsyncMethods.count, self, prefix, timeout=timeout)
 
     def list(
         self,
@@ -359,7 +351,7 @@ class Client(BlockingBase):
         meanwhile, the list begins again. After five attempts it raises NoAnswer.
         """
         return run_blocking(
-            methods.list_keys,
+            AsyncMethods.list,
             self,
             prefix,
             after=after,
@@ -381,7 +373,7 @@ class Client(BlockingBase):
     ) -> builtins.list[bytes]:
         """As `list`, but only the names of the keys. The replicas don't send the values."""
         return run_blocking(
-            methods.list_names,
+            AsyncMethods.list_names,
             self,
             prefix,
             after=after,
@@ -407,8 +399,9 @@ class Client(BlockingBase):
         this cluster. A revision that does not exist yet raises FutureRevision. `timeout` is how
         long to wait if no replica answers.
         """
-        timeout_s = calls.call_timeout(timeout, self._timeout_s)
-        return Watch(self, self._thread, new_watch(prefix, after, exact=exact), timeout_s)
+        state = self._raftudp_state
+        timeout_s = calls.call_timeout(timeout, state.timeout_s)
+        return Watch(self, state.thread, new_watch(prefix, after, exact=exact), timeout_s)
 
     def mirror(
         self,
@@ -495,8 +488,12 @@ class Client(BlockingBase):
         is neither renewed nor deleted. A key that vanishes during the block is written again, with
         `value`.
         """
-        timeout_s = calls.call_timeout(timeout, self._timeout_s)
-        return self._raftudp_block(lambda: (PresenceJob(key, value, ttl, timeout_s), None))
+        state = self._raftudp_state
+        timeout_s = calls.call_timeout(timeout, state.timeout_s)
+        return KeptBlock(
+            lambda: self._raftudp_state.keeper,
+            lambda: (PresenceJob(key, value, ttl, timeout_s), None),
+        )
 
     def run_as_leader[T](
         self,
@@ -538,10 +535,11 @@ class Client(BlockingBase):
         The lock stays taken for at least `hold` seconds from the start of the block, even if the
         block ends earlier or this client fails. So a client that starts late can't get it at once.
         """
-        timeout_s, waits = calls.lock_timeout(timeout, self._timeout_s, wait=wait)
+        state = self._raftudp_state
+        timeout_s, waits = calls.lock_timeout(timeout, state.timeout_s, wait=wait)
         return Lock(
-            lambda: self._keeper,
-            self._cluster,
+            lambda: self._raftudp_state.keeper,
+            state.cluster,
             name,
             timeout_s,
             waits=waits,
@@ -550,12 +548,9 @@ class Client(BlockingBase):
             hold=hold,
         )
 
-    def _cluster(self) -> Cluster | None:
-        return self._raftudp_thread.link.cluster
-
     def holder(self, name: str, *, timeout: float | None = None) -> Holder | None:
         """Who holds the lock `name`; None if nobody does."""
-        return run_blocking(methods.holder, self, name, timeout=timeout)
+        return run_blocking(AsyncMethods.holder, self, name, timeout=timeout)
 
     def read_page(
         self,
@@ -580,7 +575,7 @@ class Client(BlockingBase):
         That raises Compacted if the history has lost it.
         """
         return run_blocking(
-            methods.read_page,
+            AsyncMethods.read_page,
             self,
             prefix,
             after,
@@ -610,9 +605,11 @@ class Client(BlockingBase):
         `lease`, `keep_lease_alive` and `present` also work as decorators. Put them directly above
         the `def`. They don't cover a generator that a plain function returns.
         """
-        timeout_s = calls.call_timeout(timeout, self._timeout_s)
-        return self._raftudp_block(
-            lambda: new_lease(Lease, ttl, lease_id, timeout_s, self._own_locks)
+        state = self._raftudp_state
+        timeout_s = calls.call_timeout(timeout, state.timeout_s)
+        return KeptBlock(
+            lambda: self._raftudp_state.keeper,
+            lambda: new_lease(Lease, ttl, lease_id, timeout_s, state.own_locks),
         )
 
     def keep_lease_alive(
@@ -621,17 +618,12 @@ class Client(BlockingBase):
         """Renew an existing lease during a `with` block. It is not revoked at the end, or by
         `close`. Raises LeaseNotFound. `timeout` is for the first renewal.
         """
-        timeout_s = calls.call_timeout(timeout, self._timeout_s)
-        return self._raftudp_block(lambda: existing_lease(Lease, lease, timeout_s, self._own_locks))
-
-    def _raftudp_block[T](
-        self, new_job: Callable[[], tuple[KeeperJob, T]]
-    ) -> AbstractContextManager[T]:
-        return KeptBlock(lambda: self._keeper, new_job)
-
-    @property
-    def _keeper(self) -> ThreadKeeper:
-        return self._thread.keeper
+        state = self._raftudp_state
+        timeout_s = calls.call_timeout(timeout, state.timeout_s)
+        return KeptBlock(
+            lambda: self._raftudp_state.keeper,
+            lambda: existing_lease(Lease, lease, timeout_s, state.own_locks),
+        )
 
     def grant_lease(
         self, ttl: int | timedelta, *, lease_id: int = 0, timeout: float | None = None
@@ -639,27 +631,27 @@ class Client(BlockingBase):
         """Create a lease. It expires after `ttl` whole seconds, unless `renew_lease` is called.
         `lease_id` is as for `lease`.
         """
-        return run_blocking(methods.grant_lease, self, ttl, lease_id=lease_id, timeout=timeout)
+        return run_blocking(AsyncMethods.grant_lease, self, ttl, lease_id=lease_id, timeout=timeout)
 
     def renew_lease(self, lease: LeaseOrId, *, timeout: float | None = None) -> LeaseInfo:
         """Start the time to live of a lease again. Raises LeaseNotFound if it has ended."""
-        return run_blocking(methods.renew_lease, self, lease, timeout=timeout)
+        return run_blocking(AsyncMethods.renew_lease, self, lease, timeout=timeout)
 
     def revoke_lease(self, lease: LeaseOrId, *, timeout: float | None = None) -> int:
         """End a lease, and delete all its keys at once. Returns the revision after that. Raises
         LeaseNotFound if it has ended already.
         """
-        return run_blocking(methods.revoke_lease, self, lease, timeout=timeout)
+        return run_blocking(AsyncMethods.revoke_lease, self, lease, timeout=timeout)
 
     def lease_info(
         self, lease: LeaseOrId, keys: bool = False, *, timeout: float | None = None
     ) -> LeaseInfo:
         """The time that a lease has left, and with `keys` its keys. Raises LeaseNotFound."""
-        return run_blocking(methods.lease_info, self, lease, keys, timeout=timeout)
+        return run_blocking(AsyncMethods.lease_info, self, lease, keys, timeout=timeout)
 
     def leases(self, *, timeout: float | None = None) -> builtins.list[int]:
         """The IDs of all leases in the cluster."""
-        return run_blocking(methods.leases, self, timeout=timeout)
+        return run_blocking(AsyncMethods.leases, self, timeout=timeout)
 
     # -- servers ----------------------------------------------------------------------------------
 
@@ -668,19 +660,19 @@ class Client(BlockingBase):
 
         A server that did not answer last time gets less time than `timeout`.
         """
-        return run_blocking(methods.status, self, timeout=timeout)
+        return run_blocking(AsyncMethods.status, self, timeout=timeout)
 
     def explain(self, *, timeout: float | None = STATUS_TIMEOUT_S) -> Explanation:
         """Say why the cluster does not work, or that it works. All servers are asked, with
         `timeout` for each. If there is an election, this waits up to two seconds for its end.
         """
-        return run_blocking(methods.explain, self, timeout=timeout)
+        return run_blocking(AsyncMethods.explain, self, timeout=timeout)
 
     def feature_level(self, *, timeout: float | None = STATUS_TIMEOUT_S) -> FeatureLevel:
         """For upgrades: which features the cluster may use, and which servers need an upgrade.
         The result can be a fraction of a second old.
         """
-        return run_blocking(methods.feature_level, self, timeout=timeout)
+        return run_blocking(AsyncMethods.feature_level, self, timeout=timeout)
 
     def raise_feature_level(self, *, timeout: float | None = None) -> Administered:
         """For upgrades: enable all features of this version. This prevents a downgrade: see
@@ -688,7 +680,7 @@ class Client(BlockingBase):
 
         All members must run. Raises `NotDone`, and names a member that is outdated or down.
         """
-        return run_blocking(methods.raise_feature_level, self, timeout=timeout)
+        return run_blocking(AsyncMethods.raise_feature_level, self, timeout=timeout)
 
     def ask_diagnosis(
         self, servers: Iterable[str], *, timeout: float = DIAGNOSIS_TIMEOUT_S
@@ -696,7 +688,7 @@ class Client(BlockingBase):
         """What these servers, given as `HOST:PORT`, know about their machines and connections.
         Servers that don't answer are left out.
         """
-        return run_blocking(methods.ask_diagnosis, self, servers, timeout=timeout)
+        return run_blocking(AsyncMethods.ask_diagnosis, self, servers, timeout=timeout)
 
     def ask_history(
         self,
@@ -712,7 +704,7 @@ class Client(BlockingBase):
         `summary` such as `put colour`.
         """
         return run_blocking(
-            methods.ask_history,
+            AsyncMethods.ask_history,
             self,
             servers,
             last_index=last_index,
@@ -725,74 +717,45 @@ class Client(BlockingBase):
         """Whether all replicas hold the same data. They are compared at one log index, and continue
         to work meanwhile. `timeout` is how long to wait for servers that are behind.
         """
-        return run_blocking(methods.compare, self, timeout=timeout)
+        return run_blocking(AsyncMethods.compare, self, timeout=timeout)
 
     def ask_status(
         self, servers: Sequence[str], *, timeout: float
     ) -> Mapping[str, Reported | ClientError]:
         """The status of these servers, given as `HOST:PORT`, or an error for each."""
-        return run_blocking(methods.ask_status, self, servers, timeout=timeout)
+        return run_blocking(AsyncMethods.ask_status, self, servers, timeout=timeout)
 
     def store(self, server: str, prefix: str | bytes = "", *, timeout: float | None = None) -> Dump:
         """The keys in one server's own store that begin with `prefix`. The server is given by name
         or as `HOST:PORT`.
         """
-        return run_blocking(methods.store, self, server, prefix, timeout=timeout)
+        return run_blocking(AsyncMethods.store, self, server, prefix, timeout=timeout)
 
     def stop(self, server: str, *, timeout: float | None = None) -> Administered:
         """Stop the process of one server, which is given by name or as `HOST:PORT`. The process may
         end after this call has returned.
         """
-        return run_blocking(methods.stop, self, server, timeout=timeout)
+        return run_blocking(AsyncMethods.stop, self, server, timeout=timeout)
 
     def transfer(self, name: str | None = None, *, timeout: float | None = None) -> Administered:
         """Transfer leadership to `name`, or to a follower that the leader chooses. Returns when the
         leader has accepted the request, perhaps before the transfer.
         """
-        return run_blocking(methods.transfer, self, name, timeout=timeout)
+        return run_blocking(AsyncMethods.transfer, self, name, timeout=timeout)
 
     def remove_member(self, name: str, *, timeout: float | None = MEMBER_TIMEOUT_S) -> Administered:
         """Remove a member. Returns when this is committed.
 
         Raises NotDone after about ten seconds if the removal could stop the cluster.
         """
-        return run_blocking(methods.remove_member, self, name, timeout=timeout)
+        return run_blocking(AsyncMethods.remove_member, self, name, timeout=timeout)
 
     def add_member(self, name: str, *, timeout: float | None = MEMBER_TIMEOUT_S) -> Administered:
         """Allow a removed server to join again. Returns when this is committed."""
-        return run_blocking(methods.add_member, self, name, timeout=timeout)
+        return run_blocking(AsyncMethods.add_member, self, name, timeout=timeout)
 
     def advance_revision(self, minimum: int, *, timeout: float) -> int:
         """Raise the store's revision to at least `minimum`, and return the new revision."""
         advance = AdvanceRevision(min(minimum, REVISION_MINIMUM_MAXIMUM))
-        return run_blocking(calls.run, self, advance, Executed, timeout).receipt.revision
-
-    # -- the thread of the session -----------------------------------------------------------------
-
-    @property
-    def _raftudp_keys(self) -> Keyspace:
-        # The Keyspace is not cached: in a cycle of references, a dropped client would not end its
-        # thread.
-        return Keyspace(
-            self._result_of, self._timeout_s, self._cluster, results_of=self._results_of
-        )
-
-    def _raftudp_link(self) -> Link:
-        return self._thread.link
-
-    def _raftudp_separate(self) -> Client:
-        separate = Client.__new__(Client)
-        separate._raftudp_open(partial(self._raftudp_link().separate))
-        return separate
-
-    async def _raftudp_sleep(self, seconds: float) -> None:
-        time.sleep(seconds)
-
-    def _raftudp_new_event(self) -> threading.Event:
-        return threading.Event()
-
-    async def _raftudp_wait(self, event: threading.Event, seconds: float) -> None:
-        event.wait(seconds)
-
-    async def _raftudp_run_slow[T](self, function: Callable[[], T]) -> T:
-        return function()
+        executed = run_blocking(calls.run, self._raftudp_state, advance, Executed, timeout)
+        return executed.receipt.revision

@@ -309,11 +309,11 @@ def store(address: str, prefix: str | bytes) -> ListKeys:
 class Driver(Protocol):
     """Runs the operations of a session."""
 
-    _timeout_s: float
+    timeout_s: float
     """Timeout in seconds for calls that have none of their own."""
 
     @property
-    def _result_of(self) -> Callable[[ClientOperation, float], Awaitable[Value | ClientError]]:
+    def result_of(self) -> Callable[[ClientOperation, float], Awaitable[Value | ClientError]]:
         """The function that checks the limits of an operation, submits it, and waits for its
         result. The second argument is the timeout in seconds.
         """
@@ -323,8 +323,8 @@ async def run[ValueT: Value](
     driver: Driver, operation: ClientOperation, kind: type[ValueT], timeout: float | None
 ) -> ValueT:
     """Run an operation whose result has this type. Raises ClientError."""
-    timeout_s = driver._timeout_s if timeout is None else timeout_of(timeout, InvalidRequest)
-    outcome = await driver._result_of(operation, timeout_s)
+    timeout_s = driver.timeout_s if timeout is None else timeout_of(timeout, InvalidRequest)
+    outcome = await driver.result_of(operation, timeout_s)
     return outcome if isinstance(outcome, kind) else value_or_raise(outcome, kind)
 
 

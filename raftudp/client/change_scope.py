@@ -22,8 +22,8 @@ from raftudp.core.consensus.vocabulary import Cluster
 CURRENT_SCOPE: Final[ContextVar[ChangeScope | None]] = ContextVar("change", default=None)
 
 
-class _Client(Protocol):
-    def _cluster(self) -> Cluster | None: ...
+class _State(Protocol):
+    def cluster(self) -> Cluster | None: ...
 
 
 class ChangeScope:
@@ -32,13 +32,13 @@ class ChangeScope:
     That includes the writes of a task that an override starts, but only until the attempt ends.
     """
 
-    def __init__(self, client: _Client) -> None:
-        self._client = client
+    def __init__(self, state: _State) -> None:
+        self._state = state
         self._is_open = False
 
         self.binding = EpochBinding()
         outer = CURRENT_SCOPE.get()
-        if outer is not None and outer._covers(client):
+        if outer is not None and outer._covers(state):
             self.binding = outer.binding  # an override makes its write with a call such as `update`
 
     async def run[**P, T](
@@ -60,15 +60,15 @@ class ChangeScope:
         """Raise OutcomeUnknown about `subject` if the recovery epoch has changed since a conflict.
         Whatever the change has found since then may be the work of its own earlier write.
         """
-        if not self.binding.allows(self._client._cluster()):
+        if not self.binding.allows(self._state.cluster()):
             raise conflict_lost(subject)
 
-    def _covers(self, client: object) -> bool:
-        return self._is_open and client is self._client
+    def _covers(self, state: object) -> bool:
+        return self._is_open and state is self._state
 
-    def bind(self, client: object, operation: ClientOperation) -> ClientOperation:
+    def bind(self, state: object, operation: ClientOperation) -> ClientOperation:
         """Return `operation` as a `BoundWrite` if it is a write of this change, else unchanged."""
-        if not self._covers(client) or changes_nothing(operation):
+        if not self._covers(state) or changes_nothing(operation):
             return operation
         if isinstance(operation, Release | Administer | BoundWrite):
             return operation

@@ -51,24 +51,22 @@ type Conflict = Literal[_Conflict.CONFLICT]
 
 
 class WaitingClient(Protocol):
-    """The interface of a client that the read-modify-write retry loop uses. `ClientBase` describes
-    the methods.
-    """
+    """The part of a `ClientState` that the retry loop uses."""
 
     @property
-    def _raftudp_lines(self) -> CallLines: ...
+    def lines(self) -> CallLines: ...
 
-    def _cluster(self) -> Cluster | None: ...
+    def cluster(self) -> Cluster | None: ...
 
-    def _raftudp_now_s(self) -> float: ...
+    def now_s(self) -> float: ...
 
-    def _raftudp_random(self) -> float: ...
+    def random(self) -> float: ...
 
-    async def _raftudp_sleep(self, seconds: float) -> None: ...
+    async def sleep(self, seconds: float) -> None: ...
 
-    def _raftudp_new_event(self) -> Any: ...
+    def new_event(self) -> Any: ...
 
-    async def _raftudp_wait(self, event: Any, seconds: float) -> None: ...
+    async def wait(self, event: Any, seconds: float) -> None: ...
 
 
 class CallLine:
@@ -103,9 +101,9 @@ class CallLines:
         """
         lock, lines = self._own()
         with lock:
-            line = lines.setdefault(call.key, CallLine(waiter._raftudp_now_s()))
+            line = lines.setdefault(call.key, CallLine(waiter.now_s()))
             if line.calls:
-                call.turn = waiter._raftudp_new_event()
+                call.turn = waiter.new_event()
             line.calls[call] = None
             return line
 
@@ -173,7 +171,7 @@ class ContendedCall:
 
         self._waiter = waiter
         self._timeout_s = timeout_s
-        self._end_s = waiter._raftudp_now_s() + timeout_s
+        self._end_s = waiter.now_s() + timeout_s
         self._reserve_s = min(RESERVE_S, timeout_s / 2)
         self._patience_s = min(PATIENCE_S, timeout_s / 4)
         self._has_competed = False
@@ -186,10 +184,10 @@ class ContendedCall:
         """The timeout for the next request. Raises NotDone if too little time is left, and
         OutcomeUnknown if the cluster was recovered after a conflict.
         """
-        self._asked_in = self._waiter._cluster()
+        self._asked_in = self._waiter.cluster()
         self._scope.check_conflict_holds(repr(self.key))
 
-        left_s = self._end_s - self._waiter._raftudp_now_s()
+        left_s = self._end_s - self._waiter.now_s()
         if self._has_competed and left_s < self._reserve_s / 2:
             raise self._contention()
         if left_s <= 0:
@@ -200,11 +198,11 @@ class ContendedCall:
         """Report that this attempt does not write, so that the calls queued for the same key may
         try at once. Calls that don't write can't conflict, and need not wait for each other.
         """
-        self._waiter._raftudp_lines.let_all_try(self)
+        self._waiter.lines.let_all_try(self)
 
     def _spare_s(self) -> float:
         """How long this call may still wait before an attempt."""
-        return self._end_s - self._reserve_s - self._waiter._raftudp_now_s()
+        return self._end_s - self._reserve_s - self._waiter.now_s()
 
     def _contention(self) -> NotDone:
         return NotDone(
@@ -217,18 +215,18 @@ class ContendedCall:
         """Repeat `attempt` until it has no conflict. Raises NotDone if the time is over first."""
         waiter = self._waiter
         try:
-            line = waiter._raftudp_lines.join(self, waiter)
+            line = waiter.lines.join(self, waiter)
             conflicts = 0
             while True:
                 has_turn = await self._wait_for_turn(line)
-                began_s = waiter._raftudp_now_s()
+                began_s = waiter.now_s()
                 result = await self._scope.run(attempt, self)
-                ended_s = waiter._raftudp_now_s()
+                ended_s = waiter.now_s()
 
                 if not has_turn and ended_s >= line.moved_s + self._patience_s:
                     # The cluster answers, so the function of the first call blocks. If that call
                     # stayed first, each later one would wait for it again.
-                    waiter._raftudp_lines.pass_first(line, self)
+                    waiter.lines.pass_first(line, self)
                 line.moved_s = ended_s
 
                 self._scope.check_conflict_holds(repr(self.key))
@@ -238,7 +236,7 @@ class ContendedCall:
                 # The session has done this, unless an override has sent the write in another way.
                 self._scope.binding.note_conflict(self._asked_in)
                 conflicts += 1
-                waiter._raftudp_lines.wait_again(line, self)
+                waiter.lines.wait_again(line, self)
                 await self._pause(conflicts, ended_s - began_s)
         except OutcomeUnknown:
             raise
@@ -247,7 +245,7 @@ class ContendedCall:
             self._scope.check_conflict_holds(repr(self.key))
             raise
         finally:
-            waiter._raftudp_lines.leave(self)
+            waiter.lines.leave(self)
 
     async def _wait_for_turn(self, line: CallLine) -> bool:
         """Wait until this call is first in its line. Returns False if the call must try without its
@@ -255,7 +253,7 @@ class ContendedCall:
         """
         waiter = self._waiter
         while self.turn is not None and not self.turn.is_set():
-            patience_s = line.moved_s + self._patience_s - waiter._raftudp_now_s()
+            patience_s = line.moved_s + self._patience_s - waiter.now_s()
             if patience_s <= 0:
                 # This is no contention: the cluster does not answer, or the function of the first
                 # call blocks. It may even wait for this call.
@@ -263,7 +261,7 @@ class ContendedCall:
             if (spare_s := self._spare_s()) <= 0:
                 raise self._contention()
             self._has_competed = True
-            await waiter._raftudp_wait(self.turn, min(patience_s, spare_s))
+            await waiter.wait(self.turn, min(patience_s, spare_s))
         return True
 
     async def _pause(self, conflicts: int, attempt_s: float) -> None:
@@ -274,4 +272,4 @@ class ContendedCall:
         if (spare_s := self._spare_s()) <= 0:
             raise self._contention()
         longest_s = min(PAUSED_ATTEMPTS * attempt_s, PAUSE_S_MAXIMUM) / conflicts
-        await self._waiter._raftudp_sleep(self._waiter._raftudp_random() * min(longest_s, spare_s))
+        await self._waiter.sleep(self._waiter.random() * min(longest_s, spare_s))

@@ -15,7 +15,7 @@ from typing import Final
 
 from raftudp.client import calls
 from raftudp.client.change_scope import ChangeScope
-from raftudp.client.client_base import ClientBase, keyspace_of
+from raftudp.client.client_base import ClientBase, ClientState, state_of
 from raftudp.client.contention import CONFLICT, Conflict, ContendedCall
 from raftudp.client.coroutines import awaited
 from raftudp.client.keys.failures import error_of
@@ -42,7 +42,7 @@ class TtlNeeded(InvalidRequest):
 
 
 async def count(
-    client: ClientBase,
+    state: ClientState,
     prefix: bytes,
     timeout: float | None,
     *,
@@ -57,7 +57,7 @@ async def count(
     check_limits(ListKeys(prefix))
     entries = 0 if revision else None  # like a later page, which a compaction does not stop
     read = ReadRange(GetRange(*range_after(prefix, None), 0), revision, entries)
-    found = await calls.run(client, read, RangeKeys, timeout)
+    found = await calls.run(state, read, RangeKeys, timeout)
     if found.failure:
         raise error_of(found.failure)
     if not (prefix.startswith(RESERVED_PREFIX) or RESERVED_PREFIX.startswith(prefix)):
@@ -65,7 +65,7 @@ async def count(
 
     # A range leaves out raftudp's own keys, but a list has them.
     list_own = ListKeys(max(prefix, RESERVED_PREFIX, key=len), revision=revision, keys_only=True)
-    own = await calls.run(client, list_own, Listing, timeout)
+    own = await calls.run(state, list_own, Listing, timeout)
     return found.total + sum(not omits_own(item.key) for item in own.items)
 
 
@@ -84,24 +84,25 @@ async def increment(
         ttl_ms = calls.in_ms(ttl)
         check_ttl(ttl_ms)
 
-    began_s = client._raftudp_now_s()
-    timeout_s = calls.call_timeout(timeout, client._timeout_s)
-    scope = ChangeScope(client)  # one for the command and the loop, which is its retry
+    state = state_of(client)
+    began_s = state.now_s()
+    timeout_s = calls.call_timeout(timeout, state.timeout_s)
+    scope = ChangeScope(state)  # one for the command and the loop, which is its retry
     if abs(by) <= COUNTER_MAXIMUM and not overrides_any(client, _USED_METHODS):
         command = Increment(calls.in_bytes(key), by, new_lease_id() if ttl_ms else 0, ttl_ms)
-        if (number := await scope.run(_by_command, client, command, timeout_s)) is not None:
+        if (number := await scope.run(_by_command, state, command, timeout_s)) is not None:
             return number
-        timeout_s -= client._raftudp_now_s() - began_s
+        timeout_s -= state.now_s() - began_s
 
-    call = ContendedCall(client, key, timeout_s, scope)
+    call = ContendedCall(state, key, timeout_s, scope)
     return await call.run(partial(_attempt, client, key, by, ttl_ms))
 
 
-async def _by_command(client: ClientBase, command: Increment, timeout_s: float) -> int | None:
+async def _by_command(state: ClientState, command: Increment, timeout_s: float) -> int | None:
     """Run the `Increment` command, and return the new value. Returns None if the command can't be
     used; the key is then unchanged.
     """
-    outcome = await client._result_of(command, timeout_s)
+    outcome = await state.result_of(command, timeout_s)
     receipt = calls.value_or_raise(outcome, Executed).receipt
     if receipt.failure is Failure.FORGOTTEN:
         raise error_of(receipt.failure)
@@ -114,6 +115,7 @@ async def _attempt(
     client: ClientBase, key: str | bytes, by: int, ttl_ms: int, left: ContendedCall
 ) -> int | Conflict:
     """Read the counter, and write it unless it has changed."""
+    state = state_of(client)
     item = await awaited(client.get(key, timeout=left.seconds()))
     before = None if item is None else item.value
     if before is not None and not _INTEGER.fullmatch(before):
@@ -121,7 +123,7 @@ async def _attempt(
         raise InvalidValue(text, calls.in_bytes(key))
 
     number = int(before or 0) + by
-    lease_ms = await _new_lease_ms(client, item, ttl_ms, left)
+    lease_ms = await _new_lease_ms(state, item, ttl_ms, left)
 
     # A write of the same value may bring another expiry, which the new lease must not replace. An
     # override gets the value all the same, because it may not expect a revision.
@@ -134,21 +136,21 @@ async def _attempt(
         return number if await awaited(write(keep_lease=True, timeout=left.seconds())) else CONFLICT
 
     lease = new_lease_id()
-    await keyspace_of(client).execute(GrantLease(lease, lease_ms), left.seconds())
+    await state.keyspace.execute(GrantLease(lease, lease_ms), left.seconds())
     try:
         if await awaited(write(lease=lease, timeout=left.seconds())):
             return number
     except LeaseNotFound:  # it has expired already
         return CONFLICT
     except NotDone:  # in a full store, unused leases would take the reserve of workers
-        await _revoke(client, lease, left)
+        await _revoke(state, lease, left)
         raise
-    await _revoke(client, lease, left)
+    await _revoke(state, lease, left)
     return CONFLICT
 
 
 async def _new_lease_ms(
-    client: ClientBase, item: Item | None, ttl_ms: int, left: ContendedCall
+    state: ClientState, item: Item | None, ttl_ms: int, left: ContendedCall
 ) -> int:
     """Return the time to live, in milliseconds, of the lease that the key needs to expire as it
     would after the `Increment` command. Returns 0 if a write with `keep_lease` achieves that.
@@ -161,7 +163,7 @@ async def _new_lease_ms(
     if item.lease:
         return 0
 
-    found = await calls.run(client, calls.lifetime(item.key), LifetimeAnswer, left.seconds())
+    found = await calls.run(state, calls.lifetime(item.key), LifetimeAnswer, left.seconds())
     if found.left_us is None:
         return ttl_ms
     if not ttl_ms and found.level >= EXPLICIT_TTL:
@@ -181,6 +183,6 @@ def _ttl_needed(key: bytes) -> TtlNeeded:
     )
 
 
-async def _revoke(client: ClientBase, lease: int, left: ContendedCall) -> None:
+async def _revoke(state: ClientState, lease: int, left: ContendedCall) -> None:
     with suppress(ClientError):  # then it expires
-        await keyspace_of(client).execute(RevokeLease(lease), left.seconds())
+        await state.keyspace.execute(RevokeLease(lease), left.seconds())

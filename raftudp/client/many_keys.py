@@ -6,7 +6,8 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from raftudp.client import calls
-from raftudp.client.blocking_base import BlockingBase
+from raftudp.client.blocking_client import Client
+from raftudp.client.client_base import state_of
 from raftudp.client.connection.session_thread import ResultQueue
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.methods import LIFETIMES_AT_A_TIME
@@ -34,14 +35,15 @@ CHANGES_BYTES_AT_A_TIME: Final = (128 * KIB, 16 * MIB)
 
 
 def keys_with_ttl(
-    client: BlockingBase, keys: Iterable[bytes], *, timeout: float | None = None
+    client: Client, keys: Iterable[bytes], *, timeout: float | None = None
 ) -> set[bytes]:
     """Which of these keys have a time to live. Give only keys without a lease.
 
     This is much faster than `lifetimes` if few keys have one.
     """
+    state = state_of(client)
     remaining = sorted(keys)
-    timeout_s = calls.call_timeout(timeout, client._timeout_s)
+    timeout_s = calls.call_timeout(timeout, state.timeout_s)
 
     found = set()
     at = 0
@@ -49,7 +51,7 @@ def keys_with_ttl(
     while some := remaining[at : at + count]:
         at += len(some)
         count = LIFETIMES_AT_A_TIME
-        answers = run_blocking(client._results_of, list(map(calls.lifetime, some)), timeout_s)
+        answers = run_blocking(state.results_of, list(map(calls.lifetime, some)), timeout_s)
         for key, answer in zip(some, answers, strict=True):
             told = calls.value_or_raise(answer, LifetimeAnswer)
             if told.left_us is not None:
@@ -59,7 +61,7 @@ def keys_with_ttl(
 
 
 def change_all(
-    client: BlockingBase, changes: Iterable[ConditionalChange], *, timeout: float
+    client: Client, changes: Iterable[ConditionalChange], *, timeout: float
 ) -> Iterator[tuple[ConditionalChange, Found | None]]:
     """Make many changes. Yields each change, in any order, with None if it is done, or with the
     current item if another client has changed the key. `timeout` is for each request. Raises
@@ -68,7 +70,8 @@ def change_all(
     under_way: deque[tuple[ConditionalChange, EpochBinding, ClientOperation, ResultQueue]] = deque()
     under_way_bytes = 0
     backlog = Backlog(*CHANGES_BYTES_AT_A_TIME)
-    thread = client._thread
+    state = state_of(client)
+    thread = state.thread
 
     def begin(
         change: ConditionalChange, binding: EpochBinding, request: Get | WriteOperation | RestoreKey
@@ -76,7 +79,7 @@ def change_all(
         nonlocal under_way_bytes
         thread.require_process()
         operation = request if isinstance(request, Get) else BoundWrite(request, binding)
-        under_way.append((change, binding, operation, client._begin(operation, timeout)))
+        under_way.append((change, binding, operation, state.begin(operation, timeout)))
         under_way_bytes += change.size_bytes
 
     def take_first() -> Iterator[tuple[ConditionalChange, Found | None]]:

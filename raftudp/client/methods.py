@@ -1,8 +1,8 @@
-"""What the methods of both clients do. `Client` has their documentation.
-
-These coroutines use no asyncio, and wait only through the client that they are given.
+"""What the methods of both clients do. These coroutines use no asyncio, and wait only through the
+client's state. A function gets the client itself only if it calls methods that may be overridden.
 """
 
+import builtins
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import timedelta
@@ -13,6 +13,8 @@ from typing import Any, Final
 from raftudp.client import admin_calls, calls, counting
 from raftudp.client.calls import (
     DIAGNOSIS_TIMEOUT_S,
+    MEMBER_TIMEOUT_S,
+    NO_CONDITION,
     STATUS_TIMEOUT_S,
     Expected,
     LeaseOrId,
@@ -21,7 +23,7 @@ from raftudp.client.calls import (
     run,
 )
 from raftudp.client.change_scope import call_outside
-from raftudp.client.client_base import ClientBase, keyspace_of
+from raftudp.client.client_base import ClientBase, ClientState, state_of
 from raftudp.client.contention import CONFLICT, Conflict, ContendedCall
 from raftudp.client.coroutines import MaybeAsync, StoppedIteration, awaited, run_blocking
 from raftudp.client.deletion import DELETE, Deletion
@@ -83,36 +85,503 @@ reach a slow server, but also makes each call wait longer for servers that are d
 _METHODS_WITH_VALUES: Final = frozenset({"get", "compare_and_set"})
 
 
+class AsyncMethods(ClientBase):
+    """The methods that `AsyncClient` inherits. `Client` has their full documentation.
+
+    `Client` runs them too, with itself as `self`. So `self.get` may block, or be a subclass's
+    override. `AsyncMethods.get` is always the original.
+    """
+
+    # ---- keys and values
+
+    async def put(
+        self: ClientBase,
+        key: str | bytes,
+        value: str | bytes,
+        *,
+        ttl: float | timedelta | None = None,
+        lease: LeaseOrId | None = None,
+        keep_lease: bool = False,
+        must_exist: bool = False,
+        timeout: float | None = None,
+    ) -> Written:
+        """Write a key, perhaps for a limited time. See `Client.put`."""
+        state = self._raftudp_state
+
+        # A plain put needs no transaction.
+        if lease is None and not keep_lease and not must_exist:
+            return await run(state, calls.put(key, value, ttl), Written, timeout)
+
+        calls.check_one_lifetime(ttl, lease, keep_lease)
+        if ttl is not None:  # a time to live excludes a lease, so `must_exist` is set
+            return await _replace_for(state, key, value, ttl, timeout)
+
+        swapped = await state.keyspace.put_with_lease(
+            key, value, lease, keep_lease=keep_lease, must_exist=must_exist, timeout=timeout
+        )
+        return Written(swapped.revision, swapped.request_id)
+
+    async def get(
+        self: ClientBase,
+        key: str | bytes,
+        *,
+        revision: int | None = None,
+        stale: bool = False,
+        timeout: float | None = None,
+    ) -> Item | None:
+        """The value and revision of `key`; None if it is absent. See `Client.get`."""
+        # A key at a revision is read as a list of one.
+        wanted = Get(in_bytes(key), bool(stale))
+        if revision is None:
+            return (await run(self._raftudp_state, wanted, Found, timeout)).item
+        check_limits(wanted)
+        read = ListKeys(
+            wanted.key, None, 1, wanted.stale, revision=_revision(revision), is_one_key=True
+        )
+        return next(iter((await run(self._raftudp_state, read, Listing, timeout)).items), None)
+
+    async def delete(
+        self: ClientBase,
+        key: str | bytes,
+        *,
+        expected: Expected | NoCondition = NO_CONDITION,
+        timeout: float | None = None,
+    ) -> Deleted:
+        """Delete a key. See `Client.delete`."""
+        # A condition needs a transaction.
+        if isinstance(expected, NoCondition):
+            return await run(self._raftudp_state, Delete(in_bytes(key)), Deleted, timeout)
+        done, revision, request_id = await AsyncMethods.transact(
+            self, {key: expected}, None, [key], timeout=timeout
+        )
+        return Deleted(done and expected not in (None, 0), revision, request_id)
+
+    async def delete_prefix(
+        self: ClientBase, prefix: str | bytes, *, timeout: float | None = None
+    ) -> PrefixDeleted:
+        """Delete all keys that begin with `prefix`, at once. See `Client.delete_prefix`."""
+        # The number of keys is unknown if the replicas no longer have the receipt.
+        command = DeletePrefix(in_bytes(prefix))
+        receipt, _, revision, _ = await run(self._raftudp_state, command, Executed, timeout)
+        return PrefixDeleted(None if receipt.failure else receipt.numbers[0], revision)
+
+    async def compare_and_set(
+        self: ClientBase,
+        key: str | bytes,
+        expected: Expected,
+        value: str | bytes,
+        *,
+        ttl: float | timedelta | None = None,
+        lease: LeaseOrId | None = None,
+        keep_lease: bool = False,
+        timeout: float | None = None,
+    ) -> Swapped:
+        """Write a key if it has the value or revision `expected`. See `Client.compare_and_set`."""
+        state = self._raftudp_state
+
+        # The cheapest command that can check `expected` is used.
+        if lease is not None or keep_lease:
+            calls.check_one_lifetime(ttl, lease, keep_lease)
+            call = state.keyspace.put_with_lease(
+                key, value, lease, keep_lease=keep_lease, expected=expected, timeout=timeout
+            )
+            return await call
+        operation = calls.compare_and_set(key, expected, value, ttl)
+        if isinstance(operation, Transaction):
+            return Swapped(*await run(state, operation, Transacted, timeout))
+        return await run(state, operation, Swapped, timeout)
+
+    async def renew(
+        self: ClientBase,
+        key: str | bytes,
+        revision: int,
+        ttl: float | timedelta,
+        *,
+        timeout: float | None = None,
+    ) -> Renewed:
+        """Start the time to live of `key` again. See `Client.renew`."""
+        return await run(self._raftudp_state, calls.renew(key, revision, ttl), Renewed, timeout)
+
+    async def lifetime(
+        self: ClientBase, key: str | bytes, *, timeout: float | None = None
+    ) -> float | None:
+        """How many seconds `key` lives at most. See `Client.lifetime`."""
+        found = await run(self._raftudp_state, calls.lifetime(key), LifetimeAnswer, timeout)
+        return None if found.left_us is None else found.left_us / 1_000_000
+
+    async def transact(
+        self: ClientBase,
+        expect: Mapping[Any, Expected] | None = None,
+        put: Mapping[Any, str | bytes] | None = None,
+        delete: Iterable[str | bytes] = (),
+        *,
+        lease: LeaseOrId | None = None,
+        timeout: float | None = None,
+    ) -> Transacted:
+        """Make all changes at once, or none. See `Client.transact`."""
+        state = self._raftudp_state
+        transaction = calls.transact(expect, put, delete)
+        if lease is None:
+            # The deletion of a lock can result in an internal subclass.
+            return Transacted(*await run(state, transaction, Transacted, timeout))
+        return await state.keyspace.transact(transaction, calls.lease_id(lease), timeout)
+
+    async def call(
+        self: ClientBase, command: str | bytes, *, timeout: float | None = None
+    ) -> bytes:
+        """Execute a command of your own state machine, once. See `Client.call`."""
+        return calls.reply(await run(self._raftudp_state, calls.call(command), Replied, timeout))
+
+    async def ask(
+        self: ClientBase, query: str | bytes, *, stale: bool = False, timeout: float | None = None
+    ) -> bytes:
+        """The answer of your own state machine to a query. See `Client.ask`."""
+        operation = calls.ask(query, stale=stale)
+        return calls.reply(await run(self._raftudp_state, operation, Replied, timeout))
+
+    async def update(
+        self: ClientBase,
+        key: str | bytes,
+        function: Callable[[bytes | None], str | bytes | Deletion | None],
+        *,
+        ttl: float | timedelta | None = None,
+        keep_lease: bool | None = None,
+        timeout: float | None = None,
+    ) -> Item | None:
+        """Replace the value by `function(value)`. See `Client.update`."""
+        options = _expiry_options(ttl, keep_lease)
+        is_for_permanent_keys = ttl is None and keep_lease is None
+        # Only a write can add an expiry, but it may leave the value as it is. An override gets the
+        # value all the same, because it may not expect a revision.
+        compares_revision = is_for_permanent_keys and not overrides_any(self, _METHODS_WITH_VALUES)
+
+        expires = False
+        """Whether the key had an expiry at the latest read that found it."""
+        has_lease = False
+        """Whether that expiry was a lease."""
+        latest: tuple[bytes | None, str | bytes | Deletion | None] | None = None
+        """The argument and the result of the latest call of `function`."""
+
+        async def attempt(left: ContendedCall) -> Item | Conflict | None:
+            nonlocal expires, has_lease, latest
+            item = await awaited(self.get(key, timeout=left.seconds()))
+            if keep_lease and item is None:
+                raise KeyNotFound(
+                    f"{calls.absent(key)}. To create it, pass ttl in place of keep_lease"
+                )
+            # After the function, a key that has expired meanwhile would look like a permanent one.
+            if is_for_permanent_keys and item is not None:
+                # The read's answer still holds at the write only if that compares the revision.
+                if compares_revision and item.expires is False:
+                    expires = False
+                else:
+                    expires = await _expires(self, key, item, left)
+                has_lease = bool(item.lease)
+
+            before = None if item is None else item.value
+            # A slow function would lose each time to a client that keeps writing the same value.
+            if latest is None or latest[0] != before:
+                try:
+                    latest = before, call_outside(function, before)
+                except StopIteration as error:
+                    raise StoppedIteration(error) from error
+
+            _, wanted = latest
+            if wanted is None and item is not None:
+                raise _returned_none(key)
+            value = None if wanted is None or wanted is DELETE else in_bytes(wanted)
+
+            if value == before:
+                left.changes_nothing()
+                return item
+            if value is None:
+                deleted = await awaited(self.delete(key, expected=before, timeout=left.seconds()))
+                return None if deleted else CONFLICT
+
+            if expires:
+                raise _needs_expiry_option(key, has_lease=has_lease)
+
+            expected: Expected = before
+            if compares_revision and item is not None:
+                expected = item.revision
+
+            swapped = await awaited(
+                self.compare_and_set(key, expected, value, timeout=left.seconds(), **options)
+            )
+            if not swapped:
+                return CONFLICT
+
+            written = Item(in_bytes(key), value, swapped.revision)
+            if item is None:
+                return written
+            lease = item.lease if keep_lease else 0
+            return written.with_numbers((item.create_revision, item.version + 1, lease))
+
+        state = self._raftudp_state
+        timeout_s = calls.call_timeout(timeout, state.timeout_s)
+        return await ContendedCall(state, key, timeout_s).run(attempt)
+
+    async def increment(
+        self: ClientBase,
+        key: str | bytes,
+        by: int = 1,
+        *,
+        ttl: float | timedelta | None = None,
+        timeout: float | None = None,
+    ) -> int:
+        """Add `by` to a counter, and return its new value. See `Client.increment`."""
+        return await counting.increment(self, key, by, ttl, timeout)
+
+    async def count(
+        self: ClientBase, prefix: str | bytes = "", *, timeout: float | None = None
+    ) -> int:
+        """The number of keys that begin with `prefix`. This is much faster than a list."""
+        return await counting.count(self._raftudp_state, in_bytes(prefix), timeout)
+
+    async def list(
+        self: ClientBase,
+        prefix: str | bytes = "",
+        *,
+        after: str | bytes | None = None,
+        limit: int | None = None,
+        revision: int | None = None,
+        stale: bool = False,
+        timeout: float | None = None,
+    ) -> Items:
+        """The keys that begin with `prefix`, in order. See `Client.list`."""
+        last = None if after is None else in_bytes(after)
+        read = ListKeys(in_bytes(prefix), last, limit, bool(stale), revision=_revision(revision))
+        listing = await run(self._raftudp_state, read, Listing, timeout)
+        return Items(listing.items, listing.revision)
+
+    async def list_names(
+        self: ClientBase,
+        prefix: str | bytes = "",
+        *,
+        after: str | bytes | None = None,
+        limit: int | None = None,
+        revision: int | None = None,
+        stale: bool = False,
+        timeout: float | None = None,
+    ) -> builtins.list[bytes]:
+        """As `list`, but only the names of the keys. The replicas don't send the values."""
+        last = None if after is None else in_bytes(after)
+        read = ListKeys(
+            in_bytes(prefix), last, limit, bool(stale), revision=_revision(revision), keys_only=True
+        )
+        return [item.key for item in (await run(self._raftudp_state, read, Listing, timeout)).items]
+
+    async def read_page(
+        self: ClientBase,
+        prefix: str | bytes,
+        after: bytes | None = None,
+        *,
+        limit: int | None = None,
+        size_bytes: int = 0,
+        revision: int | None = None,
+        server: str | None = None,
+        timeout: float | None = None,
+    ) -> Listing:
+        """Read one page of the keys that begin with `prefix`. See `Client.read_page`."""
+        read = ListKeys(
+            in_bytes(prefix),
+            None if after is None else in_bytes(after),
+            limit,
+            server is not None,
+            server,
+            is_one_page=True,
+            page_bytes=size_bytes,
+            revision=_revision(revision),
+        )
+        return await run(self._raftudp_state, read, Listing, timeout)
+
+    async def holder(self: ClientBase, name: str, *, timeout: float | None = None) -> Holder | None:
+        """Who holds the lock `name`; None if nobody does."""
+        return holder_of(await awaited(self.get(key_of(name), timeout=timeout)))
+
+    # ---- leases
+
+    async def grant_lease(
+        self: ClientBase, ttl: int | timedelta, *, lease_id: int = 0, timeout: float | None = None
+    ) -> LeaseInfo:
+        """Create a lease that nothing renews. See `Client.grant_lease`."""
+        return await self._raftudp_state.keyspace.grant(
+            calls.lease_seconds(ttl), calls.lease_id(lease_id), timeout=timeout
+        )
+
+    async def renew_lease(
+        self: ClientBase, lease: LeaseOrId, *, timeout: float | None = None
+    ) -> LeaseInfo:
+        """Start the time to live of a lease again. Raises LeaseNotFound if it has ended."""
+        return await self._raftudp_state.keyspace.keep_alive(calls.lease_id(lease), timeout=timeout)
+
+    async def revoke_lease(
+        self: ClientBase, lease: LeaseOrId, *, timeout: float | None = None
+    ) -> int:
+        """End a lease, and delete its keys. See `Client.revoke_lease`."""
+        return await self._raftudp_state.keyspace.revoke(calls.lease_id(lease), timeout=timeout)
+
+    async def lease_info(
+        self: ClientBase, lease: LeaseOrId, keys: bool = False, *, timeout: float | None = None
+    ) -> LeaseInfo:
+        """Return a lease's granted and remaining time to live, and its keys if `keys` is true.
+        Raises LeaseNotFound if it has ended.
+        """
+        if not (lease_id := calls.lease_id(lease)):
+            raise LeaseNotFound(
+                "not done: the ID 0 means that a key has no lease. For the time that a key or a"
+                " counter has left, call `client.lifetime(key)`"
+            )
+        return await self._raftudp_state.keyspace.time_to_live(
+            lease_id, with_keys=bool(keys), timeout=timeout
+        )
+
+    async def leases(self: ClientBase, *, timeout: float | None = None) -> builtins.list[int]:
+        """The IDs of all leases in the cluster."""
+        return list((await self._raftudp_state.keyspace.leases(timeout=timeout)).leases)
+
+    # ---- servers
+
+    async def status(
+        self: ClientBase, *, timeout: float | None = STATUS_TIMEOUT_S
+    ) -> builtins.list[ServerReport]:
+        """The status of each server. See `Client.status`."""
+        state = self._raftudp_state
+        timeout_s = calls.call_timeout(timeout, state.timeout_s)
+        outcomes: dict[str, Value | ClientError] = {}
+        while questions := state.directory.questions(outcomes, timeout_s):
+            # The session must learn the members' IP addresses while a server can still report them.
+            members = state.directory.members_of_ready(outcomes)
+            outcomes |= await _ask(state, questions, members)
+            state.directory.learn(outcomes, state.cluster())
+        return state.directory.report(outcomes)
+
+    async def explain(self: ClientBase, *, timeout: float | None = STATUS_TIMEOUT_S) -> Explanation:
+        """Diagnose whether the cluster works, and if not, why. See `Client.explain`."""
+        # The import is deferred because it loads `ssl`, which gevent must patch first.
+        from raftudp.client.inspection import explanation
+        from raftudp.diagnosis.server_lines import explanation_of
+
+        state = self._raftudp_state
+        wait_s = min(calls.call_timeout(timeout, state.timeout_s), STATUS_TIMEOUT_S)
+
+        async def ask() -> Evidence:
+            reports = await _reports(self, timeout)
+            asked = Evidence(reports, state.places, status_wait_us=int(wait_s * 1_000_000))
+            reader = partial(AsyncMethods.list, self)
+            return await survey(self, asked, state.run_slow, wait_s, reader)
+
+        evidence, found = await explanation.investigate(ask, state.sleep)
+        return explanation_of(evidence, found)
+
+    async def feature_level(
+        self: ClientBase, *, timeout: float | None = STATUS_TIMEOUT_S
+    ) -> FeatureLevel:
+        """Which features the cluster may use. See `Client.feature_level`."""
+        return await _levels(self, await _reports(self, timeout))
+
+    async def raise_feature_level(
+        self: ClientBase, *, timeout: float | None = None
+    ) -> Administered:
+        """Enable all features of this version. See `Client.raise_feature_level`."""
+        state = self._raftudp_state
+        timeout_s = calls.call_timeout(timeout, state.timeout_s)
+        reports = await AsyncMethods.status(self, timeout=min(STATUS_TIMEOUT_S, timeout_s / 4))
+        found = await _levels(self, reports)
+        request = admin_calls.raise_level(found.newest)
+        return await run(state, request, Administered, timeout_s)
+
+    async def ask_diagnosis(
+        self: ClientBase, servers: Iterable[str], *, timeout: float = DIAGNOSIS_TIMEOUT_S
+    ) -> Mapping[str, DiagnosisAnswer]:
+        """What these servers know about their machines. See `Client.ask_diagnosis`."""
+        questions = _to_each(servers, DiagnosisRequest(0), timeout)
+        return calls.answers(await _ask(self._raftudp_state, questions), DiagnosisAnswer)
+
+    async def ask_history(
+        self: ClientBase,
+        servers: Iterable[str],
+        *,
+        last_index: int = INTEGER_MAXIMUM,
+        entries_maximum: int = 0,
+        with_summaries: bool = False,
+        timeout: float = DIAGNOSIS_TIMEOUT_S,
+    ) -> Mapping[str, HistoryAnswer]:
+        """The latest events and log entries of these servers. See `Client.ask_history`."""
+        request = HistoryRequest(0, last_index, entries_maximum, bool(with_summaries))
+        questions = _to_each(servers, request, timeout)
+        return calls.answers(await _ask(self._raftudp_state, questions), HistoryAnswer)
+
+    async def compare(self: ClientBase, *, timeout: float | None = None) -> Comparison:
+        """Whether all replicas hold the same data. See `Client.compare`."""
+        # The servers are polled for digests at one log index. Those that don't answer are not
+        # waited for. After `timeout`, polling ends as soon as no server is still computing.
+        state = self._raftudp_state
+        timeout_us = int(calls.call_timeout(timeout, state.timeout_s) * 1_000_000)
+        progress = ComparisonProgress(
+            await _reports(self, STATUS_TIMEOUT_S), monotonic_us(), timeout_us
+        )
+        while True:
+            outcomes = await _ask(state, progress.questions())
+            if comparison := progress.receive(outcomes, monotonic_us()):
+                return comparison
+            await state.sleep(PAUSE_S)
+
+    async def ask_status(
+        self: ClientBase, servers: Sequence[str], *, timeout: float
+    ) -> Mapping[str, Reported | ClientError]:
+        """The status of these servers, or an error for each. See `Client.ask_status`."""
+        state = self._raftudp_state
+        outcomes = await _ask(state, _to_each(servers, Status(0), timeout))
+        listed = state.directory.servers
+        of_listed = {at: each for at, each in outcomes.items() if at in listed}
+        state.directory.learn(of_listed, state.cluster())
+        return calls.reported(outcomes)
+
+    async def store(
+        self: ClientBase, server: str, prefix: str | bytes = "", *, timeout: float | None = None
+    ) -> Dump:
+        """The keys in one server's own store. See `Client.store`."""
+        state = self._raftudp_state
+        address, timeout = await _find(self, server, timeout)
+        listing = await run(state, calls.store(address, prefix), Listing, timeout)
+        directory = state.directory
+        name = address.name if isinstance(address, ReplicaAddress) else directory.name_of(address)
+        return Dump(name or server, listing.applied_index, listing.items)
+
+    async def stop(self: ClientBase, server: str, *, timeout: float | None = None) -> Administered:
+        """Stop the process of one server, which is given by name or as `HOST:PORT`."""
+        state = self._raftudp_state
+        address, timeout = await _find(self, server, timeout, is_change=True)
+        stopped = await run(state, admin_calls.stop(address), Administered, timeout)
+        state.directory.expect_silence(address)
+        return stopped
+
+    async def transfer(
+        self: ClientBase, name: str | None = None, *, timeout: float | None = None
+    ) -> Administered:
+        """Transfer leadership to `name`, or to a follower that the leader chooses."""
+        return await run(self._raftudp_state, admin_calls.transfer(name), Administered, timeout)
+
+    async def remove_member(
+        self: ClientBase, name: str, *, timeout: float | None = MEMBER_TIMEOUT_S
+    ) -> Administered:
+        """Remove a member. See `Client.remove_member`."""
+        request = admin_calls.remove_member(name)
+        return await run(self._raftudp_state, request, Administered, timeout)
+
+    async def add_member(
+        self: ClientBase, name: str, *, timeout: float | None = MEMBER_TIMEOUT_S
+    ) -> Administered:
+        """Allow a removed server to join again. Returns when this is committed."""
+        return await run(self._raftudp_state, admin_calls.add_member(name), Administered, timeout)
+
+
 # ---- keys and values
 
 
-async def put(
-    client: ClientBase,
-    key: str | bytes,
-    value: str | bytes,
-    *,
-    ttl: float | timedelta | None,
-    lease: LeaseOrId | None,
-    keep_lease: bool,
-    must_exist: bool,
-    timeout: float | None,
-) -> Written:
-    # A plain put needs no transaction.
-    if lease is None and not keep_lease and not must_exist:
-        return await run(client, calls.put(key, value, ttl), Written, timeout)
-
-    calls.check_one_lifetime(ttl, lease, keep_lease)
-    if ttl is not None:  # a time to live excludes a lease, so `must_exist` is set
-        return await _replace_for(client, key, value, ttl, timeout)
-
-    swapped = await keyspace_of(client).put_with_lease(
-        key, value, lease, keep_lease=keep_lease, must_exist=must_exist, timeout=timeout
-    )
-    return Written(swapped.revision, swapped.request_id)
-
-
 async def _replace_for(
-    client: ClientBase,
+    state: ClientState,
     key: str | bytes,
     value: str | bytes,
     ttl: float | timedelta,
@@ -125,7 +594,7 @@ async def _replace_for(
     conflict.
     """
     check_limits(calls.put(key, value, ttl))
-    call = keyspace_of(client).call
+    call = state.keyspace.call
 
     async def attempt(left: ContendedCall) -> Written | Conflict:
         item = (await call(Get(in_bytes(key)), Found, left.seconds())).item
@@ -135,224 +604,20 @@ async def _replace_for(
         swapped = await call(write, Swapped, left.seconds())
         return Written(*swapped[1:]) if swapped else CONFLICT
 
-    timeout_s = calls.call_timeout(timeout, client._timeout_s)
-    return await ContendedCall(client, key, timeout_s).run(attempt)
-
-
-async def get(
-    client: ClientBase,
-    key: str | bytes,
-    *,
-    revision: int | None = None,
-    stale: bool = False,
-    timeout: float | None = None,
-) -> Item | None:
-    # A key at a revision is read as a list of one.
-    wanted = Get(in_bytes(key), bool(stale))
-    if revision is None:
-        return (await run(client, wanted, Found, timeout)).item
-    check_limits(wanted)
-    read = ListKeys(
-        wanted.key, None, 1, wanted.stale, revision=_revision(revision), is_one_key=True
-    )
-    return next(iter((await run(client, read, Listing, timeout)).items), None)
-
-
-async def delete(
-    client: ClientBase, key: str | bytes, *, expected: Expected | NoCondition, timeout: float | None
-) -> Deleted:
-    # A condition needs a transaction.
-    if isinstance(expected, NoCondition):
-        return await run(client, Delete(in_bytes(key)), Deleted, timeout)
-    done, revision, request_id = await transact(
-        client, {key: expected}, None, [key], timeout=timeout
-    )
-    return Deleted(done and expected not in (None, 0), revision, request_id)
-
-
-async def delete_prefix(
-    client: ClientBase, prefix: str | bytes, *, timeout: float | None
-) -> PrefixDeleted:
-    # The number of keys is unknown if the replicas no longer have the receipt.
-    receipt, _, revision, _ = await run(client, DeletePrefix(in_bytes(prefix)), Executed, timeout)
-    return PrefixDeleted(None if receipt.failure else receipt.numbers[0], revision)
-
-
-async def compare_and_set(
-    client: ClientBase,
-    key: str | bytes,
-    expected: Expected,
-    value: str | bytes,
-    *,
-    ttl: float | timedelta | None = None,
-    lease: LeaseOrId | None = None,
-    keep_lease: bool = False,
-    timeout: float | None = None,
-) -> Swapped:
-    """Write a key if it matches `expected`, using the cheapest command that can check that."""
-    if lease is not None or keep_lease:
-        calls.check_one_lifetime(ttl, lease, keep_lease)
-        call = keyspace_of(client).put_with_lease(
-            key, value, lease, keep_lease=keep_lease, expected=expected, timeout=timeout
-        )
-        return await call
-    operation = calls.compare_and_set(key, expected, value, ttl)
-    if isinstance(operation, Transaction):
-        return Swapped(*await run(client, operation, Transacted, timeout))
-    return await run(client, operation, Swapped, timeout)
-
-
-async def renew(
-    client: ClientBase,
-    key: str | bytes,
-    revision: int,
-    ttl: float | timedelta,
-    *,
-    timeout: float | None,
-) -> Renewed:
-    return await run(client, calls.renew(key, revision, ttl), Renewed, timeout)
-
-
-async def lifetime(client: ClientBase, key: str | bytes, *, timeout: float | None) -> float | None:
-    """Return the seconds until a key expires, or None if it is absent or does not expire."""
-    found = await run(client, calls.lifetime(key), LifetimeAnswer, timeout)
-    return None if found.left_us is None else found.left_us / 1_000_000
+    timeout_s = calls.call_timeout(timeout, state.timeout_s)
+    return await ContendedCall(state, key, timeout_s).run(attempt)
 
 
 def lifetimes(
-    client: ClientBase, keys: Iterable[bytes], *, timeout: float | None
+    state: ClientState, keys: Iterable[bytes], *, timeout: float | None
 ) -> Iterator[tuple[bytes, float | None]]:
     """Like `lifetime`, for many keys. Only the blocking client has it."""
-    timeout_s = calls.call_timeout(timeout, client._timeout_s)
+    timeout_s = calls.call_timeout(timeout, state.timeout_s)
     for some in batched(keys, LIFETIMES_AT_A_TIME, strict=False):
-        answers = run_blocking(client._results_of, list(map(calls.lifetime, some)), timeout_s)
+        answers = run_blocking(state.results_of, list(map(calls.lifetime, some)), timeout_s)
         for key, answer in zip(some, answers, strict=True):
             left_us = calls.value_or_raise(answer, LifetimeAnswer).left_us
             yield key, None if left_us is None else left_us / 1_000_000
-
-
-async def transact(
-    client: ClientBase,
-    expect: Mapping[Any, Expected] | None,
-    put: Mapping[Any, str | bytes] | None,
-    delete: Iterable[str | bytes],
-    *,
-    lease: LeaseOrId | None = None,
-    timeout: float | None,
-) -> Transacted:
-    transaction = calls.transact(expect, put, delete)
-    if lease is None:
-        # The deletion of a lock can result in an internal subclass.
-        return Transacted(*await run(client, transaction, Transacted, timeout))
-    return await keyspace_of(client).transact(transaction, calls.lease_id(lease), timeout)
-
-
-async def increment(
-    client: ClientBase,
-    key: str | bytes,
-    by: int,
-    *,
-    ttl: float | timedelta | None = None,
-    timeout: float | None,
-) -> int:
-    return await counting.increment(client, key, by, ttl, timeout)
-
-
-async def count(client: ClientBase, prefix: str | bytes, *, timeout: float | None) -> int:
-    return await counting.count(client, in_bytes(prefix), timeout)
-
-
-async def call(client: ClientBase, command: str | bytes, *, timeout: float | None) -> bytes:
-    return calls.reply(await run(client, calls.call(command), Replied, timeout))
-
-
-async def ask(
-    client: ClientBase, query: str | bytes, *, stale: bool, timeout: float | None
-) -> bytes:
-    operation = calls.ask(query, stale=stale)
-    return calls.reply(await run(client, operation, Replied, timeout))
-
-
-async def update(
-    client: ClientBase,
-    key: str | bytes,
-    function: Callable[[bytes | None], str | bytes | Deletion | None],
-    *,
-    ttl: float | timedelta | None,
-    keep_lease: bool | None,
-    timeout: float | None,
-) -> Item | None:
-    """Replace a key's value by `function(value)`, retrying if another caller changes the value
-    between the read and the write.
-    """
-    options = _expiry_options(ttl, keep_lease)
-    is_for_permanent_keys = ttl is None and keep_lease is None
-    # Only a write can add an expiry, but it may leave the value as it is. An override gets the
-    # value all the same, because it may not expect a revision.
-    compares_revision = is_for_permanent_keys and not overrides_any(client, _METHODS_WITH_VALUES)
-
-    expires = False
-    """Whether the key had an expiry at the latest read that found it."""
-    has_lease = False
-    """Whether that expiry was a lease."""
-    latest: tuple[bytes | None, str | bytes | Deletion | None] | None = None
-    """The argument and the result of the latest call of `function`."""
-
-    async def attempt(left: ContendedCall) -> Item | Conflict | None:
-        nonlocal expires, has_lease, latest
-        item = await awaited(client.get(key, timeout=left.seconds()))
-        if keep_lease and item is None:
-            raise KeyNotFound(f"{calls.absent(key)}. To create it, pass ttl in place of keep_lease")
-        # After the function, a key that has expired meanwhile would look like a permanent one.
-        if is_for_permanent_keys and item is not None:
-            # What the read has shown still holds at the write only if that compares the revision.
-            if compares_revision and item.expires is False:
-                expires = False
-            else:
-                expires = await _expires(client, key, item, left)
-            has_lease = bool(item.lease)
-
-        before = None if item is None else item.value
-        # A slow function would lose each time to a client that keeps writing the same value.
-        if latest is None or latest[0] != before:
-            try:
-                latest = before, call_outside(function, before)
-            except StopIteration as error:
-                raise StoppedIteration(error) from error
-
-        _, wanted = latest
-        if wanted is None and item is not None:
-            raise _returned_none(key)
-        value = None if wanted is None or wanted is DELETE else in_bytes(wanted)
-
-        if value == before:
-            left.changes_nothing()
-            return item
-        if value is None:
-            deleted = await awaited(client.delete(key, expected=before, timeout=left.seconds()))
-            return None if deleted else CONFLICT
-
-        if expires:
-            raise _needs_expiry_option(key, has_lease=has_lease)
-
-        expected: Expected = before
-        if compares_revision and item is not None:
-            expected = item.revision
-
-        swapped = await awaited(
-            client.compare_and_set(key, expected, value, timeout=left.seconds(), **options)
-        )
-        if not swapped:
-            return CONFLICT
-
-        written = Item(in_bytes(key), value, swapped.revision)
-        if item is None:
-            return written
-        lease = item.lease if keep_lease else 0
-        return written.with_numbers((item.create_revision, item.version + 1, lease))
-
-    timeout_s = calls.call_timeout(timeout, client._timeout_s)
-    return await ContendedCall(client, key, timeout_s).run(attempt)
 
 
 def _returned_none(key: str | bytes) -> InvalidValue:
@@ -413,66 +678,6 @@ def _shown(key: str | bytes) -> str:
     return repr(in_bytes(key).decode(errors="backslashreplace"))
 
 
-async def list_keys(
-    client: ClientBase,
-    prefix: str | bytes = "",
-    *,
-    after: str | bytes | None = None,
-    limit: int | None = None,
-    revision: int | None = None,
-    stale: bool = False,
-    timeout: float | None = None,
-) -> Items:
-    """List the keys that begin with `prefix`, with their values."""
-    last = None if after is None else in_bytes(after)
-    read = ListKeys(in_bytes(prefix), last, limit, bool(stale), revision=_revision(revision))
-    listing = await run(client, read, Listing, timeout)
-    return Items(listing.items, listing.revision)
-
-
-async def list_names(
-    client: ClientBase,
-    prefix: str | bytes,
-    *,
-    after: str | bytes | None,
-    limit: int | None,
-    revision: int | None,
-    stale: bool,
-    timeout: float | None,
-) -> list[bytes]:
-    """List the keys that begin with `prefix`, without their values."""
-    last = None if after is None else in_bytes(after)
-    read = ListKeys(
-        in_bytes(prefix), last, limit, bool(stale), revision=_revision(revision), keys_only=True
-    )
-    return [item.key for item in (await run(client, read, Listing, timeout)).items]
-
-
-async def read_page(
-    client: ClientBase,
-    prefix: str | bytes,
-    after: bytes | None,
-    *,
-    limit: int | None,
-    size_bytes: int,
-    revision: int | None,
-    server: str | None,
-    timeout: float | None,
-) -> Listing:
-    """Read one page, from the leader or from one server's own store."""
-    read = ListKeys(
-        in_bytes(prefix),
-        None if after is None else in_bytes(after),
-        limit,
-        server is not None,
-        server,
-        is_one_page=True,
-        page_bytes=size_bytes,
-        revision=_revision(revision),
-    )
-    return await run(client, read, Listing, timeout)
-
-
 def _revision(revision: object) -> int:
     """The revision for a request. None becomes 0, which means the current one."""
     if revision is None:
@@ -482,50 +687,11 @@ def _revision(revision: object) -> int:
     return revision
 
 
-async def holder(client: ClientBase, name: str, *, timeout: float | None) -> Holder | None:
-    """Return the holder of the lock `name`, or None if the lock is free."""
-    return holder_of(await awaited(client.get(key_of(name), timeout=timeout)))
-
-
-# ---- leases
-
-
-async def grant_lease(
-    client: ClientBase, ttl: int | timedelta, *, lease_id: int, timeout: float | None
-) -> LeaseInfo:
-    return await keyspace_of(client).grant(
-        calls.lease_seconds(ttl), calls.lease_id(lease_id), timeout=timeout
-    )
-
-
-async def renew_lease(client: ClientBase, lease: LeaseOrId, *, timeout: float | None) -> LeaseInfo:
-    return await keyspace_of(client).keep_alive(calls.lease_id(lease), timeout=timeout)
-
-
-async def revoke_lease(client: ClientBase, lease: LeaseOrId, *, timeout: float | None) -> int:
-    return await keyspace_of(client).revoke(calls.lease_id(lease), timeout=timeout)
-
-
-async def lease_info(
-    client: ClientBase, lease: LeaseOrId, keys: bool, *, timeout: float | None
-) -> LeaseInfo:
-    if not (lease_id := calls.lease_id(lease)):
-        raise LeaseNotFound(
-            "not done: the ID 0 means that a key has no lease. For the time that a key or a counter"
-            " has left, call `client.lifetime(key)`"
-        )
-    return await keyspace_of(client).time_to_live(lease_id, with_keys=bool(keys), timeout=timeout)
-
-
-async def leases(client: ClientBase, *, timeout: float | None) -> list[int]:
-    return list((await keyspace_of(client).leases(timeout=timeout)).leases)
-
-
 # ---- servers
 
 
 async def _ask(
-    client: ClientBase, questions: TimedQuestions, members: Collection[str] = ()
+    state: ClientState, questions: TimedQuestions, members: Collection[str] = ()
 ) -> dict[str, Value | ClientError]:
     """Send each server its question, without leading the client's reads and writes elsewhere.
 
@@ -533,7 +699,7 @@ async def _ask(
     current `members` of its cluster. A separate client asks the other addresses, which may belong
     to another cluster by now.
     """
-    link = client._raftudp_link()
+    link = state.current_link()
 
     def is_own(question: Question) -> bool:
         return question.server in members or link.knows(str(question.server))
@@ -541,48 +707,36 @@ async def _ask(
     own = [each for each in questions if is_own(each[0])]
     others = [each for each in questions if each not in own]
 
-    outcomes = await _ask_checked(client, client, own)
+    outcomes = await _ask_checked(state, state, own)
     if others:
-        outcomes |= await _ask_separately(client, others)
+        outcomes |= await _ask_separately(state, others)
     return outcomes
 
 
 async def _ask_checked(
-    client: ClientBase, asker: ClientBase, questions: TimedQuestions
+    state: ClientState, asker: ClientState, questions: TimedQuestions
 ) -> dict[str, Value | ClientError]:
-    """Ask through `asker`. An answer of another cluster than that of `client` becomes an error."""
-    outcomes = await asker._ask_servers(questions)
-    return client._directory.without_foreign(outcomes, client._cluster())
+    """Ask through `asker`. An answer of another cluster than that of `state` becomes an error."""
+    outcomes = await asker.ask_servers(questions)
+    return state.directory.without_foreign(outcomes, state.cluster())
 
 
 async def _ask_separately(
-    client: ClientBase, questions: TimedQuestions
+    state: ClientState, questions: TimedQuestions
 ) -> dict[str, Value | ClientError]:
     """Ask through a new client, which is closed afterwards."""
-    link = client._raftudp_link()
+    link = state.current_link()
     try:
-        separate = client._raftudp_separate()
+        separate = state.separate()
     except OSError as error:
         raise ClientError(f"can't open a socket to ask further servers: {error}") from error
 
     try:
-        outcomes = await _ask_checked(client, separate, questions)
-        link.keep_addresses(separate._raftudp_link(), outcomes)
+        outcomes = await _ask_checked(state, separate, questions)
+        link.keep_addresses(separate.current_link(), outcomes)
     finally:
         await awaited(separate.close())
     return outcomes
-
-
-async def status(client: ClientBase, *, timeout: float | None) -> list[ServerReport]:
-    """Return the status of all servers, including those discovered from the answers of others."""
-    timeout_s = calls.call_timeout(timeout, client._timeout_s)
-    outcomes: dict[str, Value | ClientError] = {}
-    while questions := client._directory.questions(outcomes, timeout_s):
-        # The session must learn the members' IP addresses while a server can still report them.
-        members = client._directory.members_of_ready(outcomes)
-        outcomes |= await _ask(client, questions, members)
-        client._directory.learn(outcomes, client._cluster())
-    return client._directory.report(outcomes)
 
 
 async def _reports(client: ClientBase, timeout: float | None) -> list[ServerReport]:
@@ -591,7 +745,7 @@ async def _reports(client: ClientBase, timeout: float | None) -> list[ServerRepo
     def fits(result: object) -> bool:
         return isinstance(result, list | tuple) and any(hasattr(one, "answer") for one in result)
 
-    return await call_override(client, status, fits, timeout=timeout)
+    return await call_override(client, AsyncMethods.status, fits, timeout=timeout)
 
 
 async def _answers[T](
@@ -616,6 +770,7 @@ async def wait_for_answer(
     If `server` (a name or `HOST:PORT`) is given, wait until that server answers, or is known not to
     exist.
     """
+    state = state_of(client)
     deadline_s = monotonic_s() + timeout_s
     attempt_s = first_s = min(STATUS_TIMEOUT_S, timeout_s / 4)
     while True:
@@ -625,8 +780,8 @@ async def wait_for_answer(
             return reports
         # `status` may ask twice, because answers name more servers.
         attempt_s = min(2 * attempt_s, ATTEMPT_S_MAXIMUM, left_s / 2)
-        client._directory.forget_silence()
-        await client._raftudp_sleep(first_s / 10)  # an unknown host name fails at once
+        state.directory.forget_silence()
+        await state.sleep(first_s / 10)  # an unknown host name fails at once
 
 
 def _has_answer(reports: Sequence[ServerReport], server: str | None) -> bool:
@@ -635,24 +790,6 @@ def _has_answer(reports: Sequence[ServerReport], server: str | None) -> bool:
     if named := [one for one in reports if server in (one.name, one.server)]:
         return any(one.answer for one in named)
     return all(one.name for one in reports)  # then there is no such server
-
-
-async def explain(client: ClientBase, *, timeout: float | None) -> Explanation:
-    """Diagnose whether the cluster works, and if not, why, from the answers of all servers."""
-    # The import is deferred because it loads `ssl`, which gevent must patch first.
-    from raftudp.client.inspection import explanation
-    from raftudp.diagnosis.server_lines import explanation_of
-
-    wait_s = min(calls.call_timeout(timeout, client._timeout_s), STATUS_TIMEOUT_S)
-
-    async def ask() -> Evidence:
-        reports = await _reports(client, timeout)
-        asked = Evidence(reports, client._places, status_wait_us=int(wait_s * 1_000_000))
-        reader = partial(list_keys, client)
-        return await survey(client, asked, client._raftudp_run_slow, wait_s, reader)
-
-    evidence, found = await explanation.investigate(ask, client._raftudp_sleep)
-    return explanation_of(evidence, found)
 
 
 async def survey(
@@ -672,17 +809,19 @@ async def survey(
 
     async def with_details(evidence: Evidence) -> Evidence:
         answering: list[str] = [address_of_sender(one) for one in evidence.reports if one.answer]
-        diagnoses = await _answers(client, ask_diagnosis, DiagnosisAnswer, answering)
+        diagnoses = await _answers(client, AsyncMethods.ask_diagnosis, DiagnosisAnswer, answering)
         evidence = replace(evidence, diagnoses=diagnoses, used_cluster=client.cluster_id)
 
         if reader is not None:
-            histories = await _answers(client, ask_history, HistoryAnswer, answering)
+            histories = await _answers(client, AsyncMethods.ask_history, HistoryAnswer, answering)
             evidence = replace(evidence, histories=histories)
             evidence = await explanation.with_reports(evidence, reader)
         return await awaited(run_slow(partial(explanation.completed, evidence)))
 
     async def ask(addresses: list[str]) -> Mapping[str, StatusAnswer | ClientError]:
-        outcomes = await call_override(client, ask_status, _is_status, addresses, timeout=timeout_s)
+        outcomes = await call_override(
+            client, AsyncMethods.ask_status, _is_status, addresses, timeout=timeout_s
+        )
         return calls.status_outcomes(outcomes)
 
     # Servers that answer, but know no working leader, may be the remains of a moved cluster.
@@ -707,107 +846,11 @@ def _is_status(result: object) -> bool:
     )
 
 
-async def feature_level(client: ClientBase, *, timeout: float | None) -> FeatureLevel:
-    """Determine the cluster's feature level by asking all servers."""
-    return await _levels(client, await _reports(client, timeout))
-
-
 async def _levels(client: ClientBase, reports: list[ServerReport]) -> FeatureLevel:
     answering: list[str] = [address_of_sender(report) for report in reports if report.answer]
     return feature_level_of(
-        reports, await _answers(client, ask_diagnosis, DiagnosisAnswer, answering)
+        reports, await _answers(client, AsyncMethods.ask_diagnosis, DiagnosisAnswer, answering)
     )
-
-
-async def raise_feature_level(client: ClientBase, *, timeout: float | None) -> Administered:
-    """Ask the leader to raise the cluster's feature level to `FeatureLevel.newest`."""
-    timeout_s = calls.call_timeout(timeout, client._timeout_s)
-    reports = await status(client, timeout=min(STATUS_TIMEOUT_S, timeout_s / 4))
-    found = await _levels(client, reports)
-    request = admin_calls.raise_level(found.newest)
-    return await run(client, request, Administered, timeout_s)
-
-
-async def ask_diagnosis(
-    client: ClientBase, servers: Iterable[str], *, timeout: float = DIAGNOSIS_TIMEOUT_S
-) -> Mapping[str, DiagnosisAnswer]:
-    """Ask these servers about their machines."""
-    questions = _to_each(servers, DiagnosisRequest(0), timeout)
-    return calls.answers(await _ask(client, questions), DiagnosisAnswer)
-
-
-async def ask_history(
-    client: ClientBase,
-    servers: Iterable[str],
-    *,
-    last_index: int = INTEGER_MAXIMUM,
-    entries_maximum: int = 0,
-    with_summaries: bool = False,
-    timeout: float = DIAGNOSIS_TIMEOUT_S,
-) -> Mapping[str, HistoryAnswer]:
-    """Ask `servers` for their latest events and Raft log entries."""
-    request = HistoryRequest(0, last_index, entries_maximum, bool(with_summaries))
-    questions = _to_each(servers, request, timeout)
-    return calls.answers(await _ask(client, questions), HistoryAnswer)
-
-
-async def compare(client: ClientBase, *, timeout: float | None) -> Comparison:
-    """Compare the servers' data by polling them for digests computed at the same log index.
-
-    Servers that don't answer are not waited for. After `timeout`, polling ends as soon as no server
-    is still computing its digest.
-    """
-    timeout_us = int(calls.call_timeout(timeout, client._timeout_s) * 1_000_000)
-    progress = ComparisonProgress(
-        await _reports(client, STATUS_TIMEOUT_S), monotonic_us(), timeout_us
-    )
-    while True:
-        outcomes = await _ask(client, progress.questions())
-        if comparison := progress.receive(outcomes, monotonic_us()):
-            return comparison
-        await client._raftudp_sleep(PAUSE_S)
-
-
-async def ask_status(
-    client: ClientBase, servers: Sequence[str], *, timeout: float
-) -> Mapping[str, Reported | ClientError]:
-    """Ask only the given servers for their status."""
-    outcomes = await _ask(client, _to_each(servers, Status(0), timeout))
-    listed = client._directory.servers
-    of_listed = {at: each for at, each in outcomes.items() if at in listed}
-    client._directory.learn(of_listed, client._cluster())
-    return calls.reported(outcomes)
-
-
-async def store(
-    client: ClientBase, server: str, prefix: str | bytes, *, timeout: float | None
-) -> Dump:
-    """List the keys of one server."""
-    address, timeout = await _find(client, server, timeout)
-    listing = await run(client, calls.store(address, prefix), Listing, timeout)
-    name = (
-        address.name if isinstance(address, ReplicaAddress) else client._directory.name_of(address)
-    )
-    return Dump(name or server, listing.applied_index, listing.items)
-
-
-async def stop(client: ClientBase, server: str, *, timeout: float | None) -> Administered:
-    address, timeout = await _find(client, server, timeout, is_change=True)
-    stopped = await run(client, admin_calls.stop(address), Administered, timeout)
-    client._directory.expect_silence(address)
-    return stopped
-
-
-async def transfer(client: ClientBase, name: str | None, *, timeout: float | None) -> Administered:
-    return await run(client, admin_calls.transfer(name), Administered, timeout)
-
-
-async def remove_member(client: ClientBase, name: str, *, timeout: float | None) -> Administered:
-    return await run(client, admin_calls.remove_member(name), Administered, timeout)
-
-
-async def add_member(client: ClientBase, name: str, *, timeout: float | None) -> Administered:
-    return await run(client, admin_calls.add_member(name), Administered, timeout)
 
 
 async def _find(
@@ -817,21 +860,22 @@ async def _find(
 
     If the name is not known yet, the known servers are asked.
     """
-    timeout_s = calls.call_timeout(timeout, client._timeout_s)
+    state = state_of(client)
+    timeout_s = calls.call_timeout(timeout, state.timeout_s)
     began_us = monotonic_us()
-    if client._directory.address_of(server) is None:
+    if state.directory.address_of(server) is None:
         await wait_for_answer(client, timeout_s)
-    address = client._directory.require_address(server, is_change=is_change)
-    if isinstance(address, ReplicaAddress) and address not in client._directory.servers:
-        await _require_own_cluster(client, address, min(STATUS_TIMEOUT_S, timeout_s / 4))
+    address = state.directory.require_address(server, is_change=is_change)
+    if isinstance(address, ReplicaAddress) and address not in state.directory.servers:
+        await _require_own_cluster(state, address, min(STATUS_TIMEOUT_S, timeout_s / 4))
 
     left_s = timeout_s - (monotonic_us() - began_us) / 1_000_000
     return address, max(left_s, min(STATUS_TIMEOUT_S, timeout_s / 4))
 
 
-async def _require_own_cluster(client: ClientBase, address: str, timeout_s: float) -> None:
+async def _require_own_cluster(state: ClientState, address: str, timeout_s: float) -> None:
     """Raise NotDone if another cluster answers at the unlisted address of a member."""
-    outcomes = await _ask(client, _to_each(address, Status(0), timeout_s))
+    outcomes = await _ask(state, _to_each(address, Status(0), timeout_s))
     if is_foreign_error(outcome := outcomes[address]):
         raise NotDone(f"not done: {outcome}")
 

@@ -22,10 +22,9 @@ _RUNNING: Final[ContextVar[tuple[tuple[int, str], ...]]] = ContextVar("overrides
 def overrides_any(client: object, names: frozenset[str]) -> bool:
     """Whether the client itself, a subclass or a mixin replaces one of these methods."""
     for owner in (client, *type(client).__mro__):
-        attributes = vars(owner)
-        if "_raftudp_sleep" in attributes and owner is not client:
-            return False  # this class is the driver, which has the original methods
-        if not attributes.keys().isdisjoint(names):
+        if owner is not client and owner.__module__.startswith("raftudp.client."):
+            return False  # the original methods come before all further classes
+        if not vars(owner).keys().isdisjoint(names):
             return True
     return False
 

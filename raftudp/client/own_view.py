@@ -8,7 +8,7 @@ from threading import Event
 from typing import Final
 
 from raftudp.client.calls import STATUS_TIMEOUT_S
-from raftudp.client.client_base import ClientBase
+from raftudp.client.client_base import ClientState
 from raftudp.client.connection.listening import listening_at
 from raftudp.client.connection.server_addresses import ServerAddresses, is_in_pod
 from raftudp.client.inspection.directory import Directory
@@ -29,18 +29,18 @@ DNS_TIMEOUT_S: Final = 2.0
 ANY_KEY: Final = b"raftudp/why"
 
 
-async def view_of(client: ClientBase) -> ClientView:
+async def view_of(state: ClientState) -> ClientView:
     """Collect what this client can see of the cluster: whether a test read succeeds, and the status
     and IP address of the configured servers and of the members that they name.
     """
-    read = await client._result_of(Get(ANY_KEY), READ_TIMEOUT_S)
-    directory = Directory(client._directory.servers)
+    read = await state.result_of(Get(ANY_KEY), READ_TIMEOUT_S)
+    directory = Directory(state.directory.servers)
     outcomes: dict[str, Value | ClientError] = {}
     while questions := [one for one, _ in directory.questions(outcomes, STATUS_TIMEOUT_S)]:
-        results = await client._results_of(questions, STATUS_TIMEOUT_S)
+        results = await state.results_of(questions, STATUS_TIMEOUT_S)
         outcomes |= zip((str(one.server) for one in questions), results, strict=True)
         directory.learn(outcomes)
-    servers = await client._raftudp_run_slow(lambda: _located(directory.report(outcomes)))
+    servers = await state.run_slow(lambda: _located(directory.report(outcomes)))
     return ClientView(servers, read if isinstance(read, ClientError) else None, is_in_pod())
 
 

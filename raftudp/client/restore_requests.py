@@ -8,6 +8,7 @@ from typing import Final
 
 from raftudp.client.blocking_client import Client
 from raftudp.client.calls import run, value_or_raise
+from raftudp.client.client_base import state_of
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.requests import Administer, Question
 from raftudp.client.results import Administered, RestoreResult, Value
@@ -30,14 +31,14 @@ class RestoreRequests:
     """Sends the requests of a restore. Methods raise ClientError, like the writes of a client."""
 
     def __init__(self, client: Client) -> None:
-        self._client = client
+        self._state = state_of(client)
 
     def open_cluster(self, cluster: Cluster, *, timeout: float) -> Administered:
         """Open a new cluster for a restore only. It refuses reads and writes until the restore
         ends.
         """
         return run_blocking(
-            run, self._client, Administer(None, OpenForRestore(cluster)), Administered, timeout
+            run, self._state, Administer(None, OpenForRestore(cluster)), Administered, timeout
         )
 
     def pending(self, *, timeout: float) -> RestoreAnswer:
@@ -45,11 +46,11 @@ class RestoreRequests:
         none.
         """
         question = Question(RestoreRequest(0), None)
-        return run_blocking(run, self._client, question, RestoreAnswer, timeout)
+        return run_blocking(run, self._state, question, RestoreAnswer, timeout)
 
     def execute(self, command: RestoreOperation, *, timeout: float) -> RestoreResult:
         """Send one command of a restore, and return its result."""
-        return run_blocking(run, self._client, command, RestoreResult, timeout)
+        return run_blocking(run, self._state, command, RestoreResult, timeout)
 
     def send_blocks(
         self, blocks: Iterable[RestoreBlock], *, timeout: float
@@ -57,13 +58,13 @@ class RestoreRequests:
         """Send several blocks at a time. Yields each with its result, in order. `timeout` is for
         each block.
         """
-        client = self._client
+        state = self._state
         unsent = iter(blocks)
         under_way: deque[tuple[RestoreBlock, Callable[[], Value | ClientError]]] = deque()
         while True:
             for block in islice(unsent, BLOCKS_AT_A_TIME - len(under_way)):
-                begun = client._begin(block, timeout)
-                under_way.append((block, partial(client._thread.wait, block, timeout, begun)))
+                begun = state.begin(block, timeout)
+                under_way.append((block, partial(state.thread.wait, block, timeout, begun)))
             if not under_way:
                 return
             oldest, wait = under_way.popleft()

@@ -7,10 +7,12 @@ safe order.
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 
-from raftudp.client import calls, methods
-from raftudp.client.blocking_base import BlockingBase
+from raftudp.client import calls
+from raftudp.client.blocking_client import Client
 from raftudp.client.calls import run
+from raftudp.client.client_base import state_of
 from raftudp.client.coroutines import run_blocking
+from raftudp.client.methods import AsyncMethods, wait_for_answer
 from raftudp.client.requests import Administer, ClientOperation, Question
 from raftudp.client.results import Administered, Fetched, Reported, ServerReport, Value
 from raftudp.core.consensus.vocabulary import Cluster, Membership
@@ -31,7 +33,7 @@ class AdminSteps:
     the client.
     """
 
-    def __init__(self, client: BlockingBase, *, backup_from: str | None = None) -> None:
+    def __init__(self, client: Client, *, backup_from: str | None = None) -> None:
         """Send the requests through `client`. If `backup_from`, the `HOST:PORT` of a member, is
         given, backups are made from that member's own copy of the data.
         """
@@ -46,7 +48,7 @@ class AdminSteps:
     def _call[ValueT: Value](
         self, operation: ClientOperation, kind: type[ValueT], timeout: float
     ) -> ValueT:
-        return run_blocking(run, self._client, operation, kind, timeout)
+        return run_blocking(run, state_of(self._client), operation, kind, timeout)
 
     def ask_status(
         self, servers: Sequence[str], *, timeout: float
@@ -58,13 +60,13 @@ class AdminSteps:
         self, servers: Iterable[str], *, timeout: float
     ) -> Mapping[str, DiagnosisAnswer]:
         """What these servers know about their machines and connections, as far as they answer."""
-        return run_blocking(partial(methods.ask_diagnosis, timeout=timeout), self._client, servers)
+        return run_blocking(AsyncMethods.ask_diagnosis, self._client, servers, timeout=timeout)
 
     def wait_for_answer(self, server: str | None = None, *, timeout: float) -> list[ServerReport]:
         """Return the status of all servers once `server` has answered (any server if it is None),
         or when the timeout is over.
         """
-        return run_blocking(methods.wait_for_answer, self._client, timeout, server)
+        return run_blocking(wait_for_answer, self._client, timeout, server)
 
     def create_cluster(
         self, server: str, cluster: Cluster, membership: Membership, *, timeout: float
@@ -103,7 +105,6 @@ class AdminSteps:
     ) -> Callable[[], Fetched]:
         """Like `fetch_backup`, but returns at once, with the function that waits for the block."""
         question = self._block_question(token, number, server)
-        wait = partial(
-            self._client._thread.wait, question, timeout, self._client._begin(question, timeout)
-        )
+        state = state_of(self._client)
+        wait = partial(state.thread.wait, question, timeout, state.begin(question, timeout))
         return lambda: calls.value_or_raise(wait(), Fetched)

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from raftudp.client.client_base import state_of
 from raftudp.core.store.commands import Delete, Put
 from raftudp.core.store.keys.commands import Increment, PutKey, RevokeLease, Txn
 from raftudp.errors import InvalidRequest, NotDone, OutcomeUnknown, StoreFull
@@ -105,10 +106,10 @@ def test_contention_ends_with_advice(client: Any, run: Any) -> None:
     async def compete(operation: object) -> None:
         if is_write(operation):
             client.replicas.write(Put(b"n", b"10"))
-            client._raftudp_now_s = lambda: 60
+            state_of(client).now_s = lambda: 60
 
     client.before = compete
-    client._raftudp_now_s = lambda: 0
+    state_of(client).now_s = lambda: 0
     with pytest.raises(NotDone, match=r"too much contention.*more keys"):
         run(client.increment("n"))
 
@@ -127,7 +128,7 @@ def test_a_recovery_after_a_conflict_makes_any_result_unknown(
     async def recover(operation: object) -> None:
         if is_write(operation):
             recovered = client.cluster._replace(epoch=client.epoch + 1)
-            client._cluster = lambda: recovered
+            state_of(client).cluster = lambda: recovered
             if error:
                 raise error
 

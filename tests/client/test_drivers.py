@@ -1,4 +1,4 @@
-"""The logic of a call exists once. `Client` and `AsyncClient` only forward to it."""
+"""The logic of a call exists once. `AsyncClient` inherits it, and `Client` forwards to it."""
 
 import ast
 import asyncio
@@ -11,6 +11,7 @@ import pytest
 
 import raftudp
 from raftudp import DELETE, AsyncClient, Client, ClientError, Found, InvalidRequest, Item, Swapped
+from raftudp.client.client_base import state_of
 from tests.suites.repository.generated import api_reference
 
 OWN_LOGIC = {"close", "advance_revision"}
@@ -29,11 +30,8 @@ RETURN_OBJECTS = {
 """They create an object that has the logic."""
 
 
-@pytest.mark.parametrize(
-    ("kind", "form"),
-    [(Client, "run_blocking(methods.{}, {})"), (AsyncClient, "await methods.{}({})")],
-)
-def test_a_method_only_forwards_all_its_arguments(kind: type, form: str) -> None:
+@pytest.mark.parametrize("kind", [Client, AsyncClient])
+def test_a_method_only_forwards_all_its_arguments(kind: type) -> None:
     """Logic belongs into `client/methods.py`. A forgotten argument would be ignored silently."""
     for method in api_reference.definition(kind).body:
         if not isinstance(method, api_reference.Function) or method.name[0] == "_":
@@ -44,15 +42,14 @@ def test_a_method_only_forwards_all_its_arguments(kind: type, form: str) -> None
         elif method.name not in OWN_LOGIC:
             arguments = [one.arg for one in method.args.args]
             arguments += [f"{one.arg}={one.arg}" for one in method.args.kwonlyargs]
-            name = "list_keys" if method.name == "list" else method.name
             body = [ast.unparse(line).removeprefix("return ") for line in method.body[1:]]
-            assert body == [form.format(name, ", ".join(arguments))]
+            assert body == [f"run_blocking(AsyncMethods.{method.name}, {', '.join(arguments)})"]
 
 
 def test_update_passes_on_the_stop_iteration_of_its_function(silent_server: str) -> None:
     """A coroutine would turn it into a RuntimeError."""
     with Client(silent_server) as client:
-        client._result_of = AsyncMock(return_value=Found(None, 1))
+        state_of(client).result_of = AsyncMock(return_value=Found(None, 1))
         with pytest.raises(StopIteration):
             client.update("a", lambda _: next(iter(())))
 
@@ -100,11 +97,11 @@ def test_update_and_holder_use_overridden_methods(silent_server: str, kind: type
 def test_stale_takes_any_truth_value(silent_server: str, method: str) -> None:
     """For example that of an environment variable. The session and the wire need a bool."""
     with Client(silent_server) as client:
-        client._result_of = AsyncMock(return_value=ClientError("silent"))
+        state_of(client).result_of = AsyncMock(return_value=ClientError("silent"))
         for stale in (None, 1, "yes"):
             with pytest.raises(ClientError):
                 getattr(client, method)("a", stale=stale)
-            assert client._result_of.call_args.args[0].stale is bool(stale)
+            assert state_of(client).result_of.call_args.args[0].stale is bool(stale)
 
 
 @pytest.mark.parametrize("wrong", [{"put": [("a", "1")]}, {"expect": "a"}, {"delete": 1}])

@@ -7,6 +7,7 @@ from unittest import mock
 
 import pytest
 
+from raftudp.client.client_base import state_of
 from raftudp.client.session.change_requests import PendingChanges
 from raftudp.common import clock
 from raftudp.core.consensus.replication_messages import AppendEntries
@@ -50,7 +51,7 @@ class ThinLink:
         client = InMemoryAsyncClient(self.cluster)
         following = asyncio.gather(*(follow(client, key) for key in KEYS))
         await asyncio.sleep(0.05)
-        session = client._link.session
+        session = state_of(client).link.session
         session._watched.failed_leader = session.roster.servers[self.cluster.leader().address]
         slow = session.roster.servers[self.slow.address]
         with mock.patch.object(PendingChanges, "_choose", return_value=slow):
@@ -160,8 +161,9 @@ def test_no_watch_ends_if_only_the_slow_follower_can_be_reached() -> None:
         following = asyncio.create_task(follow(client, "a"))
         await asyncio.sleep(0.1)
         address = link.slow.address
-        deliver = client._link._deliver_request
-        client._link._deliver_request = lambda to, *rest: to == address and deliver(to, *rest)
+        own_link = state_of(client).link
+        deliver = own_link._deliver_request
+        own_link._deliver_request = lambda to, *rest: to == address and deliver(to, *rest)
         link.is_clogged = True
         await writer.put("other", "1")
         await asyncio.sleep(13)

@@ -11,6 +11,7 @@ from unittest import mock
 
 import pytest
 
+from raftudp.client.client_base import state_of
 from raftudp.server.replica.requests.lock_queues import REJOIN_US
 from raftudp.server.replica.requests.watch_requests import TICK_US
 from raftudp.server.runtime.stopping.graceful_shutdown import ANNOUNCEMENT_US, GracefulShutdown
@@ -157,12 +158,13 @@ def test_a_watch_does_not_wait_for_unreachable_servers_in_turn(seed: int) -> Non
         old = cluster.leader()
         client = InMemoryAsyncClient(cluster)
         await client.get("a")
-        client._link.session._random.seed(seed)
+        state_of(client).link.session._random.seed(seed)
         following = asyncio.create_task(follow(client, "a"))
         await asyncio.sleep(2)
         reachable = {old.address, cluster.follower().address}
-        deliver = client._link._deliver_request
-        client._link._deliver_request = lambda to, *rest: to in reachable and deliver(to, *rest)
+        own_link = state_of(client).link
+        deliver = own_link._deliver_request
+        own_link._deliver_request = lambda to, *rest: to in reachable and deliver(to, *rest)
         stop(cluster, old)
         await asyncio.sleep(0.1)
         assert cluster.leader().address not in reachable
@@ -225,7 +227,7 @@ def test_the_next_process_of_a_replica_can_announce_its_end_too() -> None:
         node = cluster.leader()
         following = asyncio.create_task(follow(client, "a"))
         await asyncio.sleep(0.1)
-        roster = client._link.session.roster
+        roster = state_of(client).link.session.roster
         roster.note_end(roster.servers[node.address], b"an older process")
         await asyncio.sleep(2)
         stop(cluster, node)

@@ -12,7 +12,9 @@ from typing import Any
 import pytest
 
 from raftudp import AsyncClient, Client, NoAnswer, NotDone
-from raftudp.client.client_base import ClientBase
+from raftudp.client.async_state import AsyncState
+from raftudp.client.blocking_state import BlockingState
+from raftudp.client.client_base import ClientState, state_of
 from raftudp.client.requests import TimedQuestions
 from raftudp.core.consensus.vocabulary import Cluster, Membership
 from raftudp.formats.wire.client_messages import Status
@@ -35,30 +37,30 @@ class Network:
         for server in self.servers.values():
             server.cluster = Cluster(b"o" * 16, 1, bytes(16))
             server.membership = members
-        self.asked: list[tuple[ClientBase, str]] = []
+        self.asked: list[tuple[ClientState, str]] = []
 
-    def answer(self, client: ClientBase, questions: TimedQuestions) -> dict[str, object]:
+    def answer(self, asker: ClientState, questions: TimedQuestions) -> dict[str, object]:
         outcomes = {}
         for (message, address), _ in questions:
-            self.asked.append((client, address))
+            self.asked.append((asker, address))
             if isinstance(message, Status):
                 server = self.servers[address]
                 outcomes[address] = server.status() if server.is_up else NoAnswer("no", "silent")
         return outcomes
 
-    def askers_of(self, address: str) -> list[ClientBase]:
-        return [client for client, asked in self.asked if asked == address]
+    def askers_of(self, address: str) -> list[ClientState]:
+        return [asker for asker, asked in self.asked if asked == address]
 
 
 @pytest.fixture
 def network(monkeypatch: pytest.MonkeyPatch) -> Network:
     network = Network()
 
-    async def ask_servers(client: ClientBase, questions: TimedQuestions) -> dict[str, object]:
-        return network.answer(client, questions)
+    async def ask_servers(asker: ClientState, questions: TimedQuestions) -> dict[str, object]:
+        return network.answer(asker, questions)
 
-    monkeypatch.setattr(Client, "_ask_servers", ask_servers)
-    monkeypatch.setattr(AsyncClient, "_ask_servers", ask_servers)
+    monkeypatch.setattr(BlockingState, "ask_servers", ask_servers)
+    monkeypatch.setattr(AsyncState, "ask_servers", ask_servers)
     return network
 
 
@@ -90,17 +92,17 @@ def test_a_separate_client_asks_unlisted_addresses(
     links = []
     answer = network.answer
 
-    def note_link(asker: ClientBase, questions: TimedQuestions) -> dict[str, object]:
-        if asker is not client:
-            links.append(asker._raftudp_link())
+    def note_link(asker: ClientState, questions: TimedQuestions) -> dict[str, object]:
+        if asker is not state_of(client):
+            links.append(asker.current_link())
         return answer(asker, questions)
 
     monkeypatch.setattr(network, "answer", note_link)
 
     done(getattr(client, call)())
 
-    assert set(network.askers_of(LISTED)) == {client}
-    assert {type(asker) for asker in network.askers_of(MEMBER)} == set(type(client).__bases__)
+    assert set(network.askers_of(LISTED)) == {state_of(client)}
+    assert {type(asker) for asker in network.askers_of(MEMBER)} == {type(state_of(client))}
     key_ids = KeyRing.parse(KEYS).key_ids_hex()
     for link in links:
         assert link.servers == [LISTED] and link._keys.ring.key_ids_hex() == key_ids
@@ -120,9 +122,9 @@ def test_the_client_itself_asks_the_members_of_a_listed_server_that_is_ready(
 
     done(client.status())
 
-    assert network.askers_of(MEMBER) == [client]
+    assert network.askers_of(MEMBER) == [state_of(client)]
     (asker,) = network.askers_of(STRANGER)
-    assert asker is not client
+    assert asker is not state_of(client)
 
 
 def test_another_cluster_at_a_members_address_is_not_followed(
@@ -142,7 +144,7 @@ def test_another_cluster_at_a_members_address_is_not_followed(
     network.servers[LISTED].stop()
     assert done(client.status())[1] == report
     assert done(client.ask_status([MEMBER], timeout=1))[MEMBER].reason == "other-cluster"
-    client._raftudp_link().session.roster.server_at(MEMBER)  # as a failed write does
+    state_of(client).current_link().session.roster.server_at(MEMBER)  # as a failed write does
     for call in (client.stop, client.store):
         with pytest.raises(NotDone, match="another cluster answers"):
             done(call("ss-1"))
@@ -158,7 +160,7 @@ def test_a_new_cluster_is_not_foreign_once_the_client_follows_it(
     new = network.servers[MEMBER].cluster = Cluster(b"n" * 16, 2, bytes(16))
 
     if has_used_it:
-        client._raftudp_link().session.roster.cluster = new
+        state_of(client).current_link().session.roster.cluster = new
     else:
         (tmp_path / "key").write_text(KEYS)
         client.begin_anew()
@@ -167,7 +169,7 @@ def test_a_new_cluster_is_not_foreign_once_the_client_follows_it(
 
 
 def test_a_separate_client_needs_no_lookup_while_servers_answer(client: Any) -> None:
-    link = client._raftudp_link()
+    link = state_of(client).current_link()
     known = {"listed.invalid:1": [("127.0.0.1", 1)], "member.invalid:2": [("127.0.0.1", 2)]}
     link._addresses.assume({"listed.invalid:1": known["listed.invalid:1"]})
 

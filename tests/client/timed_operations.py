@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
+from raftudp.client.client_base import state_of
 from raftudp.client.session.change_requests import PendingChanges
 from raftudp.gateways.etcd.etcd_settings import EtcdSettings
 from raftudp.gateways.etcd.loading import etcd_api
@@ -152,7 +153,7 @@ async def watch_of_a_long_value(run: Run) -> None:
 async def watch_at_a_follower(run: Run) -> None:
     """A client with many watches asks any replica."""
     cluster = run.cluster
-    follower = run.one._link.session.roster.server_at(cluster.follower().address)
+    follower = state_of(run.one).link.session.roster.server_at(cluster.follower().address)
     with mock.patch.object(PendingChanges, "_choose", return_value=follower):
         await watch(run)
 

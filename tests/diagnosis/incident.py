@@ -15,7 +15,7 @@ import pytest
 from click.testing import CliRunner
 
 from raftudp.cli.main import main
-from raftudp.client.blocking_base import BlockingBase
+from raftudp.client.blocking_state import BlockingState
 from raftudp.client.inspection import explanation
 from raftudp.client.requests import TimedQuestions
 from raftudp.client.session.roster import AnswerSource, Roster
@@ -244,8 +244,8 @@ class Scene:
             raise socket.gaierror(socket.EAI_NONAME, "unknown")
 
         patch = self._monkeypatch.setattr
-        patch(BlockingBase, "_ask_servers", ask_servers)
-        patch(BlockingBase, "_result_of", result_of)
+        patch(BlockingState, "ask_servers", ask_servers)
+        patch(BlockingState, "result_of", result_of)
         patch(socket, "getaddrinfo", resolve)
         patch(explanation, "ELECTION_S", 0)
         patch(administrative_command, "PAUSE_S", 0)

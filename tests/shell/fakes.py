@@ -125,7 +125,11 @@ class FakeCluster:
     digests: dict[str, str] = field(default_factory=dict)
     """Of servers whose data differs."""
 
-    def _begin_anew(self) -> None:
+    @property
+    def _raftudp_state(self) -> FakeCluster:
+        return self
+
+    def begin_anew(self) -> None:
         """Listen to any."""
         self.begun_anew += 1
         self.cluster_id = None

@@ -125,8 +125,8 @@ class Keyspace:
         """
         self.results_of: Final = results_of or self._one_by_one
         self._begin = begin
-        self._result_of = result_of
-        self._timeout_s = timeout_s
+        self.result_of = result_of
+        self.timeout_s = timeout_s
         self._cluster = cluster
         self._long_comparisons = long_comparisons or nullcontext()
 
@@ -138,7 +138,7 @@ class Keyspace:
         `run(operation, timeout_s)`. `begin` and `results_of` bypass the wrapper.
         """
         other = copy(self)
-        other._result_of = partial(wrapper, self._result_of)
+        other.result_of = partial(wrapper, self.result_of)
         return other
 
     async def enable(self, *, timeout: float | None = None) -> int:
@@ -171,7 +171,7 @@ class Keyspace:
     ) -> RangeResult:
         """Read keys at one revision. With `stale`, any replica answers."""
         read = self.range_request(wanted, stale=stale)
-        outcome = await self._result_of(read, call_timeout(timeout, self._timeout_s))
+        outcome = await self.result_of(read, call_timeout(timeout, self.timeout_s))
         return self.range_result(wanted, outcome)
 
     def range_request(self, wanted: Range, *, stale: bool) -> Get | ReadRange:
@@ -237,8 +237,8 @@ class Keyspace:
         key, value, lease, keeps_value, keeps_lease = wanted
         if lease or keeps_value or keeps_lease or not USER_KEYS.shows(key):
             return (await self.txn(Txn((), (wanted,)), within=within, timeout=timeout)).steps[0]
-        timeout_s = call_timeout(timeout, self._timeout_s)
-        written = await self._result_of(commands.PlainPut(key, value), timeout_s)
+        timeout_s = call_timeout(timeout, self.timeout_s)
+        written = await self.result_of(commands.PlainPut(key, value), timeout_s)
         if isinstance(written, Written):
             return StepResult(written.revision, items=(), total=0)
         raise written if isinstance(written, ClientError) else error_of(Failure.FORGOTTEN)
@@ -350,11 +350,11 @@ class Keyspace:
         self, txn: Txn, within: Prefixes | None, stale: bool, timeout: float | None
     ) -> Value | ClientError:
         request = transactions.request_of(txn, within, stale=stale)
-        timeout_s = call_timeout(timeout, self._timeout_s)
+        timeout_s = call_timeout(timeout, self.timeout_s)
         if isinstance(request, Question) and is_long(txn):
             async with self._long_comparisons:
-                return await self._result_of(request, timeout_s)
-        return await self._result_of(request, timeout_s)
+                return await self.result_of(request, timeout_s)
+        return await self.result_of(request, timeout_s)
 
     async def read_rest(
         self, sink: PageSink, read: ReadRange, first: Page | None, timeout: float | None = None
@@ -427,9 +427,9 @@ class Keyspace:
         """Start the time to live of a lease again."""
         result = (await self.renew([lease], timeout=timeout)).get(lease)
         if result is None:
-            timeout_s = call_timeout(timeout, self._timeout_s)
+            timeout_s = call_timeout(timeout, self.timeout_s)
             result = renewed_in_log(
-                lease, await self._result_of(commands.KeepLease(lease), timeout_s)
+                lease, await self.result_of(commands.KeepLease(lease), timeout_s)
             )
         if isinstance(result, ClientError):
             raise result
@@ -446,7 +446,7 @@ class Keyspace:
         leader has not yet applied its grant, its end, or the renewal of a long time to live. That
         can take seconds, and must not delay the other leases. Renew an omitted lease again at once.
         """
-        timeout_s = call_timeout(timeout, self._timeout_s)
+        timeout_s = call_timeout(timeout, self.timeout_s)
         batches = list(batched(leases, wire.RENEWALS_MAXIMUM, strict=False))
         questions = [Question(wire.renewal_of(b"".join(map(lease_name, one)))) for one in batches]
 
@@ -544,12 +544,12 @@ class Keyspace:
         must not raise an exception or use the client.
         """
         assert self._begin is not None, "only the gateways use it, with an `AsyncClient`"
-        return self._begin(operation, self._timeout_s, receive)
+        return self._begin(operation, self.timeout_s, receive)
 
     async def _one_by_one(
         self, operations: Sequence[ClientOperation], timeout_s: float
     ) -> Outcomes:
-        return [await self._result_of(operation, timeout_s) for operation in operations]
+        return [await self.result_of(operation, timeout_s) for operation in operations]
 
     async def execute(self, command: commands.KeyspaceWrite, timeout: float | None) -> Receipt:
         """Run a command of the store. Raises the error for its failure."""
@@ -572,7 +572,7 @@ class PrefixWatch:
 
         Raises ChangesLost. After other errors it can be called again.
         """
-        request = self._progress.next_request(self._keyspace._timeout_s if wait else 0)
+        request = self._progress.next_request(self._keyspace.timeout_s if wait else 0)
         if prefers_leader and isinstance(request, ReadChanges):
             request = request._replace(prefers_leader=True)
         changes = await self._keyspace.call(request, Changes, None)
@@ -593,7 +593,7 @@ class RangeWatch:
         """As `PrefixWatch.read`, but it raises Compacted if changes are missing."""
         keyspace = self._keyspace
         progress = self._progress
-        timeout_s = call_timeout(timeout, keyspace._timeout_s)
+        timeout_s = call_timeout(timeout, keyspace.timeout_s)
 
         while True:
             cluster = progress.cluster = keyspace._cluster()
@@ -602,7 +602,7 @@ class RangeWatch:
                 continue
 
             request = progress.next_request(timeout_s if wait else 0)
-            answer = await keyspace._result_of(request, timeout_s)
+            answer = await keyspace.result_of(request, timeout_s)
             if isinstance(answer, ChangesLost):
                 if answer.begins_after is not None:
                     raise error_of(Failure.COMPACTED, answer.begins_after + 1) from answer

@@ -9,7 +9,6 @@ from contextlib import suppress
 from math import ceil, inf
 from typing import Any, Final
 
-from raftudp.client.client_base import keyspace_of
 from raftudp.client.keys.leases import AsyncLease, Lease
 from raftudp.client.queues.oldest_jobs import OldestJobs
 from raftudp.client.queues.queue_keys import JobOffer, QueueKeys, QueueSurvey, RunningPage
@@ -216,7 +215,7 @@ class JobSearch:
         unfit = self._group.unfit
         while self._unclaimed:
             job_id = self._unclaimed.pop()
-            if runs_job(queue.client, queue.prefix, job_id):  # the whole process has stood still
+            if runs_job(queue.state, queue.prefix, job_id):  # the whole process has stood still
                 self._look_again_s = self._survey_due_s
                 continue
 
@@ -274,7 +273,7 @@ class JobSearch:
             return
 
         changes: Sequence[KeyChange] = ()
-        watch = keyspace_of(queue.client).watch_prefix(queue.prefix, survey.position)
+        watch = queue.state.keyspace.watch_prefix(queue.prefix, survey.position)
         due_s = min(self._group.unfit.due_s, self._look_again_s)
         with suppress(ChangesLost):
             while not changes:
@@ -292,6 +291,4 @@ class JobSearch:
             self._survey_due_s = self._now_s() + SURVEY_INTERVAL_S
         elif survey.idle_before:
             longest_s = self._random.uniform(PAUSE_S_MAXIMUM / 2, PAUSE_S_MAXIMUM)
-            await queue.client._raftudp_sleep(
-                min(survey.idle_before * PAUSE_S_PER_WORKER, longest_s)
-            )
+            await queue.state.sleep(min(survey.idle_before * PAUSE_S_PER_WORKER, longest_s))

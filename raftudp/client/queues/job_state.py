@@ -63,14 +63,14 @@ class JobState[LeaseT: (Lease, AsyncLease), T](NotCopied):
         if self._is_finished:
             raise InvalidRequest("this job is finished already")
         self._was_finish_called = True
-        if self._group.is_forked or self._queue.client._own_locks.is_closed:
+        if self._group.is_forked or self._queue.state.own_locks.is_closed:
             self.check()
         queue = self._queue
         own = as_txn(changes, 0, "`finish`")
 
         async def finish(claim: JobClaim) -> Transacted | None:
             txn = queue.removal(claim, own)
-            receipt, _, _, request_id = await calls.run(queue.client, txn, Executed, timeout)
+            receipt, _, _, request_id = await calls.run(queue.state, txn, Executed, timeout)
             if receipt.failure:
                 raise error_of(receipt.failure)
             result = Transacted(all(receipt.succeeded), receipt.revision, request_id)

@@ -10,11 +10,12 @@ from datetime import timedelta
 from itertools import batched
 from typing import Final, NamedTuple
 
-from raftudp.client import calls, methods
-from raftudp.client.client_base import ClientBase, keyspace_of
+from raftudp.client import calls
+from raftudp.client.client_base import ClientBase, state_of
 from raftudp.client.keys.transactions import exists, matches, require_user_key
 from raftudp.client.keys.types import Range, RangeResult
 from raftudp.client.keys.watches import Position
+from raftudp.client.methods import AsyncMethods
 from raftudp.client.queues.failed_jobs import JobFailure, failure_of, record_of
 from raftudp.client.queues.surroundings import THIS_PROCESS, Surroundings
 from raftudp.client.typed.typed_keys import TypedKeys, key_bytes, key_text
@@ -142,6 +143,7 @@ class QueueKeys[T]:
                 )
 
         self.client: Final = client
+        self.state: Final = state_of(client)
         self.attempts: Final = attempts
         self.retry_delay_s: Final = _delay_s(retry_delay)
         self.ttl_s: Final = calls.lease_seconds(ttl)
@@ -164,7 +166,7 @@ class QueueKeys[T]:
         job_id = f"{self.surroundings.time_ns():019}-{self._random_hex(6)}"
         key = self.waiting + job_id.encode()
         put = PutKey(key, self.values.encode(key, value))
-        await keyspace_of(self.client).put(put, timeout=timeout)
+        await self.state.keyspace.put(put, timeout=timeout)
         return job_id
 
     async def counts(self, timeout: float | None) -> JobCounts:
@@ -172,12 +174,12 @@ class QueueKeys[T]:
         return JobCounts(*counts)
 
     async def failures(self, limit: int | None, timeout: float | None) -> list[JobFailure]:
-        jobs = await methods.list_keys(self.client, self.failed, limit=limit, timeout=timeout)
+        jobs = await AsyncMethods.list(self.client, self.failed, limit=limit, timeout=timeout)
         if not jobs:
             return []
         ids = [job.key.removeprefix(self.failed) for job in jobs]
         wanted = Range(self._records, self._records + ids[-1] + b"\0")
-        found = await keyspace_of(self.client).range(wanted, timeout=timeout)
+        found = await self.state.keyspace.range(wanted, timeout=timeout)
         records = {item.key.removeprefix(self._records): item.value for item in found.items}
         return [
             failure_of(job_id, job.value, records.get(job_id))
@@ -188,7 +190,7 @@ class QueueKeys[T]:
         name = key_bytes(job_id)
         failed = self.failed + name
         waiting = self.waiting + name
-        if (item := await methods.get(self.client, failed, timeout=timeout)) is None:
+        if (item := await AsyncMethods.get(self.client, failed, timeout=timeout)) is None:
             return False
         unchanged = (matches(failed, item.revision), matches(waiting, 0))
         deletions = (DeleteRange(failed), *self._record_removal(name))
@@ -219,31 +221,31 @@ class QueueKeys[T]:
         prefixes = (self.waiting, self.running, self._claims, self.failed, self._records)
         own = self.idle_key(lease)
         idle = (GetRange(self._idle, own, 0), GetRange(own, b"", 0))
-        cluster = self.client._cluster()  # before the read, so that a watch notices a recovery
+        cluster = self.state.cluster()  # before the read, so that a watch notices a recovery
         revision, counts = await self._count(prefixes, idle, None)
-        cluster = cluster or self.client._cluster()
+        cluster = cluster or self.state.cluster()
         assert cluster is not None, "it has answered"
         return QueueSurvey(Position(cluster, revision), *counts)
 
     async def waiting_page(self, first: bytes, limit: int) -> RangeResult:
         """The keys of waiting jobs from `first` on, without their values."""
         wanted = Range(first or self.waiting, prefix_end(self.waiting), limit, keys_only=True)
-        return await keyspace_of(self.client).range(wanted)
+        return await self.state.keyspace.range(wanted)
 
     async def read(self, keys: Sequence[bytes]) -> list[KeyValue]:
         """Read the given keys. Absent keys are left out."""
-        result = await keyspace_of(self.client).txn(Txn((), tuple(map(GetRange, keys))))
+        result = await self.state.keyspace.txn(Txn((), tuple(map(GetRange, keys))))
         return [item for step in result.steps for item in step.items]
 
     async def running_page(self, after: bytes | None, limit: int) -> RunningPage:
         """Find the unclaimed jobs among the next `limit` jobs that are stored as running."""
         first = self.running if after is None else self.running + after + b"\0"
         wanted = Range(first, prefix_end(self.running), limit, keys_only=True)
-        page = await keyspace_of(self.client).range(wanted)
+        page = await self.state.keyspace.range(wanted)
         running = [job.key.removeprefix(self.running) for job in page.items]
 
         wanted = Range(self._claims, prefix_end(self._claims))
-        claims = (await keyspace_of(self.client).range(wanted)).items
+        claims = (await self.state.keyspace.range(wanted)).items
         claimed = {claim.key.removeprefix(self._claims) for claim in claims}
         unclaimed = [job_id for job_id in running if job_id not in claimed]
         busy = [claim for claim in claims if not claim.value.endswith((_DELAY, _UNFIT))]
@@ -253,13 +255,13 @@ class QueueKeys[T]:
         """Delete the claims that were written after revision `after` and have neither a lease nor a
         time to live. Returns the revision up to which all claims are checked.
         """
-        keyspace = keyspace_of(self.client)
+        keyspace = self.state.keyspace
         found = await keyspace.range(Range(self._claims, prefix_end(self._claims)))
         claims = [one for one in found.items if not one.lease and one.mod_revision > after]
 
         for some in batched(claims, DROPPED_AT_ONCE, strict=False):
             questions = [calls.lifetime(claim.key) for claim in some]
-            answers = await keyspace.results_of(questions, self.client._timeout_s)
+            answers = await keyspace.results_of(questions, self.state.timeout_s)
             # The comparison protects a claim that another worker has made meanwhile.
             if steps := tuple(
                 Txn((matches(claim.key, claim.mod_revision),), (DeleteRange(claim.key),))
@@ -288,7 +290,7 @@ class QueueKeys[T]:
 
     async def has_claim(self, lease: int) -> bool:
         """Whether the store has any claim with this lease."""
-        info = await keyspace_of(self.client).time_to_live(lease, with_keys=True)
+        info = await self.state.keyspace.time_to_live(lease, with_keys=True)
         return any(key.startswith(self._claims) for key in info.keys)
 
     def offer_waiting(self, key: bytes, data: bytes, revision: int, lease: int) -> JobOffer:
@@ -323,7 +325,7 @@ class QueueKeys[T]:
         """Claim an offered job. Returns None if another worker was faster. The call can be
         repeated.
         """
-        return _claim_of(offer, await keyspace_of(self.client).execute(offer.txn, None))
+        return _claim_of(offer, await self.state.keyspace.execute(offer.txn, None))
 
     # ---- ending a claim. These change nothing if it is lost, so they can be repeated
 
@@ -347,7 +349,7 @@ class QueueKeys[T]:
         with suppress(StoreFull, LeaseNotFound):  # the removal alone needs no room and no lease
             if offer is not None:
                 txn = Txn(is_valid, (*deletions, offer.txn), offer.txn.failure)
-                receipt = await keyspace_of(self.client).execute(txn, None)
+                receipt = await self.state.keyspace.execute(txn, None)
                 following = _claim_of(offer, receipt)
                 return receipt.succeeded[0] or following is not None, following
             if idle_lease is not None:
@@ -379,14 +381,16 @@ class QueueKeys[T]:
         ttl = self.retry_delay_s
         if not ttl:
             return await self._succeeds(Txn((matches(key, claim.token),), (DeleteRange(key),)))
-        return bool(await methods.compare_and_set(self.client, key, claim.token, _DELAY, ttl=ttl))
+        return bool(
+            await AsyncMethods.compare_and_set(self.client, key, claim.token, _DELAY, ttl=ttl)
+        )
 
     async def is_untouched(self, claim: JobClaim, timeout_s: float) -> bool:
         """Whether the job is still stored as running, and has not been claimed again since `claim`
         was made.
         """
         txn = Txn(self._is_valid(claim._replace(has_expired=True)))
-        return all((await keyspace_of(self.client).txn(txn, timeout=timeout_s)).outcomes)
+        return all((await self.state.keyspace.txn(txn, timeout=timeout_s)).outcomes)
 
     def _is_valid(self, claim: JobClaim) -> tuple[Compare, ...]:
         running = self.running + claim.id
@@ -410,9 +414,7 @@ class QueueKeys[T]:
         return self.surroundings.random.randbytes(size_bytes).hex()
 
     async def _ids(self, prefix: bytes) -> list[bytes]:
-        names = await methods.list_names(
-            self.client, prefix, after=None, limit=None, revision=None, stale=False, timeout=None
-        )
+        names = await AsyncMethods.list_names(self.client, prefix)
         return [name[len(prefix) :] for name in names]
 
     async def _count(
@@ -422,11 +424,11 @@ class QueueKeys[T]:
         Returns the revision and the counts.
         """
         reads = (*(GetRange(prefix, prefix_end(prefix), 0) for prefix in prefixes), *more)
-        result = await keyspace_of(self.client).txn(Txn((), reads), timeout=timeout)
+        result = await self.state.keyspace.txn(Txn((), reads), timeout=timeout)
         return result.revision, [step.total for step in result.steps]
 
     async def _succeeds(self, txn: Txn, timeout: float | None = None) -> bool:
-        return all((await keyspace_of(self.client).execute(txn, timeout)).succeeded)
+        return all((await self.state.keyspace.execute(txn, timeout)).succeeded)
 
 
 def _claim_of(offer: JobOffer, receipt: Receipt) -> JobClaim | None:

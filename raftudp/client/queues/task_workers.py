@@ -59,11 +59,11 @@ class AsyncWork[T]:
     async def run(self, stop: QueueStop) -> None:
         """Run the workers until all have ended. `stop` lets the queue object stop them."""
         stop.add(self.group)
-        self.keys.client._raftudp_work.add(self)
+        self.keys.state.work.add(self)
         try:
             await until_terminated(self._run_workers, self.group.stop)
         finally:
-            self.keys.client._raftudp_work.discard(self)
+            self.keys.state.work.discard(self)
             stop.remove(self.group)
             if self._close_client is not None:
                 await self._close_client()

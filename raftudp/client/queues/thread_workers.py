@@ -52,7 +52,7 @@ class BlockingWork[T]:
     def run(self, stop: QueueStop) -> None:
         """Run the workers until all have ended. `stop` lets the queue object stop them."""
         stop.add(self.group)
-        self.keys.client._raftudp_work.add(self)
+        self.keys.state.work.add(self)
         try:
             with self.termination:
                 if self.group.size == 1:
@@ -81,7 +81,7 @@ class BlockingWork[T]:
         return bool(group.claimants)
 
     def _end(self) -> None:
-        self.keys.client._raftudp_work.discard(self)
+        self.keys.state.work.discard(self)
         self._close_client()
 
     def _run_here(self) -> None:

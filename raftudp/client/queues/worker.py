@@ -92,11 +92,11 @@ class QueueWorker[LeaseT: (Lease, AsyncLease), T](ABC):
         """Run jobs under one new lease, and handle any ClientError that ends them. Returns whether
         the worker may sleep until the group wakes it.
         """
-        client = self._queue.client
+        state = self._queue.state
         try:
             await self._work_with_new_lease()
         except ClientError as error:
-            if client._own_locks.is_closed or self._group.interruption:
+            if state.own_locks.is_closed or self._group.interruption:
                 self._group.stop()
                 return False
             if self._group.is_forked or not (is_passing(error) or isinstance(error, JobLost)):
@@ -107,7 +107,7 @@ class QueueWorker[LeaseT: (Lease, AsyncLease), T](ABC):
                 return True  # one worker is enough to log the error, and to try again
             _LOG.warning("a worker of %r will try again: %s", key_text(self._queue.prefix), error)
             if not self._is_stopping:
-                await self._idle(lambda: client._raftudp_sleep(RETRY_S))
+                await self._idle(lambda: state.sleep(RETRY_S))
             return False
         return True
 
@@ -264,7 +264,7 @@ class QueueWorker[LeaseT: (Lease, AsyncLease), T](ABC):
                 if self._is_stopping or not is_passing(error) or isinstance(error, _REFUSALS):
                     raise
                 _LOG.warning("%s must wait: %s", self._queue.describe(claim), error)
-                await self._queue.client._raftudp_sleep(RETRY_S)
+                await self._queue.state.sleep(RETRY_S)
 
     def _describe_attempt(self, claim: JobClaim) -> str:
         queue = self._queue

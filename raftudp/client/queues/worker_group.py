@@ -5,7 +5,7 @@ import threading
 from collections.abc import Callable
 from typing import Final
 
-from raftudp.client.client_base import ClientBase
+from raftudp.client.client_base import ClientState
 from raftudp.client.queues.endless_claims import EndlessClaims
 from raftudp.client.queues.unfit_jobs import UnfitJobs
 from raftudp.errors import InvalidRequest
@@ -130,11 +130,11 @@ class QueueStop:
             group.stop()
 
 
-def runs_job(client: ClientBase, prefix: bytes, job_id: bytes) -> bool:
-    """Whether any queue worker of `client` currently has the job `job_id` of the queue at
+def runs_job(state: ClientState, prefix: bytes, job_id: bytes) -> bool:
+    """Whether any queue worker of a client currently has the job `job_id` of the queue at
     `prefix`.
     """
     return any(
         work.keys.prefix == prefix and job_id in work.group.job_ids and not work.group.is_forked
-        for work in client._raftudp_work.copy()
+        for work in state.work.copy()
     )

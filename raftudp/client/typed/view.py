@@ -4,11 +4,11 @@ from collections.abc import Callable
 from datetime import timedelta
 from typing import Any, overload
 
-from raftudp.client import methods
 from raftudp.client.calls import LeaseOrId
 from raftudp.client.client_base import ClientBase
 from raftudp.client.coroutines import awaited, run_blocking
 from raftudp.client.deletion import Deletion
+from raftudp.client.methods import AsyncMethods
 from raftudp.client.results import Deleted, Written
 from raftudp.client.typed.typed_keys import TypedKeys
 from raftudp.client.typed.typed_mirror import TypedForm, TypedMirror
@@ -58,7 +58,7 @@ class ViewCalls[T]:
         def change(data: bytes | None) -> bytes | Deletion | None:
             return keys.updated(full, data, function)
 
-        item = await methods.update(
+        item = await AsyncMethods.update(
             self._client, full, change, ttl=ttl, keep_lease=keep_lease, timeout=timeout
         )
         return None if item is None else keys.decode(full, item.value)

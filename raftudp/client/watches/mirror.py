@@ -13,6 +13,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final, Self, cast, overload
 
 from raftudp.client import calls
+from raftudp.client.client_base import state_of
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.keys.watches import Position
 from raftudp.client.not_copied import NotCopied
@@ -383,7 +384,7 @@ class ThreadMirror[K, V](MirrorState[Watch, K, V]):
         started.
         """
 
-        if followed := self._watch._client._raftudp_pytest:
+        if followed := state_of(self._watch._client).followed_run:
             followed.add_mirror(self)
         self._is_deferred = uwsgi_will_fork()
         """Whether the start of the mirror's thread is postponed, because uWSGI will fork this

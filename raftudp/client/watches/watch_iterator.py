@@ -6,7 +6,7 @@ from abc import ABC, abstractmethod
 from typing import Self
 
 from raftudp.client import calls
-from raftudp.client.client_base import ClientBase, follow_up
+from raftudp.client.client_base import ClientBase, state_of
 from raftudp.client.connection.session_thread import ResultQueue, SessionThread
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.keys.watches import WatchProgress, WatchStep
@@ -202,7 +202,7 @@ class Watch(WatchState):
         run_blocking(self._read)
 
     async def _ask(self, operation: WatchStep) -> Value | ClientError:
-        follow_up(self._client)
+        state_of(self._client).follow_up()
         outcome: ResultQueue = self._thread.new_queue()
         self._outcomes.append(outcome)
         try:

@@ -6,6 +6,7 @@ from typing import Final, Literal, NamedTuple
 
 from raftudp.client.async_client import AsyncClient
 from raftudp.client.change_scope import ChangeScope
+from raftudp.client.client_base import state_of
 from raftudp.client.inspection.json_fields import text_or_base64
 from raftudp.client.keys import LeaseForbidden, LeaseInfo, LeaseList
 from raftudp.client.keys.watches import Position
@@ -203,7 +204,7 @@ class Caller(KnownCaller):
 
     def change_scope(self) -> ChangeScope:
         """A new scope for the writes of a change that is tried again after a conflict."""
-        return ChangeScope(self._gateway.client)
+        return ChangeScope(state_of(self._gateway.client))
 
     async def put_if(
         self, key: bytes, expected: Expectation, value: bytes, lifetime: Lifetime

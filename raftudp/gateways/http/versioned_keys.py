@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 from raftudp.client import calls
 from raftudp.client.async_client import AsyncClient
 from raftudp.client.calls import NO_CONDITION, Expected, NoCondition
-from raftudp.client.client_base import keyspace_of
+from raftudp.client.client_base import keyspace_of, state_of
 from raftudp.client.keys.watches import Position
 from raftudp.client.long_lists import ListCursor, read_with_restarts
 from raftudp.client.results import Swapped
@@ -255,7 +255,7 @@ async def remaining_ttl_s(client: AsyncClient, key: bytes) -> float | None:
     """The time to live with which a new write of the key keeps its present end. None if the key is
     absent or does not expire.
     """
-    found = await calls.run(client, calls.lifetime(key), LifetimeAnswer, None)
+    found = await calls.run(state_of(client), calls.lifetime(key), LifetimeAnswer, None)
     if found.left_us is None:
         return None
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from raftudp.client.async_client import AsyncClient
-from raftudp.client.client_base import begin_anew, keyspace_of
+from raftudp.client.client_base import keyspace_of
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.diagnosis.versions import is_too_old
 from raftudp.formats.wire.client_messages import StatusAnswer
@@ -226,7 +226,7 @@ class Gateway:
                 "cluster_replaced",
                 message="The servers belong to a new cluster. This gateway continues with it.",
             )
-            begin_anew(self.client)
+            self.client.begin_anew()
 
     async def _check_files(self) -> None:
         while True:

@@ -12,6 +12,8 @@ from types import SimpleNamespace
 from typing import Any, Final, cast
 
 from raftudp.client.async_client import AsyncClient
+from raftudp.client.async_state import AsyncState
+from raftudp.client.client_base import state_of
 from raftudp.client.connection.link import Link
 from raftudp.client.locks.termination import SigtermHandler
 from raftudp.client.queues.surroundings import Surroundings
@@ -19,6 +21,7 @@ from raftudp.client.requests import ClientOperation
 from raftudp.client.results import Value
 from raftudp.common import clock
 from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.diagnosis.places import NOWHERE
 from raftudp.errors import ClientError
 from raftudp.simulation.applications.answer_faults import AnswerFaults
 from raftudp.simulation.applications.event_loop import SimulatedLoop
@@ -96,13 +99,8 @@ class _SimulatedLink(SimulatedCaller):
 
 
 class _Client(AsyncClient):
-    def __init__(self, servers: Sequence[str], open_link: Callable[..., _SimulatedLink]) -> None:
-        self._raftudp_open_link = open_link
-        super().__init__(servers, timeout=TIMEOUT_S)
-
-    def _start(self) -> Link:
-        self._open_link = cast("partial[Link]", self._raftudp_open_link)
-        return super()._start()
+    def __init__(self, open_link: Callable[..., _SimulatedLink]) -> None:
+        self._raftudp_state = AsyncState(cast("partial[Link]", open_link), NOWHERE, TIMEOUT_S)
 
 
 class _LatestMessage(logging.Handler):
@@ -141,7 +139,7 @@ class ClientProcess:
         )
         self._replacements = self._simulated_system()
 
-        self.client: Final[AsyncClient] = _Client(environment.servers, self._open_link)
+        self.client: Final[AsyncClient] = _Client(self._open_link)
         self.is_alive = True
 
         self._task = self._loop.create_task(program(self))
@@ -168,7 +166,7 @@ class ClientProcess:
         """End the process. It sends nothing more."""
         if self.is_alive:
             self.is_alive = False
-            self.client._fail("the process has ended")
+            state_of(self.client).fail("the process has ended")
             self._loop.close()
 
     def _exit(self, task: asyncio.Task[None]) -> None:

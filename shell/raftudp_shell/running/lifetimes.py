@@ -6,7 +6,7 @@ from math import ceil
 from typing import Final
 
 from raftudp.client import calls
-from raftudp.client.client_base import ClientBase
+from raftudp.client.client_base import ClientBase, state_of
 from raftudp.client.coroutines import blocking
 from raftudp.client.inspection.json_fields import lease_text, parse_lease
 from raftudp.core.store.keys.items import Item
@@ -63,7 +63,8 @@ def _is_counter(client: object, key: bytes) -> bool:
     """
     if not isinstance(client, ClientBase):
         return False
-    return blocking(calls.run(client, calls.lifetime(key), LifetimeAnswer, None)).is_window
+    answer = blocking(calls.run(state_of(client), calls.lifetime(key), LifetimeAnswer, None))
+    return answer.is_window
 
 
 def expiry_hint(context: CommandContext, *keys: bytes) -> str | None:

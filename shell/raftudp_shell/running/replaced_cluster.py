@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from raftudp.client.client_base import begin_anew, follow_up, is_unrelated_up
+from raftudp.client.client_base import state_of
 from raftudp.client.results import ServerReport
 from raftudp.common.connection import up_at
 from raftudp.diagnosis.places import Places, Prompt
@@ -25,12 +25,12 @@ def places_after_restart(client: Client, places: Places) -> Places:
         return places
 
     if (up := up_at(places.servers_option)) is not None:
-        if is_unrelated_up(client, up):
+        if state_of(client).is_unrelated_up(up):
             raise NotDone(
                 "`raftudp up` now runs another cluster, because its --data-directory has changed."
                 " Start it as before, or open a new shell for that cluster"
             )
-        follow_up(client)
+        state_of(client).follow_up()
         return places._replace(servers_option=up.servers, key_file=up.key_file, marker=up.marker)
 
     if places.prompt is Prompt.SHELL:
@@ -54,7 +54,7 @@ def replacement(client: Client, result: CommandResult | FailedCommand) -> str | 
     message = _message(_reports(client, result), ours)
     if message is None:
         return None
-    begin_anew(client)
+    state_of(client).begin_anew()
     return f"{message}; run the command again" if isinstance(result, FailedCommand) else message
 
 

@@ -8,8 +8,8 @@ from unittest import mock
 
 import pytest
 
-from raftudp.client.async_client import AsyncClient
-from raftudp.client.client_base import keyspace_of
+from raftudp.client.async_state import AsyncState
+from raftudp.client.client_base import keyspace_of, state_of
 from raftudp.client.requests import Get
 from raftudp.core.store.commands import Delete, Put
 from raftudp.core.store.keys.commands import PlainPut
@@ -260,7 +260,7 @@ def test_an_operation_without_a_task_ends_once(
     """It is not sent afterwards, and a late cancellation does not end another one."""
     client = served.client
     outcomes = list[object]()
-    cancel = AsyncClient._begin_for(client, PlainPut(b"a", b""), 5, outcomes.append)
+    cancel = AsyncState.begin_for(state_of(client), PlainPut(b"a", b""), 5, outcomes.append)
     if end == "close":
         world.run(client.close())
     else:
@@ -272,7 +272,7 @@ def test_an_operation_without_a_task_ends_once(
         cancel()
         world.run(client.put("b", ""))
         assert isinstance(outcomes[0], ClientError) and world.store.value(b"a") is None
-    assert len(outcomes) == 1 and not client._raftudp_receivers
+    assert len(outcomes) == 1 and not state_of(client).receivers
 
 
 def test_the_calls_of_a_crowd_wait_in_their_sockets(

@@ -21,7 +21,7 @@ from tests.gateways.etcd.client_certificates import RUNNING, settle, with_certif
 from tests.gateways.etcd.logins import APP, INVALID, WRONG, basic, error_of_put, log_in
 from tests.gateways.etcd.raw_http2 import serve
 from tests.gateways.http.world import GatewayWorld, Served
-from tests.in_memory_async_client import InMemoryAsyncClient, failing, no_fault
+from tests.in_memory_async_client import FaultyState, failing, no_fault
 
 SILENT = failing(NoAnswer("no answer", "silent"), lambda _: True)
 ALL = (b"",)
@@ -31,7 +31,7 @@ REFUSED = None
 @pytest.fixture(autouse=True)
 def count_requests_and_cache_none(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(authentication, "RECORD_AGE_US_MAXIMUM", 0)
-    result_of = InMemoryAsyncClient._result_of
+    result_of = FaultyState.result_of
 
     async def counted(*arguments: Any) -> Any:
         RUNNING.append(None)
@@ -40,7 +40,7 @@ def count_requests_and_cache_none(monkeypatch: pytest.MonkeyPatch) -> None:
         finally:
             RUNNING.pop()
 
-    monkeypatch.setattr(InMemoryAsyncClient, "_result_of", counted)
+    monkeypatch.setattr(FaultyState, "result_of", counted)
 
 
 def writable(world: GatewayWorld, served: Served, name: str) -> tuple[bytes, ...] | None:

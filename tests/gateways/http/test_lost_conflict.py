@@ -9,6 +9,7 @@ from starlette.requests import Request
 
 from raftudp.client.async_client import AsyncClient
 from raftudp.client.change_scope import ChangeScope
+from raftudp.client.client_base import state_of
 from raftudp.client.keys.watches import Position
 from raftudp.errors import OutcomeUnknown
 from raftudp.gateways.http.caller import ConditionFailed
@@ -26,11 +27,11 @@ class PutWorld(ConflictWorld):
     attempts = 0
 
     async def _add_amount(self, client: AsyncClient) -> int:
-        client._timeout_s = self._timeout_s
+        state_of(client).timeout_s = self._timeout_s
         keys = VersionedKeys(client)
         caller = SimpleNamespace(
             get=lambda key: keys._read((key, None, False)),
-            change_scope=partial(ChangeScope, client),
+            change_scope=partial(ChangeScope, state_of(client)),
         )
         request = Request({"type": "http", "headers": [(b"if-match", b"*")]})
 

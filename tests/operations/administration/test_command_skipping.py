@@ -9,6 +9,7 @@ from unittest.mock import Mock, patch
 import pytest
 
 from raftudp import Client, NotDone
+from raftudp.client.client_base import state_of
 from raftudp.diagnosis.reports import ServerReport
 from raftudp.diagnosis.stopped_machine import StoppedMachine
 from raftudp.operations.administration import command_skipping
@@ -18,12 +19,12 @@ from tests.operations.administration.recovery_operator import Operator
 
 def test_nothing_is_asked_or_skipped_if_no_server_answers() -> None:
     """The error has the reason."""
-    client = Mock(Client)
+    client = Mock(Client, _raftudp_state=Mock())
     confirm = Mock()
     client.status.return_value = [Mock(answer=None, error="a:1 does not answer")]
     with pytest.raises(NotDone, match="nothing was changed: a:1 does not answer"):
         skip_command(client, 7, confirm, timeout=0, force=True)
-    assert not confirm.called and not client._result_of.called
+    assert not confirm.called and not state_of(client).result_of.called
 
 
 def test_a_command_that_is_applied_during_the_question_is_not_skipped(tmp_path: Path) -> None:

@@ -11,6 +11,7 @@ from click.testing import CliRunner
 
 from raftudp import Client
 from raftudp.cli import recover as command
+from raftudp.client.blocking_state import BlockingState
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.inspection import explanation
 from raftudp.client.methods import survey
@@ -272,7 +273,7 @@ def test_explain_asks_the_members_of_the_marker_file(
         servers = (old.by_address[str(question.server)] for question, _ in questions)
         return {server.address: server.status() for server in servers}
 
-    monkeypatch.setattr(Client, "_ask_servers", ask_servers)
+    monkeypatch.setattr(BlockingState, "ask_servers", ask_servers)
     listed = [old[name].address for name in THREE]
     with Client(listed, key=bytes(32), marker=str(old.path)) as client:
         assert "The cluster works: ss-3 leads" in client.explain().text

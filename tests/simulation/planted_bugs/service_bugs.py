@@ -4,7 +4,7 @@ from contextlib import suppress
 from typing import Any
 
 from raftudp.client import calls, counting
-from raftudp.client.client_base import ClientBase, keyspace_of
+from raftudp.client.client_base import ClientState
 from raftudp.client.queues.job_search import JobSearch
 from raftudp.client.queues.queue_keys import JobClaim, JobOffer, QueueKeys, _claim_of
 from raftudp.client.results import Executed
@@ -68,9 +68,9 @@ def _with_any_sequence(answer: Answer, writes: WriteSession, write: Any, sequenc
 
 @bug("forgotten-increment-repeated", ["counter"], script=disturbed_answers)
 @replaces(counting, "_by_command")
-async def _loop_after_failure(client: ClientBase, command: Increment, timeout_s: float) -> object:
+async def _loop_after_failure(state: ClientState, command: Increment, timeout_s: float) -> object:
     """`increment` adds again if the replicas no longer have the result of its command."""
-    receipt = (await calls.run(client, command, Executed, timeout_s)).receipt
+    receipt = (await calls.run(state, command, Executed, timeout_s)).receipt
     return None if receipt.failure else from_receipt(receipt.numbers[0])
 
 
@@ -85,5 +85,5 @@ async def _remove_and_claim(
     if offer is not None:
         with suppress(LeaseNotFound):
             txn = Txn((), (*queue._deletions(claim), offer.txn))
-            return True, _claim_of(offer, await keyspace_of(queue.client).execute(txn, None))
+            return True, _claim_of(offer, await queue.state.keyspace.execute(txn, None))
     return await _remove(queue, claim, None, idle_lease)

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from raftudp import AsyncClient, Client, InvalidRequest, InvalidValue, LeaseNotFound, NotDone
+from raftudp.client.client_base import state_of
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
 
 pytestmark = pytest.mark.every_python
@@ -143,8 +144,8 @@ def test_updates_of_one_client_take_turns(new_client: AsyncClient) -> None:
 def test_an_update_may_wait_for_others_of_its_key(other: Client) -> None:
     """Only the first of them waits for its turn."""
     waits = []
-    wait = other._raftudp_wait
-    other._raftudp_wait = lambda *arguments: waits.append(arguments) or wait(*arguments)
+    wait = state_of(other).wait
+    state_of(other).wait = lambda *arguments: waits.append(arguments) or wait(*arguments)
 
     def outer(value: bytes | None) -> bytes:
         if value is None:
@@ -159,9 +160,9 @@ def test_an_update_may_wait_for_others_of_its_key(other: Client) -> None:
 
 def test_updates_that_change_nothing_need_no_turns(other: Client) -> None:
     waiting = threading.Semaphore(0)
-    wait = other._raftudp_wait
-    other._raftudp_wait = lambda *arguments: waiting.release() or wait(*arguments)
-    other._raftudp_now_s = lambda: 0.0  # so no call loses its patience
+    wait = state_of(other).wait
+    state_of(other).wait = lambda *arguments: waiting.release() or wait(*arguments)
+    state_of(other).now_s = lambda: 0.0  # so no call loses its patience
     together = threading.Barrier(2, timeout=TIMEOUT_S)
 
     def first(_: bytes | None) -> None:
@@ -182,7 +183,7 @@ def test_an_update_that_always_loses_says_so(client: Any, other: Client, done: A
     now_s = [0.0]
     timeouts = []
     get = client.get
-    client._raftudp_now_s = lambda: now_s[0]
+    state_of(client).now_s = lambda: now_s[0]
     client.get = lambda key, timeout: timeouts.append(timeout) or get(key)
     numbers = count()
 

@@ -7,6 +7,7 @@ import time
 import pytest
 
 from raftudp import AsyncClient, ClientError, InvalidRequest, LocalCluster, NoAnswer
+from raftudp.client.client_base import state_of
 from raftudp.client.keys import watches
 from raftudp.common.connection import ConnectionSettings
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster
@@ -86,6 +87,6 @@ def test_sync_follows_a_new_cluster_with_lower_revisions(real: RealCluster) -> N
         while client.put("new/b", "old").revision <= revision:
             pass
         with client.mirror("new/") as mirror:
-            client._raftudp_switch(ConnectionSettings(real.servers, real.key_file, None))
+            state_of(client).switch(ConnectionSettings(real.servers, real.key_file, None))
             mirror.sync()
             assert mirror.copy() == {b"new/a": b"new"}

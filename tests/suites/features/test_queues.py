@@ -27,6 +27,7 @@ from raftudp import (
     OutcomeUnknown,
     StoreFull,
 )
+from raftudp.client.client_base import state_of
 from raftudp.client.locks.leader_loop import RETRY_S
 from raftudp.client.queues import thread_workers
 from raftudp.client.queues.queue_keys import QueueKeys
@@ -78,7 +79,7 @@ def test_the_order_is_by_age_and_not_by_name(other: Client) -> None:
     for number in range(1, 60):
         queue.put(number) if number % 2 else other.put(f"q/waiting/{999 - number}", str(number))
     other.put("q/waiting/0", "60")
-    with patch.object(other, "_result_of", wraps=other._result_of) as calls:
+    with patch.object(state_of(other), "result_of", wraps=state_of(other).result_of) as calls:
         drain(queue, lambda job: seen.append(job.value))
     assert seen == list(range(61))
     assert sum(isinstance(call.args[0], Txn) for call in calls.call_args_list) < 1.5 * len(seen)
@@ -206,7 +207,7 @@ def test_a_job_can_be_finished_after_its_lease_unless_it_was_claimed(
 
     queue = other.queue("q/", int, ttl=LONG_S)
     queue.put(1)
-    with patch.object(other, "_raftudp_sleep", AsyncMock()):
+    with patch.object(state_of(other), "sleep", AsyncMock()):
         drain(queue, run)
     assert other.list_names() == [b"second" if is_taken else b"first"]
 
@@ -231,7 +232,7 @@ def test_a_job_that_was_told_of_its_loss_runs_again(
             raise ValueError("the clean-up has failed")
 
     other.put("q/waiting/a", "1")
-    with patch.object(other, "_raftudp_sleep", AsyncMock()):
+    with patch.object(state_of(other), "sleep", AsyncMock()):
         drain(other.queue("q/", int, ttl=LONG_S), run)
 
     assert seen == [1, 2]
@@ -377,7 +378,7 @@ def test_an_idle_worker_only_watches(real: RealCluster, other: Client) -> None:
     with (
         ThreadPoolExecutor() as pool,
         real.client(timeout=TIMEOUT_S) as client,
-        patch.object(client, "_result_of", wraps=client._result_of) as calls,
+        patch.object(state_of(client), "result_of", wraps=state_of(client).result_of) as calls,
     ):
         pool.submit(client.queue("q/", int, ttl=LONG_S).work, print)
         wait_until(lambda: calls.call_count >= 8)
@@ -754,7 +755,7 @@ def test_a_worker_reports_a_lost_claim_and_pauses(
 ) -> None:
     queue = other.queue("q/", int, ttl=LONG_S)
     queue.put(1)
-    with patch.object(other, "_raftudp_sleep", AsyncMock()) as sleep:
+    with patch.object(state_of(other), "sleep", AsyncMock()) as sleep:
         drain(queue, lambda job: job.attempt == 1 and other.delete(f"q/claims/{job.id}"))
     assert "no longer has the job" in caplog.text and not other.list()
     sleep.assert_any_await(RETRY_S)
@@ -774,7 +775,7 @@ def test_a_job_does_not_run_again_if_its_removal_fails_once(other: Client) -> No
     queue.put(1)
     with (
         patch.object(QueueKeys, "remove", fail_once),
-        patch.object(other, "_raftudp_sleep", AsyncMock()) as sleep,
+        patch.object(state_of(other), "sleep", AsyncMock()) as sleep,
     ):
         drain(queue, lambda job: seen.append(job.attempt))
     assert seen == [1] and not other.list()
@@ -785,7 +786,7 @@ def test_lost_answers_cost_no_attempt(other: Client) -> None:
     """Each transaction is executed, but its first answer is lost."""
     queue = other.queue("q/", int, attempts=1, ttl=LONG_S)
     seen = []
-    result_of = other._result_of
+    result_of = state_of(other).result_of
     sent = set()
 
     async def lose_first(operation: Any, timeout_s: float) -> Any:
@@ -797,8 +798,8 @@ def test_lost_answers_cost_no_attempt(other: Client) -> None:
 
     other.transact(put={f"q/waiting/{number}": str(number) for number in range(7)})
     with (
-        patch.object(other, "_result_of", lose_first),
-        patch.object(other, "_raftudp_sleep", AsyncMock()),
+        patch.object(state_of(other), "result_of", lose_first),
+        patch.object(state_of(other), "sleep", AsyncMock()),
     ):
         drain(queue, lambda job: seen.append(job.value))
     assert seen == list(range(7)) and len(sent) == 7 and not other.list()
@@ -819,7 +820,7 @@ def test_a_job_does_not_start_if_its_claim_is_answered_after_the_lease(other: Cl
     queue.put(1)
     with (
         patch.object(QueueWorker, "_attempt", late),
-        patch.object(other, "_raftudp_sleep", AsyncMock()),
+        patch.object(state_of(other), "sleep", AsyncMock()),
     ):
         drain(queue, lambda job: seen.append(job.attempt))
     assert seen == [2]

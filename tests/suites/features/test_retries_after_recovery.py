@@ -8,6 +8,7 @@ import pytest
 
 from raftudp import AsyncClient, Client, ConditionalChange, LocalCluster, OutcomeUnknown
 from raftudp.client import many_keys
+from raftudp.client.client_base import state_of
 from raftudp.client.requests import Get
 from raftudp.client.steps import AdminSteps
 from tests.suites.integration.replicas import TIMEOUT_S
@@ -89,7 +90,7 @@ def test_one_of_many_changes_is_not_retried(
     local: LocalCluster, rival: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with local.client(timeout=TIMEOUT_S) as client:
-        begin = client._begin
+        begin = state_of(client).begin
 
         def recover_before_the_read(operation: Any, timeout_s: float) -> Any:
             if isinstance(operation, Get):
@@ -97,7 +98,7 @@ def test_one_of_many_changes_is_not_retried(
                 rival.put("n", "4")
             return begin(operation, timeout_s)
 
-        monkeypatch.setattr(client, "_begin", recover_before_the_read)
+        monkeypatch.setattr(state_of(client), "begin", recover_before_the_read)
         change = ConditionalChange(b"n", b"4", b"104")
         with pytest.raises(OutcomeUnknown, match="an earlier attempt"):
             list(many_keys.change_all(client, [change], timeout=TIMEOUT_S))

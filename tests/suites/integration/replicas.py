@@ -24,6 +24,7 @@ from pathlib import Path
 from typing import Any
 
 from raftudp import Client
+from raftudp.client.client_base import state_of
 from raftudp.client.requests import ClientOperation
 from raftudp.client.steps import AdminSteps
 from raftudp.operations.administration.administrative_command import CommandSettings
@@ -462,8 +463,8 @@ def wait_for_state(cluster: RealCluster, name: str, state: str) -> None:
 
 def execute(client: Client, operations: Iterable[ClientOperation]) -> None:
     """Execute commands of any kind at the same time."""
-    for begun in [(one, TIMEOUT_S, client._begin(one, TIMEOUT_S)) for one in operations]:
-        if isinstance(outcome := client._thread.wait(*begun), Exception):
+    for begun in [(one, TIMEOUT_S, state_of(client).begin(one, TIMEOUT_S)) for one in operations]:
+        if isinstance(outcome := state_of(client).thread.wait(*begun), Exception):
             raise outcome
 
 

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from raftudp.client.calls import run
+from raftudp.client.client_base import state_of
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.locks.lock_progress import key_of
 from raftudp.client.many_keys import change_all
@@ -205,7 +206,7 @@ def test_fencing_tokens_grow_after_a_restore(tmp_path: Path) -> None:
         (tmp_path / name).mkdir()
     with RealCluster(tmp_path / "old", 1) as old, old.client(timeout=TIMEOUT_S) as client:
         raising = PutWithTtl(key_of("other"), b"", TTL_MS_MINIMUM, 0, ahead + 1)
-        run_blocking(run, client, raising, Swapped, TIMEOUT_S)
+        run_blocking(run, state_of(client), raising, Swapped, TIMEOUT_S)
         with client.lock("job", ttl=600) as held:
             token = held.token
         assert on(old, "backup", file).returncode == 0

@@ -10,6 +10,7 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -25,11 +26,12 @@ from raftudp import (
     OutcomeUnknown,
     StoreFull,
 )
+from raftudp.client.client_base import state_of
 from raftudp.client.connection.session_thread import ResultQueue
 from raftudp.client.many_keys import change_all
 from raftudp.client.requests import ClientOperation, ConditionalChange, Get
 from raftudp.core.consensus.vocabulary import ServerId
-from raftudp.core.store.commands import Delete
+from raftudp.core.store.commands import Transaction
 from raftudp.formats.wire.admin_messages import Stop
 from raftudp.formats.wire.client_messages import (
     Answer,
@@ -49,33 +51,6 @@ PAST_RETRIES_S = 1.5
 """By this time, a pending request would have been repeated."""
 
 
-class OvertakenClient(Client):
-    """Another client deletes each key just before this one reads it for the first time."""
-
-    def __init__(self, other: Client, servers: list[str]) -> None:
-        super().__init__(servers, key=KEY)
-        self._other = other
-        self._marker_changed: set[bytes] = set()
-
-    def _begin(self, operation: ClientOperation, timeout_s: float) -> ResultQueue:
-        if isinstance(operation, Get) and operation.key not in self._marker_changed:
-            self._marker_changed.add(operation.key)
-            self._other.delete(operation.key)
-        return super()._begin(operation, timeout_s)
-
-
-class RecordingClient(Client):
-    """Remembers the kinds of its requests."""
-
-    def __init__(self, servers: list[str]) -> None:
-        super().__init__(servers, key=KEY)
-        self.kinds: list[type] = []
-
-    def _begin(self, operation: ClientOperation, timeout_s: float) -> ResultQueue:
-        self.kinds.append(type(operation))
-        return super()._begin(operation, timeout_s)
-
-
 @pytest.fixture
 def servers() -> Iterator[ScriptedServers]:
     with ScriptedServers() as running:
@@ -93,7 +68,15 @@ def test_a_key_that_is_free_again_is_restored(servers: ScriptedServers, client: 
     then, and is not taken for restored while it is absent.
     """
     client.put("a", "another")
-    with OvertakenClient(client, servers.addresses) as restoring:
+    with Client(servers.addresses, key=KEY) as restoring:
+        begin = state_of(restoring).begin
+
+        def delete_before_a_read(operation: ClientOperation, timeout_s: float) -> ResultQueue:
+            if isinstance(operation, Get):
+                client.delete(operation.key)
+            return begin(operation, timeout_s)
+
+        state_of(restoring).begin = delete_before_a_read
         creation = ConditionalChange(b"a", None, b"restored")
         made = list(change_all(restoring, [creation], timeout=5))
     assert made == [(creation, None)]
@@ -104,7 +87,7 @@ def test_a_key_that_is_free_again_is_restored(servers: ScriptedServers, client: 
 
 def test_a_restore_deletes_what_it_expects(servers: ScriptedServers) -> None:
     """With transactions, nothing can come between the check and the deletion."""
-    with RecordingClient(servers.addresses) as client:
+    with Client(servers.addresses, key=KEY) as client:
         client.put("a", "1")
         client.put("b", "changed")
         changes = [
@@ -112,9 +95,9 @@ def test_a_restore_deletes_what_it_expects(servers: ScriptedServers) -> None:
             ConditionalChange(b"b", b"2", None),
             ConditionalChange(b"c", b"3", None),
         ]
-        client.kinds.clear()
+        begin = state_of(client).begin = Mock(wraps=state_of(client).begin)
         made = {change.key: instead for change, instead in change_all(client, changes, timeout=9)}
-        assert Delete not in client.kinds
+        assert {type(call.args[0]) for call in begin.call_args_list} == {Transaction, Get}
         assert made[b"a"] is None and made[b"c"] is None
         assert made[b"b"] is not None and made[b"b"].item is not None
         assert [item.key for item in client.list()] == [b"b"]
@@ -177,7 +160,7 @@ def test_updates_of_many_threads_are_all_counted(
     def interfere(value: bytes | None) -> str:
         client.put("n", (value or b"") + b"+")
         if value == b"1++":  # the time ends between two requests, so the outcome is known
-            monkeypatch.setattr(client, "_raftudp_now_s", lambda: 2**63)
+            monkeypatch.setattr(state_of(client), "now_s", lambda: 2**63)
         return "mine"
 
     with pytest.raises(NotDone, match="other clients changed the key"):
@@ -276,7 +259,7 @@ def test_a_call_that_is_interrupted_while_it_is_handed_over_leaves_the_client_us
         monkeypatch.undo()
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(client._thread, "wake", interrupt)
+    monkeypatch.setattr(state_of(client).thread, "wake", interrupt)
     with pytest.raises(KeyboardInterrupt):
         client.get("a")
     assert client.get("a") is not None
@@ -390,7 +373,7 @@ def test_a_client_that_is_forgotten_ends_and_is_told_of(servers: ScriptedServers
     """As with a file, there is a warning. The thread and the sockets are released."""
     client = Client(servers.addresses, key=KEY)
     client.put("a", "1")
-    thread = client._thread
+    thread = state_of(client).thread
     with pytest.warns(ResourceWarning, match="never closed"):
         del client
     thread.join()

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from raftudp import AsyncClient, LocalCluster, NoAnswer, OutcomeUnknown
-from raftudp.client.client_base import keyspace_of
+from raftudp.client.client_base import keyspace_of, state_of
 from raftudp.client.keys import (
     Compacted,
     Compare,
@@ -216,7 +216,7 @@ class Forgetful:
         self.keys = Keyspace(self._result_of, 10.0, lambda: client.cluster)
 
     async def _result_of(self, operation: ClientOperation, timeout_s: float) -> Any:
-        answer = await self._client._result_of(operation, timeout_s)
+        answer = await state_of(self._client).result_of(operation, timeout_s)
         if isinstance(operation, ReadRange) and operation.revision and self._times:
             self._times -= 1
             await self._client.put("changed", "")

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from raftudp import AsyncClient, Client, LeaseNotFound, LocalCluster
-from raftudp.client.client_base import keyspace_of
+from raftudp.client.client_base import keyspace_of, state_of
 from raftudp.client.keys import Keyspace, LeaseForbidden, PutKey, Range, Txn, blocking
 from raftudp.client.requests import ClientOperation, Question
 from raftudp.core.store.keys.commands import RevokeLease
@@ -36,7 +36,7 @@ class Observed:
             await self.before_command()
         if is_command or isinstance(operation, Question):
             self.sent["commands" if is_command else "questions"] += 1
-        result = await self._client._result_of(operation, timeout_s)
+        result = await state_of(self._client).result_of(operation, timeout_s)
         self.keys_read += len(result.keys) if isinstance(result, LeaseAnswer) else 0
         return result
 

@@ -12,14 +12,6 @@ from raftudp import AsyncClient, Client
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster
 
 Done = Callable[[Any], Any]
-TAKEN_NAMES = """
-    _abandon _ask_servers _begin _begin_anew _begin_for _cancel _close_link _cluster _complete
-    _directory _end_after_fork _end_calls _fail _finalizer _is_closed _is_ending_locks
-    _is_link_closed _keeper _link _lock_ended _loop _next_turn _open_link _outcomes _own_locks
-    _places _require_open _result_of _results_of _set_timer _start _thread _timeout_s _timer
-    _timer_due_us _timer_ended _turn _wait_while _wake _why_closed
-"""
-"""Never add one: a user's subclass may have it. Begin a new name with `_raftudp_`."""
 
 
 @pytest.fixture
@@ -52,17 +44,9 @@ def test_an_override_needs_only_the_parameters_in_use(own: Any, done: Done) -> N
     assert done(own.get("a")).value == b"B"
 
 
-def test_a_subclass_has_attributes_of_its_own(own: Any, done: Done) -> None:
-    """The client does not mistake them for its own."""
-    own._keys = own._sleep = own._run_slow = own._receivers = own._settle = own._withdraw = None
-    done(own.revoke_lease(done(own.grant_lease(600))))
-    assert done(own.compare()).equal and done(own.explain()).text
-
-
-def test_the_clients_take_no_further_private_names(own: Any) -> None:
-    """Each could break a program."""
-    private = {name for name in dir(own) if name[0] == "_"} - set(TAKEN_NAMES.split())
-    assert not [name for name in private if not name.startswith(("__", "_raftudp_"))]
+def test_a_subclass_may_choose_any_private_name(own: Any) -> None:
+    private = [name for name in dir(own) if name.startswith("_") and not name.endswith("__")]
+    assert private == ["_raftudp_state", "_raftudp_state_type"]
 
 
 @pytest.mark.parametrize(

@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from raftudp import AsyncClient, Change, Client, ClientError, NoAnswer
+from raftudp.client.client_base import state_of
 from tests.suites.integration.cluster_status import wait_for_voters
 from tests.suites.integration.replicas import (
     TIMEOUT_S,
@@ -100,7 +101,7 @@ def test_an_async_watch(client: Client) -> None:
     """It can be closed, cancelled, and continued by another one."""
 
     async def work() -> None:
-        async with AsyncClient(client._thread.link.servers, key=KEY) as own:
+        async with AsyncClient(state_of(client).thread.link.servers, key=KEY) as own:
             async with own.watch("a") as watch:
                 assert await anext(watch) == Change(b"a", b"1", 2, more=False)
                 waiting = asyncio.ensure_future(anext(watch))

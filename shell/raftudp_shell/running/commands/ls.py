@@ -3,6 +3,7 @@
 from functools import partial
 
 from raftudp.client import counting
+from raftudp.client.client_base import state_of
 from raftudp.client.coroutines import blocking
 from raftudp.client.inspection.json_fields import JsonObject, text_or_base64
 from raftudp_shell.parsing.arguments import WrongUsage, typed_revision
@@ -72,7 +73,8 @@ def _count(context: CommandContext, prefix: bytes, at: int | None) -> CommandRes
     # A page of one key tells the revision, and fails with the same errors as a list.
     revision = context.client.read_page(prefix, limit=1, revision=at).revision
     omits = partial(is_hidden, prefix=prefix)
-    call = counting.count(context.client, prefix, None, revision=revision, omits_own=omits)
+    state = state_of(context.client)
+    call = counting.count(state, prefix, None, revision=revision, omits_own=omits)
     number = blocking(call)
 
     fields = submit_fields("list", prefix, None, revision, DONE)

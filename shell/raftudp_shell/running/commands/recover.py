@@ -5,7 +5,7 @@ others bring a cluster back after a loss of data.
 from collections.abc import Sequence
 from typing import Final
 
-from raftudp.client.client_base import begin_anew
+from raftudp.client.client_base import state_of
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.common.sentences import Names
 from raftudp.common.user_text import split_list
@@ -110,7 +110,7 @@ def init(context: CommandContext, *, yes: bool = False) -> CommandResult:
 
     created = context.processes.init(confirm, context.say)
     if created.is_new:
-        begin_anew(context.client)
+        state_of(context.client).begin_anew()
     for notice in created.notices:
         context.say(notice)
     values = (created.cluster.cluster_id.hex(), created.cluster.epoch, created.is_new)

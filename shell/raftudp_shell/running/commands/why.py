@@ -6,7 +6,7 @@ import time
 from functools import partial
 from typing import Final
 
-from raftudp.client.blocking_base import has_application_key
+from raftudp.client.client_base import state_of
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.inspection.explanation import investigate
 from raftudp.client.inspection.json_fields import JsonObject, why_fields
@@ -43,7 +43,7 @@ def run(context: CommandContext, *, check: bool = False) -> CommandResult:
         ask = partial(evidence_of, context, votes=True)
         evidence, found = run_blocking(investigate, ask, time.sleep)
     except NotDone:
-        if not has_application_key(context.client):
+        if not state_of(context.client).current_link().has_application_key:
             raise
         return _for_application(context)
 
@@ -73,7 +73,7 @@ def _for_application(context: CommandContext) -> CommandResult:
     """
     from raftudp.client.own_view import view_of
 
-    view = run_blocking(view_of, context.client)
+    view = run_blocking(view_of, state_of(context.client))
     explanation = view.explanation()
     lines = [explanation.text, "\nServers:", *(f"  {each}" for each in view.servers), ""]
     lines.append(

@@ -7,18 +7,36 @@ from typing import Any
 
 import pytest
 
-from raftudp import AsyncClient, NoAnswer
+from raftudp import NoAnswer
+from raftudp.client.async_state import AsyncState
+from raftudp.client.client_base import state_of
 from raftudp.client.keys import leases, presence
 from raftudp.client.locks import held_lock, keeper, lock_attempt
 from raftudp.client.requests import Question
-from tests.in_memory_async_client import InMemoryAsyncClient, no_fault
+from tests.in_memory_async_client import FaultyState, InMemoryAsyncClient, no_fault
 from tests.in_memory_cluster import InMemoryCluster, one_replica
 
 TTL_S = 300
 
 
+class HolderState(FaultyState):
+    def begin_for(self, operation: Any, timeout_s: float, receive: Any) -> Any:
+        holder = self.client
+        if not isinstance(operation, Question):
+            # Faults need a task, and a cancelled task would lose an answer that has arrived.
+            kind = AsyncState if holder.before is holder.after is no_fault else FaultyState
+            return kind.begin_for(self, operation, timeout_s, receive)
+        holder.renewals += 1
+        if holder.is_cut_off:
+            return receive(NoAnswer("no answer", "silent"))
+        holder.now_us += holder.answer_delay_s * 1_000_000
+        return super().begin_for(operation, timeout_s, receive)
+
+
 class Holder(InMemoryAsyncClient):
     """A client whose renewals a test can count and disturb."""
+
+    _raftudp_state_type = HolderState
 
     def __init__(self, replicas: InMemoryCluster) -> None:
         super().__init__(replicas, 60.0)
@@ -27,21 +45,10 @@ class Holder(InMemoryAsyncClient):
         self.is_cut_off = False
         self.answer_delay_s = 0
 
-    def _begin_for(self, operation: Any, timeout_s: float, receive: Any) -> Any:
-        if not isinstance(operation, Question):
-            # Faults need a task, and a cancelled task would lose an answer that has arrived.
-            kind = AsyncClient if self.before is self.after is no_fault else InMemoryAsyncClient
-            return kind._begin_for(self, operation, timeout_s, receive)
-        self.renewals += 1
-        if self.is_cut_off:
-            return receive(NoAnswer("no answer", "silent"))
-        self.now_us += self.answer_delay_s * 1_000_000
-        return super()._begin_for(operation, timeout_s, receive)
-
     async def pass_time(self, seconds: int) -> None:
         """Move the clock, and let the keeper do what is due."""
         self.now_us += seconds * 1_000_000
-        self._keeper._wake()
+        state_of(self).keeper._wake()
         for _ in range(30):
             await asyncio.sleep(0)
 

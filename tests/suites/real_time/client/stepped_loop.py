@@ -4,13 +4,15 @@ import asyncio
 import selectors
 from collections.abc import Callable, Coroutine
 from contextlib import ExitStack
+from functools import partial
 from typing import Any
 
 import pytest
 
 from raftudp import AsyncClient
-from raftudp.client.connection.link import Link
+from raftudp.client.async_state import AsyncState
 from raftudp.common import clock
+from raftudp.diagnosis.places import NOWHERE
 from tests.in_memory_async_client import InMemoryLink
 from tests.in_memory_cluster import InMemoryCluster, one_replica
 from tests.simulated_time import SimulatedTime
@@ -30,11 +32,7 @@ class DirectClient(AsyncClient):
 
     def __init__(self, replicas: InMemoryCluster) -> None:
         self.replicas = replicas
-        super().__init__([node.address for node in replicas.nodes.values()])
-
-    def _start(self) -> Link:
-        self._open_link = lambda wake: InMemoryLink(self.replicas, self._places, wake)
-        return super()._start()
+        self._raftudp_state = AsyncState(partial(InMemoryLink, replicas, NOWHERE), NOWHERE, 10.0)
 
 
 class SkippingSelector(selectors.DefaultSelector):

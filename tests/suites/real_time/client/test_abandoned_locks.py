@@ -18,6 +18,7 @@ from unittest.mock import Mock
 import pytest
 
 from raftudp import AsyncClient, Client, ClientError, Held, LockHeld, LockLost, NotDone
+from raftudp.client.client_base import state_of
 from raftudp.client.connection import session_thread
 from raftudp.client.locks.held_lock import Lock
 from raftudp.client.locks.lock_progress import key_of
@@ -62,8 +63,8 @@ def long_waits_for_releases(monkeypatch: pytest.MonkeyPatch) -> None:
     are multiplied, so that the tests still fail without a wait.
     """
     for name in (
-        "async_client.SETTLE_S",
-        "async_client.CLOSE_S",
+        "async_state.SETTLE_S",
+        "async_state.CLOSE_S",
         "locks.async_lock.GIVEN_UP_S",
         "locks.held_lock.RELEASE_TIMEOUT_S",
         "connection.session_thread.LOCKS_END_US",
@@ -133,7 +134,7 @@ def test_a_client_that_is_not_closed_releases_its_locks_too(servers: ScriptedSer
     for steps in range(TRIES):
         asyncio.run(run(steps))
     for client in clients:
-        client._link.close()
+        state_of(client).link.close()
     assert taken(servers) == []
 
 
@@ -193,7 +194,7 @@ def test_a_lock_object_can_be_used_after_ctrl_c(servers: ScriptedServers) -> Non
             lock = client.lock(f"n{step}", ttl=TTL_S, timeout=0)
             if not is_interrupted(lock, step):
                 break
-            while client._thread.has_locks:
+            while state_of(client).thread.has_locks:
                 client.get("a")
             with lock as held:
                 held.check()

@@ -28,7 +28,7 @@ def short_releases(monkeypatch: pytest.MonkeyPatch) -> None:
     """A block does not wait long for its release, nor a closed client."""
     monkeypatch.setattr(held_lock, "RELEASE_TIMEOUT_S", 0.05)
     monkeypatch.setattr("raftudp.client.connection.session_thread.LOCKS_END_US", 50_000)
-    monkeypatch.setattr("raftudp.client.async_client.CLOSE_S", 0.05)
+    monkeypatch.setattr("raftudp.client.async_state.CLOSE_S", 0.05)
 
 
 def pause(servers: ScriptedServers) -> None:

@@ -13,6 +13,7 @@ from queue import SimpleQueue
 import pytest
 
 from raftudp import Client, LockLost, NotDone
+from raftudp.client.client_base import state_of
 from raftudp.client.keys.presence import PresenceJob
 from raftudp.client.locks import held_lock
 from raftudp.client.locks.thread_keeper import LostEvent
@@ -180,7 +181,7 @@ def test_a_block_can_end_in_the_keeper(
     with Client(servers.addresses, key=KEY, timeout=60) as client:
         block = ExitStack()
         block.enter_context(client.lock("n", ttl=TTL_S))
-        client._keeper._post(block.close)
+        state_of(client).keeper._post(block.close)
         wait_until(lambda: client.holder("n") is None)
 
 

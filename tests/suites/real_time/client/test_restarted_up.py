@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from raftudp import AsyncClient, AsyncHeld
+from raftudp.client.client_base import state_of
 from raftudp.common.connection import recorded
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
@@ -39,7 +40,7 @@ def test_an_attempt_at_a_lock_does_not_keep_the_old_cluster(
 
         async with client, asyncio.TaskGroup() as tasks:
             leader = tasks.create_task(client.run_as_leader("clean-up", lead))
-            while not client._own_locks.are_in_use:
+            while not state_of(client).own_locks.are_in_use:
                 await asyncio.sleep(0)
 
             with recorded_up(servers, tmp_path / "new", KEY, run=2):

@@ -101,7 +101,7 @@ def signature(function: Function, name: str) -> str:
     result = "" if function.returns is None else ast.unparse(function.returns)
     if decorators & {"property", "cached_property"}:
         return f"{name}: {result}"
-    arguments = re.sub(r"^self(, )?", "", ast.unparse(function.args))
+    arguments = re.sub(r"^self(: \w+)?(, )?", "", ast.unparse(function.args))
     prefix = "await " if isinstance(function, ast.AsyncFunctionDef) else ""
     text = f"{prefix}{name}({arguments})" + ("" if result == "None" else f" -> {result}")
     return re.sub(r"\b(builtins|calls)\.", "", text)

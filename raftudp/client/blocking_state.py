@@ -1,0 +1,153 @@
+"""How the blocking client passes operations to the thread of its session, and waits for them."""
+
+import sys
+import threading
+import time
+import warnings
+import weakref
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING
+
+from raftudp.client.change_scope import CURRENT_SCOPE
+from raftudp.client.client_base import ClientState
+from raftudp.client.connection.session_thread import ResultQueue, SessionThread
+from raftudp.client.keys import Keyspace
+from raftudp.client.locks.own_locks import OwnLocks
+from raftudp.client.locks.thread_keeper import ThreadKeeper
+from raftudp.client.requests import ClientOperation, TimedQuestions
+from raftudp.client.results import Value
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.errors import ClientError
+from raftudp.formats.wire.forks import fork_count
+
+if TYPE_CHECKING:
+    from raftudp.client.connection.link import Link
+
+
+class BlockingState(ClientState):
+    """The session thread of a `Client`. The thread ends when this object is dropped, so this object
+    must not be part of a cycle of references.
+    """
+
+    def _start(self) -> Link:
+        self._starting: dict[int, threading.RLock] = {}
+        """One thread lock per process, by `fork_count`, held while a new session thread is started.
+        A forked child needs its own, because the parent's may stay locked for ever.
+        """
+        self._run_session(self.open_link)
+        return self._latest_thread.link
+
+    def _run_session(self, open_link: Callable[[Callable[[], None]], Link]) -> None:
+        thread = SessionThread(open_link, self.own_locks)
+        self._finalizer = weakref.finalize(self, _warn_if_not_closed, thread)
+        self._finalizer.atexit = False
+        self._latest_thread = thread
+        """The latest session thread. After a fork, it may belong to the parent process."""
+
+    @property
+    def thread(self) -> SessionThread:
+        """The session thread of this process. After a fork, a new thread is started, with its own
+        socket and session.
+        """
+        if self._latest_thread.fork_count != fork_count():
+            with self._starting.setdefault(fork_count(), threading.RLock()):
+                old = self._latest_thread
+                if old.fork_count != fork_count() and not (old.is_closed or sys.is_finalizing()):
+                    old.leave_to_parent()
+                    self.own_locks = OwnLocks()
+                    self._run_session(partial(self.open_link, inherited=old.link))
+        self.follow_up()
+        return self._latest_thread
+
+    async def ask_servers(self, questions: TimedQuestions) -> dict[str, Value | ClientError]:
+        thread = self.thread
+        thread.link.require_cluster_key()
+        asked = [(one, timeout_s, self.begin(one, timeout_s)) for one, timeout_s in questions]
+        return {str(each[0].server): thread.wait(*each) for each in asked}
+
+    async def result_of(self, operation: ClientOperation, timeout_s: float) -> Value | ClientError:
+        if (scope := CURRENT_SCOPE.get()) is not None:
+            operation = scope.bind(self, operation)
+
+        thread = self.thread
+        outcome: ResultQueue = thread.new_queue()
+        try:
+            thread.submit(operation, timeout_s, outcome)
+            return thread.wait(operation, timeout_s, outcome)
+        except ClientError:
+            raise  # the operation was not accepted
+        except BaseException:  # Ctrl-C, or what another signal's handler raises
+            thread.interrupt(outcome)
+            raise
+
+    async def results_of(
+        self, operations: Sequence[ClientOperation], timeout_s: float
+    ) -> list[Value | ClientError]:
+        """Run operations at the same time."""
+        thread = self.thread
+        outcomes: list[ResultQueue] = []
+        try:
+            outcomes.extend(self.begin(operation, timeout_s) for operation in operations)
+            waiting = zip(operations, outcomes, strict=True)
+            return [thread.wait(one, timeout_s, outcome) for one, outcome in waiting]
+        except BaseException:
+            for outcome in outcomes:
+                thread.interrupt(outcome)
+            raise
+
+    def begin(self, operation: ClientOperation, timeout_s: float) -> ResultQueue:
+        """Start a call without waiting for its result."""
+        thread = self.thread
+        outcome: ResultQueue = thread.new_queue()
+        thread.submit(operation, timeout_s, outcome)
+        return outcome
+
+    def close(self) -> None:
+        """End the thread, at once or after the running jobs of the client's queues."""
+        delays = [work.delays_close(self.close) for work in self.work.copy()]
+        if any(delays):
+            return
+        self._finalizer.detach()
+        self._latest_thread.end()
+        self._latest_thread.join()
+
+    def begin_anew(self) -> None:
+        self.directory.forget_clusters()
+        self.thread.renew(self.open_link(self.thread.wake))
+
+    def cluster(self) -> Cluster | None:
+        return self._latest_thread.link.cluster
+
+    @property
+    def keeper(self) -> ThreadKeeper:
+        return self.thread.keeper
+
+    @property
+    def keyspace(self) -> Keyspace:
+        # A cached one would make a cycle of references.
+        return Keyspace(self.result_of, self.timeout_s, self.cluster, results_of=self.results_of)
+
+    def current_link(self) -> Link:
+        return self.thread.link
+
+    def separate(self) -> BlockingState:
+        return BlockingState(partial(self.current_link().separate), self.places, self.timeout_s)
+
+    async def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)
+
+    def new_event(self) -> threading.Event:
+        return threading.Event()
+
+    async def wait(self, event: threading.Event, seconds: float) -> None:
+        event.wait(seconds)
+
+    async def run_slow[T](self, function: Callable[[], T]) -> T:
+        return function()
+
+
+def _warn_if_not_closed(thread: SessionThread) -> None:
+    thread.end()
+    if not thread.link.is_forked:  # in a forked process, the parent closes it
+        warnings.warn("a raftudp Client was never closed", ResourceWarning, stacklevel=2)
