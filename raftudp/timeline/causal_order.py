@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from operator import attrgetter
 from typing import Final
 
-from raftudp.timeline.events import Event
+from raftudp.timeline.events import Event, Name
 
 MESSAGE_US: Final = 50
 """The assumed travel time of a message. An election event that is dated too early is moved to this
@@ -25,7 +25,7 @@ def in_causal_order(events: Sequence[Event], servers: int, tolerance_us: int) ->
     for _ in range(_LINKS):
         times_us: dict[tuple[str, str, int], list[int]] = defaultdict(list)
         for event in ordered:
-            candidate = event.other if event.name == "grant_vote" else event.server
+            candidate = event.other if event.name == Name.GRANT_VOTE else event.server
             times_us[event.name, candidate, event.term].append(event.at_us)
 
         latest_us: dict[str, int] = {}
@@ -49,11 +49,11 @@ def _cause_of(event: Event, servers: int) -> tuple[str, str, int]:
     that they concern, and how many are needed. The count is 0 for an event without such a cause.
     """
     match event.name:
-        case "grant_vote":
-            return "timeout", event.other, 1
-        case "become_leader":
-            return "grant_vote", event.server, servers // 2
-        case "follow":
-            return "become_leader", event.other, 1
+        case Name.GRANT_VOTE:
+            return Name.TIMEOUT, event.other, 1
+        case Name.BECOME_LEADER:
+            return Name.GRANT_VOTE, event.server, servers // 2
+        case Name.FOLLOW:
+            return Name.BECOME_LEADER, event.other, 1
         case _:
             return "", "", 0

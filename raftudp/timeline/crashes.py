@@ -6,11 +6,21 @@ from operator import attrgetter
 from typing import Final, NamedTuple
 
 from raftudp.formats.wire.replica_states import NO_QUORUM, READY
-from raftudp.timeline.events import NOTHING, Event
+from raftudp.timeline.events import ABOUT_MEMBER, NOTHING, Event, Name
 from raftudp.timeline.lanes import ROLES
-from raftudp.timeline.records import NEVER, SILENT, STARTING, Leadership, Record, records_of
+from raftudp.timeline.records import (
+    BEFORE_STARTED,
+    FIRST_TERM,
+    NEVER,
+    Leadership,
+    Record,
+    Role,
+    Status,
+    records_of,
+)
 
 _TIME: Final = attrgetter("at_us")
+_LOGGED_ENDS: Final = (Name.STOPPED, Name.CRASHED)
 
 
 class _End(NamedTuple):
@@ -56,80 +66,96 @@ def with_crashes(events: Sequence[Event]) -> list[Event]:
 
 
 def _ends(record: Record) -> Iterator[_End]:
-    end = None
+    last = None
+    term = FIRST_TERM
+    is_voter = True
     start_us = NEVER
     for event in record.events:
-        if event.name in {"started", *STARTING}:
+        if event.name in BEFORE_STARTED:
             start_us = min(start_us, event.at_us)
-        if event.name in STARTING:
             continue
 
-        if end and event.name == "started" and end.last.name not in {"stopped", "crashed"}:
-            yield end._replace(start_us=start_us)
-
-        term = end.term if end and event.term == NOTHING else max(event.term, 0)
-        is_voter = end is None or event.name == "started" or end.is_voter
-        if event.name == "state":
+        if event.name == Name.STARTED:
+            if last and last.name not in _LOGGED_ENDS:
+                yield _End(last, term, is_voter, min(start_us, event.at_us))
+            is_voter = True
+        elif event.name == Name.STATE:
             is_voter = event.state in {READY, NO_QUORUM}
-        end = _End(event, term, is_voter, NEVER)
+        if event.term != NOTHING:
+            term = event.term
+        last = event
         start_us = NEVER
 
-    if end and end.last.name not in {"stopped", "crashed"}:
-        yield end
+    if last and last.name not in _LOGGED_ENDS:
+        yield _End(last, term, is_voter, NEVER)
 
 
-def _vacancies(records: Mapping[str, Record], leaderships: list[Leadership]) -> Iterator[_Vacancy]:
-    signs_us: dict[int, int] = {}
-    """The time of the last sign of each term's leader. One from before the logs has the term 0."""
+def _last_signs_us(
+    records: Mapping[str, Record], leaderships: list[Leadership]
+) -> dict[int | None, int]:
+    """The time of the last sign of each leader, by its `Leadership.term`."""
+    signs_us: dict[int | None, int] = {}
     for leader, term, _, events in leaderships:
         for event in events:
-            is_leaders = event.server == leader and event.name not in {*ROLES, *STARTING}
-            is_leading = is_leaders and records[leader].at(event.at_us - 1).role == "leads"
-            if event.name in {"follow", "become_leader"}:
+            is_leaders = event.server == leader and event.name not in {*ROLES, *BEFORE_STARTED}
+            is_leading = is_leaders and records[leader].at(event.at_us - 1).role is Role.LEADS
+            if event.name in {Name.FOLLOW, Name.BECOME_LEADER}:
                 signs_us[event.term] = event.at_us
-            elif is_leading or event.name.startswith("member_"):
+            elif is_leading or event.name.startswith(ABOUT_MEMBER):
                 signs_us[term] = event.at_us
+    return signs_us
 
-    by_term = {leadership.term: leadership for leadership in leaderships if leadership.leader}
+
+def _first_campaigns(records: Mapping[str, Record]) -> Iterator[tuple[Record, Status, Event]]:
+    """Each campaign that begins while a leader would expect the server to answer."""
     for record in records.values():
         for status in record.statuses:
             campaign = status.campaign
-            if campaign is None or campaign.at_us != status.since_us or status.is_written_off:
-                continue
+            if campaign and campaign.at_us == status.since_us and not status.is_written_off:
+                yield record, status, campaign
 
-            at_us = campaign.at_us
-            current = by_term.get(campaign.term)
-            timing = (current.events[0] if current else campaign).timing
-            noticed_us = at_us - campaign.timing.election_us + timing.silent_us
-            if leaderships[-1].events[-1].at_us < noticed_us:
-                continue  # the logs end before a leader would have reported the server
 
-            known = records.get(current.leader) if current else None
-            pause = known.at(at_us).absence("paused") if known else None
-            sign_us = max(signs_us.get(term, -NEVER) for term in (campaign.term, 0))
-            if sign_us >= at_us and not (pause and pause.to_us > noticed_us):
-                continue  # the leader still ran
+def _vacancies(records: Mapping[str, Record], leaderships: list[Leadership]) -> Iterator[_Vacancy]:
+    signs_us = _last_signs_us(records, leaderships)
+    unknown_leader_us = signs_us.get(None, -NEVER)  # it may have led in any term
+    by_term = {leadership.term: leadership for leadership in leaderships if leadership.leader}
 
-            recent = record.during(at_us - campaign.timing.silent_us, at_us)
-            is_new = status.lost is not None and status.lost.name == "started"
-            can_tell = not is_new and not any(one.absence("paused") for one in recent)
-            yield _Vacancy(at_us, campaign.term, status.heard_us if can_tell else None)
+    for record, status, campaign in _first_campaigns(records):
+        at_us = campaign.at_us
+        current = by_term.get(campaign.term)
+        timing = current.events[0].timing if current else campaign.timing
+        noticed_us = at_us - campaign.timing.election_us + timing.silent_us
+        if leaderships[-1].events[-1].at_us < noticed_us:
+            continue  # the logs end before a leader would have reported the server
+
+        leader = records.get(current.leader) if current else None
+        pause = leader.at(at_us).absence(Name.PAUSED) if leader else None
+        sign_us = max(signs_us.get(campaign.term, -NEVER), unknown_leader_us)
+        if sign_us >= at_us and not (pause and pause.to_us > noticed_us):
+            continue  # the leader still ran
+
+        recent = record.during(at_us - campaign.timing.silent_us, at_us)
+        is_new = status.lost is not None and status.lost.name == Name.STARTED
+        can_tell = not is_new and not any(one.absence(Name.PAUSED) for one in recent)
+        yield _Vacancy(at_us, campaign.term, status.heard_us if can_tell else None)
 
 
 def _alive_us(end: _End, record: Record) -> int:
     """When a process was last known to run: at its last line, or when it answered a leader."""
     statuses = record.during(end.last.at_us, end.start_us)
     ended = [one for status in statuses for one in status.absences if one.to_us < end.start_us]
-    return max([end.last.at_us, *(one.to_us for one in ended if one.ending != "remove")])
+    return max([end.last.at_us, *(one.to_us for one in ended if one.ending != Name.REMOVE)])
 
 
 def _noticed_crash(end: _End, record: Record, vacancies: list[_Vacancy]) -> Event | None:
     """The crash that a leader's report or another server's campaign shows, if any does."""
-    if record.at(end.last.at_us).role in {"misses", "campaigns"}:
+    if record.at(end.last.at_us).misses_leader:
         return None  # it may be cut off, and silent for the others although it runs
 
     alive_us = _alive_us(end, record)
-    silences = [status.absence(SILENT) for status in record.during(alive_us, end.start_us - 1)]
+    silences = [
+        status.absence(Name.MEMBER_SILENT) for status in record.during(alive_us, end.start_us - 1)
+    ]
     silent_us = min((silence.from_us for silence in silences if silence), default=NEVER)
 
     # Without a leader, a running voter would soon have campaigned or followed, and logged that.
@@ -159,9 +185,9 @@ def _unnoticed_crash(
     # A leader that ran before and after the restart would have reported a longer silence.
     if leader := records.get(current.leader):
         statuses = leader.during(unnoticed_us, end.start_us)
-        has_led = all(one.role == "leads" and not one.absences for one in statuses)
+        has_led = all(one.role is Role.LEADS and not one.absences for one in statuses)
         later = record.during(end.start_us, current.events[-1].at_us)
-        if has_led and any(one.role == "follows" for one in later):
+        if has_led and any(one.role is Role.FOLLOWS for one in later):
             alive_us = max(alive_us, unnoticed_us)
     return _crashed(end, alive_us, is_earliest=True)
 
@@ -170,5 +196,5 @@ def _crashed(end: _End, at_us: int, *, is_earliest: bool) -> Event:
     when = " at this time or later" if is_earliest else ""
     text = f"{end.last.server} ended without a log line{when}: killed, crashed, paused or cut off."
     return end.last._replace(
-        at_us=at_us, name="crashed", text=text, other="", state="", is_earliest=is_earliest
+        at_us=at_us, name=Name.CRASHED, text=text, other="", state="", is_earliest=is_earliest
     )

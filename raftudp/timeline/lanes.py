@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
 from raftudp.formats.wire.replica_states import READY
-from raftudp.timeline.events import NOTHING, OBSERVED, Event
+from raftudp.timeline.events import NOTHING, OBSERVED, Event, Name
 
 LEADER: Final = "leader"
 CANDIDATE: Final = "candidate"
@@ -20,30 +20,37 @@ STARTING: Final = "starting"
 DOWN: Final = "down"
 
 ROLES: Final[Mapping[str, str]] = {
-    "crashed": DOWN,
-    "stopped": DOWN,
-    "killed": DOWN,
-    "wiped": DOWN,
-    "paused": DOWN,
-    "unreachable": DOWN,
-    "started": STARTING,
-    "incarnation": JOINING,
-    "over": JOINING,
-    "bind": FOLLOWER,
-    "resume": FOLLOWER,
-    "follow": FOLLOWER,
-    "step_down": FOLLOWER,
-    "update_term": FOLLOWER,
-    "grant_vote": FOLLOWER,
-    "pre_campaign": PRE_CANDIDATE,
-    "timeout": CANDIDATE,
-    "become_leader": LEADER,
+    Name.CRASHED: DOWN,
+    Name.STOPPED: DOWN,
+    Name.KILLED: DOWN,
+    Name.WIPED: DOWN,
+    Name.PAUSED: DOWN,
+    Name.UNREACHABLE: DOWN,
+    Name.STARTED: STARTING,
+    Name.INCARNATION: JOINING,
+    Name.OVER: JOINING,
+    Name.BIND: FOLLOWER,
+    Name.RESUME: FOLLOWER,
+    Name.FOLLOW: FOLLOWER,
+    Name.STEP_DOWN: FOLLOWER,
+    Name.UPDATE_TERM: FOLLOWER,
+    Name.GRANT_VOTE: FOLLOWER,
+    Name.PRE_CAMPAIGN: PRE_CANDIDATE,
+    Name.TIMEOUT: CANDIDATE,
+    Name.BECOME_LEADER: LEADER,
 }
 """Maps an event's name to the role that the chart shows for the server after that event. A joining
 server keeps its role at the events in `_ALSO_WITHOUT_VOTE`.
 """
-_SAME_ROLE: Final = {"broken", "cut_off", "link_cut", "healed", "resumed", "reachable"}
-_ALSO_WITHOUT_VOTE: Final = {"follow", "update_term", "grant_vote"}
+_SAME_ROLE: Final = {
+    Name.BROKEN,
+    Name.CUT_OFF,
+    Name.LINK_CUT,
+    Name.HEALED,
+    Name.RESUMED,
+    Name.REACHABLE,
+}
+_ALSO_WITHOUT_VOTE: Final = {Name.FOLLOW, Name.UPDATE_TERM, Name.GRANT_VOTE}
 
 
 class Span(NamedTuple):
@@ -65,10 +72,10 @@ def spans(events: Iterable[Event], end_us: int) -> list[Span]:
     paused: dict[str, Span | None] = {}
     for event in events:
         before = current.get(event.server)
-        if event.name == "paused":
+        if event.name == Name.PAUSED:
             paused[event.server] = before
 
-        continued = paused.pop(event.server, before) if event.name == "resumed" else before
+        continued = paused.pop(event.server, before) if event.name == Name.RESUMED else before
         role, term = _after(event, continued)
         if before is not None and (role, term) == (before.role, before.term):
             continue
@@ -85,11 +92,11 @@ def cuts(events: Iterable[Event], end_us: int) -> list[tuple[str, int, int, str]
     found = []
     began: dict[str, tuple[int, str]] = {}
     for event in events:
-        if event.name == "healed" and event.server in began:
+        if event.name == Name.HEALED and event.server in began:
             from_us, label = began.pop(event.server)
             found.append((event.server, from_us, event.at_us, label))
-        elif event.name in {"cut_off", "link_cut"}:
-            label = "cut off" if event.name == "cut_off" else "a link is cut"
+        elif event.name in {Name.CUT_OFF, Name.LINK_CUT}:
+            label = "cut off" if event.name == Name.CUT_OFF else "a link is cut"
             began.setdefault(event.server, (event.at_us, label))
     return found + [(server, from_us, end_us, label) for server, (from_us, label) in began.items()]
 
@@ -101,18 +108,18 @@ def _after(event: Event, before: Span | None) -> tuple[str, int]:
 
     if event.name == OBSERVED:
         return event.state, event.term
-    if event.name == "started":
+    if event.name == Name.STARTED:
         return STARTING, 0
-    if role == STARTING and event.name in {*ROLES, "state"}:
+    if role == STARTING and event.name in {*ROLES, Name.STATE}:
         role = JOINING
-    if event.name in _SAME_ROLE or (event.name == "state" and event.state != READY):
+    if event.name in _SAME_ROLE or (event.name == Name.STATE and event.state != READY):
         return role, term
-    if event.name in {"incarnation", "over"}:
+    if event.name in {Name.INCARNATION, Name.OVER}:
         return JOINING, 0
 
     if role == DOWN and event.name not in ROLES:
         role = JOINING
-    if event.name == "state" and role == JOINING:
+    if event.name == Name.STATE and role == JOINING:
         role = FOLLOWER
     if event.name in ROLES and not (role == JOINING and event.name in _ALSO_WITHOUT_VOTE):
         role = ROLES[event.name]

@@ -5,7 +5,7 @@ from operator import attrgetter
 from typing import Final
 
 from raftudp.timeline.crashes import with_crashes
-from raftudp.timeline.events import Event
+from raftudp.timeline.events import Event, Name
 from raftudp.timeline.timing import Timing
 
 PAUSE_US: Final = 1_000_000
@@ -24,7 +24,7 @@ def _with_timing(events: Iterable[Event]) -> Iterator[Event]:
     """Give each event the timing of its server's latest `started`."""
     timings: dict[str, Timing] = {}
     for event in events:
-        if event.name == "started":
+        if event.name == Name.STARTED:
             timings[event.server] = event.timing
         yield event._replace(timing=timings.get(event.server, event.timing))
 
@@ -33,11 +33,11 @@ def _with_pauses(events: Iterable[Event]) -> Iterator[Event]:
     latest_us: dict[str, int] = {}
     for event in events:
         server = event.server
-        if event.name == "stood_still" and event.duration_us >= PAUSE_US:
+        if event.name == Name.STOOD_STILL and event.duration_us >= PAUSE_US:
             # A long iteration of the event loop counts as a pause too, and may have logged lines.
             began_us = max(event.at_us - event.duration_us, latest_us.get(server, 0))
-            yield Event(began_us, server, "paused", f"{server} stands still.")
-            yield Event(event.at_us, server, "resumed", f"{server} continues.")
+            yield Event(began_us, server, Name.PAUSED, f"{server} stands still.")
+            yield Event(event.at_us, server, Name.RESUMED, f"{server} continues.")
 
         latest_us[server] = event.at_us
         yield event

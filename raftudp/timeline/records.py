@@ -6,26 +6,40 @@ Only this module follows the events one by one. `crashes.py` and `story.py` read
 from bisect import bisect_right
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from enum import Enum, auto
 from operator import attrgetter
-from typing import Final, Literal, NamedTuple
+from typing import Final, NamedTuple
 
-from raftudp.timeline.events import OBSERVED, Event, finds_leader, misses_leader
+from raftudp.timeline.events import OBSERVED, Event, Name, finds_leader, misses_leader
 from raftudp.timeline.lanes import LEADER
 
 NEVER: Final = 1 << 62
-SILENT: Final = "member_silent"
-ENDS_PROCESS: Final = ("stopped", "crashed", "killed", "wiped")
-STARTING: Final = {"incarnation", "recovered", "resume", "data_damaged", "data_mended"}
+FIRST_TERM: Final = 0
+"""The term in which each server begins. It has no leader."""
+ENDS_PROCESS: Final = (Name.STOPPED, Name.CRASHED, Name.KILLED, Name.WIPED)
+BEFORE_STARTED: Final = {
+    Name.INCARNATION,
+    Name.RECOVERED,
+    Name.RESUME,
+    Name.DATA_DAMAGED,
+    Name.DATA_MENDED,
+}
 """The names of the log events that come before `started` in the stored logs of early releases.
 They belong to the new process, not to the one that ended before it.
 """
-_IS_HEARD: Final = ("member_answers", "cluster_whole", "timeout", "become_leader", "follow")
+_IS_HEARD: Final = (
+    Name.MEMBER_ANSWERS,
+    Name.CLUSTER_WHOLE,
+    Name.TIMEOUT,
+    Name.BECOME_LEADER,
+    Name.FOLLOW,
+)
 _ENDINGS: Final[Mapping[str, tuple[str, ...]]] = {
-    **dict.fromkeys(ENDS_PROCESS, ("started", "remove")),
-    "paused": ("started", "remove", "resumed"),
-    "unreachable": ("started", "remove", "resumed", "reachable"),
-    "cut_off": ("remove", "healed"),
-    SILENT: ("started", "remove", *_IS_HEARD),
+    **dict.fromkeys(ENDS_PROCESS, (Name.STARTED, Name.REMOVE)),
+    Name.PAUSED: (Name.STARTED, Name.REMOVE, Name.RESUMED),
+    Name.UNREACHABLE: (Name.STARTED, Name.REMOVE, Name.RESUMED, Name.REACHABLE),
+    Name.CUT_OFF: (Name.REMOVE, Name.HEALED),
+    Name.MEMBER_SILENT: (Name.STARTED, Name.REMOVE, *_IS_HEARD),
 }
 """Maps each event that begins an absence to the events that end it, by name."""
 _SINCE: Final = attrgetter("since_us")
@@ -42,14 +56,22 @@ class Absence:
     """The name of the event that ended the absence, if one has."""
 
 
+class Role(Enum):
+    """A server's relation to the leader."""
+
+    LEADS = auto()
+    FOLLOWS = auto()
+    WAITS = auto()
+    """It has started, ended or stepped down, and has neither found nor missed a leader since."""
+    MISSES = auto()
+    CAMPAIGNS = auto()
+
+
 class Status(NamedTuple):
     """What is known about a server from `since_us` until its next status."""
 
     since_us: int
-    role: Literal["leads", "follows", "waits", "misses", "campaigns"]
-    """A server waits after it has started, ended or stepped down, until it finds or misses a
-    leader. One that campaigns misses a leader too.
-    """
+    role: Role
     lost: Event | None = None
     """The event that made the server wait, if it has found no leader since."""
     campaign: Event | None = None
@@ -62,9 +84,13 @@ class Status(NamedTuple):
     @property
     def heard_us(self) -> int:
         """When the server last heard its leader, or its majority. `NEVER` if it misses neither."""
-        if self.lost and self.lost.name == "quorum_unheard":
+        if self.lost and self.lost.name == Name.QUORUM_UNHEARD:
             return self.lost.at_us - self.lost.timing.quorum_us
         return self.campaign.at_us - self.campaign.timing.election_us if self.campaign else NEVER
+
+    @property
+    def misses_leader(self) -> bool:
+        return self.role in {Role.MISSES, Role.CAMPAIGNS}
 
     def absence(self, *names: str) -> Absence | None:
         """The earliest of the absences whose evidence has one of these names."""
@@ -77,7 +103,7 @@ class Record:
     def __init__(self, *, is_running: bool) -> None:
         """A server that already runs when its log begins is assumed to follow a leader."""
         self.events: list[Event] = []
-        self.statuses = [Status(-NEVER, "follows" if is_running else "waits")]
+        self.statuses = [Status(-NEVER, Role.FOLLOWS if is_running else Role.WAITS)]
         self.absences: list[Absence] = []
 
     def at(self, at_us: int) -> Status:
@@ -93,10 +119,10 @@ class Record:
         """Record an event of this server, or what another server's event says about it."""
         before = self.statuses[-1]
         status = _role_after(event, before)._replace(absences=self._absences_after(event))
-        if event.name in {"stopped", SILENT, *_IS_HEARD}:
+        if event.name in {Name.STOPPED, Name.MEMBER_SILENT, *_IS_HEARD}:
             status = status._replace(is_written_off=event.name not in _IS_HEARD)
-        if event.name in {"remove", "follow", "become_leader"}:
-            status = status._replace(is_removed=event.name == "remove")
+        if event.name in {Name.REMOVE, Name.FOLLOW, Name.BECOME_LEADER}:
+            status = status._replace(is_removed=event.name == Name.REMOVE)
 
         if status != before:
             self.statuses.append(status._replace(since_us=event.at_us))
@@ -112,11 +138,11 @@ class Record:
             return lasting
 
         from_us = event.at_us
-        if event.name == SILENT:
+        if event.name == Name.MEMBER_SILENT:
             from_us -= event.timing.silent_us
             if any(one.absences for one in self.during(from_us, event.at_us)):
                 return lasting  # an absence that is already known explains the silence
-            if status.role == "follows":
+            if status.role is Role.FOLLOWS:
                 from_us = max(from_us, status.since_us)
 
         self.absences.append(Absence(event, from_us))
@@ -124,19 +150,19 @@ class Record:
 
 
 def _role_after(event: Event, status: Status) -> Status:
-    if event.name == "become_leader" or event.state == LEADER:
-        return status._replace(role="leads", lost=None, campaign=None)
-    if finds_leader(event) and (event.name == "follow" or status.role != "leads"):
-        return status._replace(role="follows", lost=None, campaign=None)
-    if event.name == "pre_campaign":
-        return status._replace(role="campaigns", campaign=status.campaign or event)
-    if misses_leader(event) and status.role != "campaigns":
-        return status._replace(role="misses")
+    if event.name == Name.BECOME_LEADER or event.state == LEADER:
+        return status._replace(role=Role.LEADS, lost=None, campaign=None)
+    if finds_leader(event) and (event.name == Name.FOLLOW or status.role is not Role.LEADS):
+        return status._replace(role=Role.FOLLOWS, lost=None, campaign=None)
+    if event.name == Name.PRE_CAMPAIGN:
+        return status._replace(role=Role.CAMPAIGNS, campaign=status.campaign or event)
+    if misses_leader(event) and status.role is not Role.CAMPAIGNS:
+        return status._replace(role=Role.MISSES)
 
-    if event.name == "step_down" and status.lost is not None:
+    if event.name == Name.STEP_DOWN and status.lost is not None:
         return status  # the earlier event has the reason
-    if event.name in {"quorum_unheard", "step_down", "over", "started", *ENDS_PROCESS}:
-        return status._replace(role="waits", lost=event, campaign=None)
+    if event.name in {Name.QUORUM_UNHEARD, Name.STEP_DOWN, Name.OVER, Name.STARTED, *ENDS_PROCESS}:
+        return status._replace(role=Role.WAITS, lost=event, campaign=None)
     return status
 
 
@@ -145,7 +171,8 @@ class Leadership(NamedTuple):
 
     leader: str
     """Empty for the time before the first election that the events show."""
-    term: int
+    term: int | None
+    """None if the leader is not known."""
     from_us: int
     events: list[Event]
     """The events of all servers in this time. If there is a leader, the first one shows that."""
@@ -155,7 +182,7 @@ def records_of(events: Sequence[Event]) -> tuple[dict[str, Record], list[Leaders
     """Return each server's record by name, and the leaderships. `events` are in order of time."""
     first_names = {event.server: event.name for event in reversed(events)}
     records = {
-        server: Record(is_running=name not in {"started", *STARTING})
+        server: Record(is_running=name not in {Name.STARTED, *BEFORE_STARTED})
         for server, name in sorted(first_names.items())
     }
 
@@ -164,14 +191,16 @@ def records_of(events: Sequence[Event]) -> tuple[dict[str, Record], list[Leaders
         for event in happened:
             records[event.server].events.append(event)
 
-            is_report = event.name in {SILENT, "member_answers", "cluster_whole"}
+            is_report = event.name in {Name.MEMBER_SILENT, Name.MEMBER_ANSWERS, Name.CLUSTER_WHOLE}
             if is_report and leader not in {"", event.server}:
                 continue  # a leader that was cut off and replaced hears nobody
 
-            if event.name == "cluster_whole":
+            if event.name == Name.CLUSTER_WHOLE:
                 concerned = list(records)
+            elif is_report or event.name == Name.REMOVE:
+                concerned = [event.other]
             else:
-                concerned = [event.other if is_report or event.name == "remove" else event.server]
+                concerned = [event.server]
             for server in concerned:
                 records.setdefault(server, Record(is_running=False)).add(event)
     return records, leaderships
@@ -179,13 +208,15 @@ def records_of(events: Sequence[Event]) -> tuple[dict[str, Record], list[Leaders
 
 def _leaderships(events: Sequence[Event]) -> list[Leadership]:
     """A leadership begins with its election or, if no event shows that, with its first sign."""
-    elected = {(event.server, event.term) for event in events if event.name == "become_leader"}
-    found = [Leadership("", 0, -NEVER, [])]
+    elected = {(event.server, event.term) for event in events if event.name == Name.BECOME_LEADER}
+    found = [Leadership("", None, -NEVER, [])]
+    term = FIRST_TERM
     for event in events:
-        leader = event.other if event.name == "follow" else event.server
-        is_sign = event.name == "follow" or (event.name == OBSERVED and event.state == LEADER)
-        is_new = is_sign and event.term > found[-1].term and (leader, event.term) not in elected
-        if is_new or event.name == "become_leader":
-            found.append(Leadership(leader, event.term, event.at_us, []))
+        leader = event.other if event.name == Name.FOLLOW else event.server
+        is_sign = event.name == Name.FOLLOW or (event.name == OBSERVED and event.state == LEADER)
+        is_new = is_sign and event.term > term and (leader, event.term) not in elected
+        if is_new or event.name == Name.BECOME_LEADER:
+            term = event.term
+            found.append(Leadership(leader, term, event.at_us, []))
         found[-1].events.append(event)
     return found

@@ -1,54 +1,53 @@
 """Summarises events as sentences: elections, failures, times without a leader, recoveries."""
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
-from itertools import zip_longest
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import takewhile, zip_longest
 from typing import Final, Literal, NamedTuple
 
 from raftudp.common.sentences import listed
 from raftudp.formats.wire.replica_states import QUORUM_LOST, TOTAL_LOSS
-from raftudp.timeline.events import Event
-from raftudp.timeline.records import SILENT, Leadership, Record, records_of
+from raftudp.timeline.events import Event, Name
+from raftudp.timeline.records import NEVER, Leadership, Record, Role, Status, records_of
 from raftudp.timeline.timing import SILENT_US
 
 type Severity = Literal["good", "warning", "error"]
 
 _FAILURES: Final[Mapping[str, str]] = {
-    "stopped": "{was} stopped",
-    "crashed": "failed",
-    "killed": "{was} killed",
-    "wiped": "{was} wiped",
-    "paused": "{was} paused",
-    "unreachable": "stopped answering",
-    "cut_off": "{was} cut off",
-    SILENT: "stopped answering the leader",
+    Name.STOPPED: "{was} stopped",
+    Name.CRASHED: "failed",
+    Name.KILLED: "{was} killed",
+    Name.WIPED: "{was} wiped",
+    Name.PAUSED: "{was} paused",
+    Name.UNREACHABLE: "stopped answering",
+    Name.CUT_OFF: "{was} cut off",
+    Name.MEMBER_SILENT: "stopped answering the leader",
 }
 """Maps the name of each event that begins a server's outage to its phrase in the summary. `{was}`
 becomes "was" or "were".
 """
 _RETURNS: Final[Mapping[str, str]] = {
-    "started": "started again",
-    "resumed": "resumed",
-    "reachable": "answers again",
-    "healed": "is connected again",
-    "follow": "hears a leader again",
-    **dict.fromkeys(("member_answers", "cluster_whole"), "answers the leader again"),
-    **dict.fromkeys(("timeout", "become_leader"), "reaches the others again"),
+    Name.STARTED: "started again",
+    Name.RESUMED: "resumed",
+    Name.REACHABLE: "answers again",
+    Name.HEALED: "is connected again",
+    Name.FOLLOW: "hears a leader again",
+    **dict.fromkeys((Name.MEMBER_ANSWERS, Name.CLUSTER_WHOLE), "answers the leader again"),
+    **dict.fromkeys((Name.TIMEOUT, Name.BECOME_LEADER), "reaches the others again"),
 }
-_UNHEARD: Final = ("paused", "unreachable", "cut_off")
+_UNHEARD: Final = (Name.PAUSED, Name.UNREACHABLE, Name.CUT_OFF)
 """The absences in which a process keeps its role, although the others may not hear it."""
 _FACTS: Final[Mapping[str, tuple[Severity, str]]] = {
-    "vacate": ("warning", "{other} lost its data, and can't vote until it has caught up"),
-    "fill": ("good", "{other} has the data again, and can vote"),
-    "add": ("good", "{other} has the data, and became a member"),
-    "remove": ("warning", "{other} was removed from the cluster"),
-    "evict": ("error", "{other} lost data that it had acknowledged"),
-    "adopt_epoch": ("good", "The cluster was recovered with the data of {server}"),
-    "broken": ("error", "A safety rule is broken on {server}"),
-    "data_full": ("error", "The store of {server} is full"),
-    "restore_interrupted": ("error", "{server} reports that a restore was interrupted"),
-    "restore_finished": ("good", "{server} serves the data of a backup"),
+    Name.VACATE: ("warning", "{other} lost its data, and can't vote until it has caught up"),
+    Name.FILL: ("good", "{other} has the data again, and can vote"),
+    Name.ADD: ("good", "{other} has the data, and became a member"),
+    Name.REMOVE: ("warning", "{other} was removed from the cluster"),
+    Name.EVICT: ("error", "{other} lost data that it had acknowledged"),
+    Name.ADOPT_EPOCH: ("good", "The cluster was recovered with the data of {server}"),
+    Name.BROKEN: ("error", "A safety rule is broken on {server}"),
+    Name.DATA_FULL: ("error", "The store of {server} is full"),
+    Name.RESTORE_INTERRUPTED: ("error", "{server} reports that a restore was interrupted"),
+    Name.RESTORE_FINISHED: ("good", "{server} serves the data of a backup"),
 }
 _LOSSES: Final[Mapping[str, str]] = {
     QUORUM_LOST: "Quorum lost: a majority of the members lost their data",
@@ -96,17 +95,33 @@ class Story(NamedTuple):
     outages: list[Outage]
 
 
-@dataclass(slots=True)
-class _Gap:
+class _Gap(NamedTuple):
     """A time without a leader."""
 
     from_us: int
-    to_us: int
     is_upper_bound: bool
+    to_us: int = NEVER
     ending: str = ""
     """The name of the event that ended the gap, if one has."""
     needs_election: bool = False
     """Whether the leader has ended or stepped down, or the data is lost."""
+
+
+class _Period(NamedTuple):
+    """A leadership, with all that is needed to find its gaps."""
+
+    leadership: Leadership
+    following: Leadership | None
+    records: Mapping[str, Record]
+    end_us: int
+    """The end of the whole story."""
+
+    def status(self, server: str, at_us: int) -> Status:
+        """The status of a server, whose log may be missing."""
+        return self.records.get(server, Record(is_running=False)).at(at_us)
+
+    def leader_status(self, at_us: int) -> Status:
+        return self.status(self.leadership.leader, at_us)
 
 
 def story(events: Sequence[Event], end_us: int) -> Story:
@@ -115,25 +130,30 @@ def story(events: Sequence[Event], end_us: int) -> Story:
     found = Story([], [])
     for server, record in records.items():
         _tell_absences(found, server, record, end_us)
-
     for leadership, following in zip_longest(leaderships, leaderships[1:]):
-        found.sentences.extend(_facts(leadership))
-
-        gaps = _gaps(records, leadership, following, end_us)
-        is_handover = following is not None and following.leader == _successor(leadership)
-        if following and is_handover and gaps and gaps[-1].to_us == following.from_us:
-            is_handover = gaps[-1].to_us - gaps[-1].from_us < FIRST_ELECTION_US
-            gaps = gaps[:-1] if is_handover else gaps
-        for gap in gaps:
-            _tell_gap(found, gap, records, leadership.leader)
-
-        if following is not None:
-            text = _election_text(leadership, following, records, is_handover=is_handover)
-            found.sentences.append(Sentence(following.from_us, following.from_us, "good", text))
+        _tell_period(found, _Period(leadership, following, records, end_us))
 
     found.sentences.sort(key=lambda sentence: sentence.from_us)
     found.outages.sort(key=lambda outage: outage.from_us)
     return found
+
+
+def _tell_period(found: Story, period: _Period) -> None:
+    old, new, records, _ = period
+    found.sentences.extend(_facts(old))
+
+    gaps = _gaps(period)
+    election_gap = gaps[-1] if new and gaps and gaps[-1].to_us == new.from_us else None
+    is_quick = not election_gap or election_gap.to_us - election_gap.from_us < FIRST_ELECTION_US
+    is_handover = is_quick and new is not None and new.leader == _successor(old)
+    if is_handover and election_gap:
+        gaps.pop()
+    for gap in gaps:
+        _tell_gap(found, gap, records, old.leader)
+
+    if new is not None:
+        text = _election_text(old, new, records, is_handover=is_handover)
+        found.sentences.append(Sentence(new.from_us, new.from_us, "good", text))
 
 
 def duration_text(duration_us: int) -> str:
@@ -171,9 +191,9 @@ def _tell_absences(found: Story, server: str, record: Record, end_us: int) -> No
             found.sentences.append(Sentence(outage.to_us, outage.to_us, "good", text))
 
 
-def _loss(event: Event) -> str:
+def _loss_text(event: Event) -> str:
     """The sentence for an event that reports the loss of the cluster's data; empty for others."""
-    return _LOSSES.get(QUORUM_LOST if event.name == "quorum_lost" else event.state, "")
+    return _LOSSES.get(QUORUM_LOST if event.name == Name.QUORUM_LOST else event.state, "")
 
 
 def _facts(leadership: Leadership) -> Iterator[Sentence]:
@@ -183,18 +203,18 @@ def _facts(leadership: Leadership) -> Iterator[Sentence]:
             severity, text = _FACTS[event.name]
             text = text.format(server=event.server, other=event.other)
             yield Sentence(event.at_us, event.at_us, severity, text)
-        elif _loss(event) not in {"", told}:
-            told = _loss(event)
+        elif _loss_text(event) not in {"", told}:
+            told = _loss_text(event)
             yield Sentence(event.at_us, event.at_us, "error", told)
 
 
 def _successor(leadership: Leadership) -> str:
     """The server to which the leader was handing over in the end; empty if there is none."""
     for event in reversed(leadership.events):
-        if event.name == "timeout" and event.other and event.other == leadership.leader:
+        if event.name == Name.TIMEOUT and event.other and event.other == leadership.leader:
             return event.server  # a leader that has stopped may not have told it
-        if event.name in {"transfer", "transfer_ended"} and event.server == leadership.leader:
-            return event.other if event.name == "transfer" else ""
+        if event.name in {Name.TRANSFER, Name.TRANSFER_ENDED} and event.server == leadership.leader:
+            return event.other if event.name == Name.TRANSFER else ""
     return ""
 
 
@@ -203,7 +223,7 @@ def _election_text(
 ) -> str:
     if is_handover:
         return f"{old.leader} handed over to {new.leader}, the leader of term {new.term}"
-    if new.events[0].name != "become_leader":
+    if new.events[0].name != Name.BECOME_LEADER:
         return f"{new.leader} leads term {new.term}"
 
     voters = _voters(old, new, records)
@@ -218,76 +238,108 @@ def _voters(old: Leadership, new: Leadership, records: Mapping[str, Record]) -> 
     """
     # With differing clocks, a vote may be dated after the election.
     near = [one for one in old.events + new.events if abs(one.at_us - new.from_us) < SILENT_US]
-    vote = ("grant_vote", new.leader, new.term)
+    vote = (Name.GRANT_VOTE, new.leader, new.term)
     votes = [one for one in near if (one.name, one.other, one.term) == vote]
     voters = dict.fromkeys(one.server for one in votes if one.server != new.leader)
 
     statuses = {server: record.at(new.from_us) for server, record in records.items()}
-    awake = [server for server in voters if not statuses[server].absence("paused")]
+    awake = [server for server in voters if not statuses[server].absence(Name.PAUSED)]
     members = [status for status in statuses.values() if not status.is_removed]
     return awake[: len(members) // 2]
 
 
-def _gaps(
-    records: Mapping[str, Record], leadership: Leadership, following: Leadership | None, end_us: int
-) -> list[_Gap]:
+def _gaps(period: _Period) -> list[_Gap]:
     """Find the times without a leader during a leadership. README.md has the rules."""
-    until_us = following.from_us if following else end_us
-    leader = records.get(leadership.leader, Record(is_running=False))
-    gaps: list[_Gap] = []
+    old, new, _, end_us = period
+    fall = next((event for event in old.events if _needs_election(period, event)), None)
 
-    def begin(noticed: Event, heard_us: int) -> _Gap:
-        at_us = noticed.at_us
-        absence = leader.at(at_us).absence(*_UNHEARD)
-        from_us = absence.from_us if absence else min(heard_us, at_us)
+    gaps = list(_silences(period, takewhile(lambda event: event is not fall, old.events)))
+    if fall:
+        gaps.append(_noticed_gap(period, fall, period.leader_status(fall.at_us).heard_us))
+    if new and old.leader:
+        # An election shows that a majority had not heard the leader.
+        winner = period.status(new.leader, new.from_us - 1)
+        if winner.campaign or period.leader_status(new.from_us).absence(*_UNHEARD):
+            gaps.append(_noticed_gap(period, new.events[0], winner.heard_us))
+    gaps = _joined(gaps)
 
-        # Until shortly before, the other servers must still have heard the leader.
-        earliest_us = max(at_us - noticed.timing.silent_us, leadership.from_us)
-        from_us = max(from_us, earliest_us) if leadership.leader else at_us
-        if not gaps or gaps[-1].to_us < from_us:
-            gaps.append(_Gap(from_us, until_us, noticed.is_earliest))
-        gaps[-1].to_us = until_us
-        gaps[-1].ending = following.events[0].name if following else ""
-        return gaps[-1]
+    if fall:
+        lost = period.leader_status(fall.at_us).lost
+        is_upper_bound = gaps[-1].is_upper_bound or (lost is not None and lost.is_earliest)
+        gaps[-1] = gaps[-1]._replace(is_upper_bound=is_upper_bound, needs_election=True)
+    if gaps and gaps[-1].to_us == NEVER:
+        ending = new.events[0].name if new else ""
+        gaps[-1] = gaps[-1]._replace(to_us=new.from_us if new else end_us, ending=ending)
+    return gaps
 
+
+def _needs_election(period: _Period, event: Event) -> bool:
+    """Whether the leader has ended or stepped down at this event, or the data is lost."""
+    lost = period.leader_status(event.at_us).lost
+    has_fallen = lost is not None and lost.at_us >= period.leadership.from_us
+    return has_fallen or bool(_loss_text(event))
+
+
+def _silences(period: _Period, events: Iterable[Event]) -> Iterator[_Gap]:
+    """The gaps in which the leader keeps its role, but is not heard. The last may have no end."""
+    election_us = period.following.from_us if period.following else NEVER
     gap = None
-    for event in leadership.events:
-        statuses = [record.at(event.at_us) for record in records.values()]
-        own = leader.at(event.at_us)
-        pause = own.absence("paused")
-        is_paused = pause is not None and min(pause.to_us, end_us) - pause.from_us >= SILENT_US
-        is_led = any(s.role in {"leads", "follows"} and not s.absence(*_UNHEARD) for s in statuses)
-        is_missed = any(status.role in {"misses", "campaigns"} for status in statuses)
+    for event in events:
+        at_us = event.at_us
+        pause = period.leader_status(at_us).absence(Name.PAUSED)
+        pause_us = min(pause.to_us, period.end_us) - pause.from_us if pause else 0
+        statuses = [record.at(at_us) for record in period.records.values()]
+        is_led = any(
+            s.role in {Role.LEADS, Role.FOLLOWS} and not s.absence(*_UNHEARD) for s in statuses
+        )
+        is_missed = any(status.misses_leader for status in statuses)
 
-        if _loss(event) or (own.lost and own.lost.at_us >= leadership.from_us):
-            gap = gap or begin(event, own.heard_us)
-            gap.is_upper_bound |= own.lost is not None and own.lost.is_earliest
-            gap.needs_election = True
-            break
-        if is_paused or (is_missed and not is_led):
-            gap = gap or begin(event, records[event.server].at(event.at_us).heard_us)
-        elif gap and is_led and (following is None or event.at_us < until_us):
-            gap.to_us = event.at_us
-            gap.ending = event.name
+        if pause_us >= SILENT_US or (is_missed and not is_led):
+            gap = gap or _noticed_gap(period, event, period.status(event.server, at_us).heard_us)
+        elif gap and is_led and at_us < election_us:
+            yield gap._replace(to_us=at_us, ending=event.name)
             gap = None
 
-    # An election shows that a majority had not heard the leader.
-    if gap is None and following and leadership.leader:
-        winner = records.get(following.leader, Record(is_running=False)).at(until_us - 1)
-        if winner.campaign or leader.at(until_us).absence(*_UNHEARD):
-            begin(following.events[0], winner.heard_us)
-    return gaps
+    if gap:
+        yield gap
+
+
+def _noticed_gap(period: _Period, noticed: Event, heard_us: int) -> _Gap:
+    """The gap that an event shows, without an end. The leader was last heard at `heard_us`."""
+    at_us = noticed.at_us
+    if not period.leadership.leader:
+        return _Gap(at_us, noticed.is_earliest)
+
+    absence = period.leader_status(at_us).absence(*_UNHEARD)
+    from_us = absence.from_us if absence else min(heard_us, at_us)
+
+    # Until shortly before, the other servers must still have heard the leader.
+    earliest_us = max(at_us - noticed.timing.silent_us, period.leadership.from_us)
+    return _Gap(max(from_us, earliest_us), noticed.is_earliest)
+
+
+def _joined(gaps: Iterable[_Gap]) -> list[_Gap]:
+    """Join the gaps that overlap or touch."""
+    joined: list[_Gap] = []
+    for gap in gaps:
+        if joined and joined[-1].to_us >= gap.from_us:
+            joined[-1] = joined[-1]._replace(to_us=gap.to_us, ending=gap.ending)
+        else:
+            joined.append(gap)
+    return joined
 
 
 def _tell_gap(found: Story, gap: _Gap, records: Mapping[str, Record], leader: str) -> None:
     logged = {server: record.at(gap.to_us) for server, record in records.items() if record.events}
-    is_shut_down = not gap.ending and all(status.absence("stopped") for status in logged.values())
+    is_shut_down = not gap.ending and all(
+        status.absence(Name.STOPPED) for status in logged.values()
+    )
     if (is_shut_down or not leader) and gap.to_us - gap.from_us < FIRST_ELECTION_US:
         return
 
     outage = Outage(None, gap.from_us, gap.to_us, gap.is_upper_bound)
     duration = outage.duration + ("" if gap.ending or is_shut_down else " so far")
-    is_proven = gap.needs_election or gap.ending == "become_leader"
+    is_proven = gap.needs_election or gap.ending == Name.BECOME_LEADER
     if leader and leader not in logged and not is_proven:
         # The servers whose logs we have may only have been cut off.
         text = f"{leader} was not heard for {duration}. Its log is missing"
@@ -326,8 +378,8 @@ def _reasons(gap: _Gap, records: Mapping[str, Record], leader: str) -> list[str]
     if reasons or leader not in records:
         return reasons
     own = records[leader].at(gap.to_us)
-    if own.lost and own.lost.name == "quorum_unheard":
+    if own.lost and own.lost.name == Name.QUORUM_UNHEARD:
         return [f"{leader} did not hear a majority"]
-    if own.role == "leads" and not gap.needs_election:
+    if own.role is Role.LEADS and not gap.needs_election:
         return [f"the others did not hear {leader}"]
     return []
