@@ -12,6 +12,7 @@ Followers learn of the latest commit from a heartbeat, so run the clock before y
 
 import threading
 from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager
 from typing import Any
 from unittest import mock
 
@@ -22,27 +23,32 @@ from raftudp.client.session.client_session import Completion
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.diagnosis.places import NOWHERE, Places
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer, DiagnosisRequest, DigestRequest
-from raftudp.formats.wire.client_messages import Request
+from raftudp.formats.wire.client_messages import Backup, MemberBackup, Request
 from raftudp.server.replica.received import AnswerTo
 from tests.in_memory_async_client import InMemoryLink
 from tests.in_memory_cluster import InMemoryCluster
 
 STEP_US = 50_000
 """How far the clock runs before the client looks for answers again."""
-_TURN = threading.Lock()
-"""Keeps the threads of two clients from running a cluster at the same time."""
+TURN = threading.Lock()
+"""Keeps two threads from running a cluster at the same time."""
 
 
 def connect(cluster: InMemoryCluster, servers: Sequence[str] = (), **options: Any) -> Client:
     """A new client, which the caller must close. It lists all replicas, or else `servers`."""
+    with all_clients_at(cluster):
+        return Client(servers or [node.address for node in cluster.nodes.values()], **options)
+
+
+def all_clients_at(cluster: InMemoryCluster) -> AbstractContextManager[object]:
+    """Each client that is made in this block reaches the cluster, also that of a command."""
 
     def new_link(
         servers: Sequence[str], _key: object, places: Places, wake: Callable[[], None], **_: Any
     ) -> SkippingLink:
         return SkippingLink(cluster, places, wake, servers)
 
-    with mock.patch.object(link, "Link", new_link):
-        return Client(servers or [node.address for node in cluster.nodes.values()], **options)
+    return mock.patch.object(link, "Link", new_link)
 
 
 def stop(cluster: InMemoryCluster, *names: str) -> InMemoryCluster:
@@ -80,7 +86,7 @@ class SkippingLink(InMemoryLink):
     def submit(self, operation: ClientOperation, time_us: int, deadline_us: int) -> int:
         # On a busy machine, the time may be over before the client's thread has run.
         left_us = max(deadline_us - time_us, STEP_US)
-        with _TURN:
+        with TURN:
             handle = super().submit(operation, self._now_us(), self._now_us() + left_us)
         if not isinstance(operation, ReadChanges):
             self._awaited[handle] = operation
@@ -88,7 +94,7 @@ class SkippingLink(InMemoryLink):
 
     def turn(self) -> list[Completion]:
         completions: list[Completion] = []
-        with _TURN:
+        with TURN:
             while True:
                 completions += super().turn()
                 for handle, _ in completions:
@@ -124,7 +130,7 @@ class SkippingLink(InMemoryLink):
         else:
             super()._deliver_request(server, cluster, request)
 
-        if isinstance(request, DigestRequest):
-            self._replicas.run(STEP_US)  # a digest may begin only with the next heartbeat
+        if isinstance(request, DigestRequest | Backup | MemberBackup):
+            self._replicas.run(STEP_US)  # these may begin only with the next heartbeat
         if node.replica.stop_requested:
             stop(self._replicas, node.name)

@@ -22,7 +22,7 @@ Delay and loss: `run_async` runs a coroutine, its clients and the replicas on on
 A deposed leader, which has old data and still believes that it leads:
 
     with cluster.deposing_leader() as former:
-        cluster.run(ELECTION_US)
+        cluster.await_leader()
         cluster.write(Put(b"a", b"3"))
 
 Metering: after `cluster.start_metering()`, an iteration with too much work fails the test.
@@ -268,13 +268,15 @@ class InMemoryCluster:
 
     def leader(self) -> Node:
         """The leader of the greatest term that can be reached."""
+        return max(self._leaders(), key=lambda node: node.replica.latest_status.term)
+
+    def _leaders(self) -> list[Node]:
         unreachable = self.cut_off | self.paused
-        leaders = [
+        return [
             node
             for name, node in self.nodes.items()
             if node.replica.latest_status.role is Role.LEADER and name not in unreachable
         ]
-        return max(leaders, key=lambda node: node.replica.latest_status.term)
 
     def follower(self) -> Node:
         """Any other server."""
@@ -392,6 +394,13 @@ class InMemoryCluster:
         if self.receivers:
             for node in running:
                 self._carry_answers(node)
+
+    def await_leader(self) -> None:
+        """Let time pass until a leader can be reached."""
+        end_us = self.now_us + ELECTION_US
+        while not self._leaders():
+            assert self.now_us < end_us, "no leader was elected"
+            self.run(SETTLING_US)
 
     def run_async[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Let time pass until `work` is done. Each datagram takes `network.delay_s`."""

@@ -29,7 +29,7 @@ from raftudp.gateways.shared.gateway_log import GatewayLog
 from raftudp.gateways.shared.running import Api
 from raftudp.gateways.shared.settings import GatewaySettings
 from tests.in_memory_async_client import InMemoryAsyncClient
-from tests.in_memory_cluster import one_replica
+from tests.in_memory_cluster import InMemoryCluster, one_replica
 from tests.simulated_time import simulated_time
 
 ADMINISTRATOR_TOKEN = "a" * 16
@@ -66,7 +66,9 @@ class GatewayWorld:
     While two worlds exist, only the newer one may run.
     """
 
-    def __init__(self, directory: Path, stack: ExitStack) -> None:
+    def __init__(
+        self, directory: Path, stack: ExitStack, store: InMemoryCluster | None = None
+    ) -> None:
         self.directory = directory
         self.stack = stack
         selector = TimedSelector()
@@ -75,7 +77,7 @@ class GatewayWorld:
         self.loop = stack.enter_context(runner).get_loop()
         self.skipped_s = 0.0
         self.loop.time = lambda: START_S + selector.waited_s + self.skipped_s
-        self.store = one_replica()
+        self.store = store or one_replica()
         self.log_file = directory / "log"
         self.log = GatewayLog("json", "info", stack.enter_context(self.log_file.open("a")).fileno())
         self.loop.set_exception_handler(lambda _, told: self.log.error("http_failed", told=told))

@@ -1,4 +1,4 @@
-"""The programs that read from a `ChangingCluster`. Each returns what it has read as text."""
+"""The programs that read from an `InMemoryCluster`. Each returns what it has read as text."""
 
 import asyncio
 import inspect
@@ -24,7 +24,8 @@ from raftudp.gateways.shared.authentication import RECORD_AGE_US_MAXIMUM
 from raftudp_shell.shell import Shell
 from tests.gateways.etcd.raw_http2 import RawClient, grpc_fields, json_fields, message, serve
 from tests.gateways.http.world import GatewayWorld, Served
-from tests.suites.reads.outdated_leader import KEY, ChangingCluster
+from tests.in_memory_cluster import InMemoryCluster
+from tests.suites.reads.outdated_leader import KEY
 
 TIMEOUT_S = 60
 LATEST = -1
@@ -38,14 +39,20 @@ class Reader:
     each reader that stays connected begins with a linearizable read.
     """
 
-    def __init__(self, cluster: ChangingCluster, directory: Path, stack: ExitStack) -> None:
+    def __init__(self, cluster: InMemoryCluster, directory: Path, stack: ExitStack) -> None:
         self.cluster = cluster
         self.directory = directory
         self.stack = stack
-        self.server = cluster.first_leader.address
+        self.first_leader = cluster.leader()
+        self.server = self.first_leader.address
         others = [node.address for node in cluster.nodes.values() if node.address != self.server]
         self.servers = [self.server, *others]
         self.start()
+
+    @property
+    def revision(self) -> int:
+        """The revision of the latest acknowledged write."""
+        return self.cluster.leader().state.get(KEY.encode()).revision
 
     def start(self) -> None:
         """Start the program."""
@@ -56,7 +63,7 @@ class Reader:
 
     def filled(self, template: str) -> str:
         """Put in the latest `{revision}`, and the `{name}` of the first leader."""
-        return template.format(revision=self.cluster.revision, name=self.cluster.first_leader.name)
+        return template.format(revision=self.revision, name=self.first_leader.name)
 
 
 async def settled(result: Any) -> Any:
@@ -128,8 +135,7 @@ class GatewayReader(Reader):
     """The caller of a gateway, which runs on a simulated clock."""
 
     def start(self) -> None:
-        self.world = GatewayWorld(self.directory, self.stack)
-        self.world.store = self.cluster
+        self.world = GatewayWorld(self.directory, self.stack, self.cluster)
 
     def ask_leader(self, served: Served) -> None:
         """Let the leader answer last, because a gateway that starts asks all replicas."""
@@ -191,7 +197,7 @@ class GrpcReader(GatewayReader):
         (method,) = (one for one in METHODS if one.name == request.method)
         sent = method.request(**request.fields)
         if request.fields.get("revision") == LATEST:
-            sent.revision = self.cluster.revision
+            sent.revision = self.revision
 
         kind = getattr(pb, sent.DESCRIPTOR.name.replace("Request", "Response"))
         return str(self._call(method, sent, kind))

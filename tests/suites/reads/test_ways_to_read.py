@@ -9,7 +9,7 @@ A new method, route or command needs a row, or a place in `WITHOUT_ROWS`.
 """
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -18,11 +18,12 @@ import pytest
 
 import raftudp
 from raftudp.cli.main import COMMANDS
-from raftudp.client.connection import link
 from raftudp.client.inspection import explanation
 from raftudp.gateways.etcd.calls.methods import METHODS
 from raftudp.gateways.http.app import ROUTES
 from raftudp_shell.parsing.command_table import command_tree
+from tests.in_memory_blocking_client import all_clients_at
+from tests.in_memory_cluster import InMemoryCluster
 from tests.suites.features.both_clients import following
 from tests.suites.features.subcommands import subcommand
 from tests.suites.reads.outdated_leader import (
@@ -32,7 +33,8 @@ from tests.suites.reads.outdated_leader import (
     NEW_LEASE,
     OLD,
     TOKEN,
-    ChangingCluster,
+    cluster_with_old_data,
+    replace_leader_and_write,
 )
 from tests.suites.reads.readers import (
     LATEST,
@@ -118,10 +120,10 @@ def jobs(reader: BlockingReader) -> Any:
 OF_BOTH_CLIENTS = [
     calling("get", lambda it: it.client.get(KEY)),
     calling("get stale", lambda it: it.client.get(KEY, stale=True), shows=OLD),
-    calling("get at a revision", lambda it: it.client.get(KEY, revision=it.cluster.revision)),
+    calling("get at a revision", lambda it: it.client.get(KEY, revision=it.revision)),
     calling("list", lambda it: it.client.list("app/")),
     calling("list stale", lambda it: it.client.list("app/", stale=True), shows=OLD),
-    calling("list at a revision", lambda it: it.client.list(revision=it.cluster.revision)),
+    calling("list at a revision", lambda it: it.client.list(revision=it.revision)),
     calling("list_names", lambda it: it.client.list_names("app/")),
     calling("list_names stale", lambda it: it.client.list_names("app/", stale=True), shows=OLD),
     calling("read_page", lambda it: it.client.read_page("app/")),
@@ -336,12 +338,12 @@ def data_in(answer: str, signs: Signs) -> str:
 
 
 @pytest.fixture
-def cluster(monkeypatch: pytest.MonkeyPatch) -> ChangingCluster:
-    cluster = ChangingCluster()
-    monkeypatch.setattr(link, "Link", cluster.new_link)
+def cluster(monkeypatch: pytest.MonkeyPatch) -> Iterator[InMemoryCluster]:
     # The replicas have no ports, and other programs may use their addresses.
     monkeypatch.setattr(explanation, "listening", lambda servers: dict.fromkeys(servers, False))
-    return cluster
+    cluster = cluster_with_old_data()
+    with all_clients_at(cluster):
+        yield cluster
 
 
 @pytest.mark.parametrize(
@@ -353,12 +355,12 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> ChangingCluster:
     ],
 )
 def test_only_a_stale_read_misses_an_acknowledged_write(
-    kind: type[Reader], row: Row, cluster: ChangingCluster, tmp_path: Path
+    kind: type[Reader], row: Row, cluster: InMemoryCluster, tmp_path: Path
 ) -> None:
     with ExitStack() as stack:
         reader = kind(cluster, tmp_path, stack)
         first = reader.read(row.request)
-        cluster.replace_leader_and_write()
+        replace_leader_and_write(cluster)
         second = reader.read(row.request)
 
     signs = row.signs._replace(new=reader.filled(row.signs.new))
@@ -384,7 +386,7 @@ def test_each_method_of_a_client_is_listed(kind: type[Reader], prefix: str) -> N
     assert not methods - with_rows - calls_without_rows("client")
 
 
-def test_each_route_is_listed(cluster: ChangingCluster, tmp_path: Path) -> None:
+def test_each_route_is_listed(cluster: InMemoryCluster, tmp_path: Path) -> None:
     with ExitStack() as stack:
         routes = [*ROUTES, *HttpReader(cluster, tmp_path, stack).page_routes]
 
