@@ -11,6 +11,7 @@ from raftudp.client.session.client_session import Session
 from raftudp.client.session.fast_path import FastPathSession
 from raftudp.system.network.udp import UdpSocket
 from tests.client.world import SessionWorld
+from tests.server.replica.conftest import cluster as cluster  # noqa: PLC0414  # the fixture
 from tests.suites.integration.scripted_servers import ScriptedServers
 
 

@@ -96,14 +96,11 @@ def test_a_small_read_of_a_lone_client_takes_one_round_trip(read: Reading, size:
     cluster.run_async(work())
 
 
-def test_a_client_that_was_given_only_the_leader_finds_confirmers() -> None:
-    cluster = InMemoryCluster(3).create_cluster()
+def test_a_client_that_was_given_only_the_leader_finds_confirmers(cluster: InMemoryCluster) -> None:
     cluster.run_async(invited_client(cluster, (cluster.leader().address,)))
 
 
-def test_an_invitation_is_renewed() -> None:
-    cluster = InMemoryCluster(3).create_cluster()
-
+def test_an_invitation_is_renewed(cluster: InMemoryCluster) -> None:
     async def work() -> None:
         client = await invited_client(cluster)
         trips = [await round_trips(value(client)) for _ in range(READS_PER_INVITATION + 9)]
@@ -113,9 +110,7 @@ def test_an_invitation_is_renewed() -> None:
     cluster.run_async(work())
 
 
-def test_reads_of_rights_keep_the_round() -> None:
-    cluster = InMemoryCluster(3).create_cluster()
-
+def test_reads_of_rights_keep_the_round(cluster: InMemoryCluster) -> None:
     async def work() -> None:
         client = await invited_client(cluster)
         assert await round_trips(client.get(ACCESS_PREFIX + b"user")) == 2
@@ -124,9 +119,7 @@ def test_reads_of_rights_keep_the_round() -> None:
 
 
 @pytest.mark.parametrize("count", [READERS_MAXIMUM, READERS_MAXIMUM + 1])
-def test_only_a_few_readers_are_invited(count: int) -> None:
-    cluster = InMemoryCluster(3).create_cluster()
-
+def test_only_a_few_readers_are_invited(cluster: InMemoryCluster, count: int) -> None:
     async def keep_reading(client: AsyncClient) -> None:
         for _ in range(100):
             await client.get("k")
@@ -139,9 +132,7 @@ def test_only_a_few_readers_are_invited(count: int) -> None:
     assert ("TermRequest" in cluster.network.sent) == (count <= READERS_MAXIMUM)
 
 
-def test_the_concurrent_reads_of_one_client_share_rounds() -> None:
-    cluster = InMemoryCluster(3).create_cluster()
-
+def test_the_concurrent_reads_of_one_client_share_rounds(cluster: InMemoryCluster) -> None:
     async def work() -> None:
         client = await invited_client(cluster)
         cluster.network.sent.clear()
@@ -151,8 +142,7 @@ def test_the_concurrent_reads_of_one_client_share_rounds() -> None:
     cluster.run_async(work())
 
 
-def test_distant_followers_do_not_delay_reads() -> None:
-    cluster = InMemoryCluster(3).create_cluster()
+def test_distant_followers_do_not_delay_reads(cluster: InMemoryCluster) -> None:
     cluster.network.delay_s = lambda message: (
         5 * DELAY_S if type(message) is TermAnswer else DELAY_S
     )
@@ -166,8 +156,9 @@ def test_distant_followers_do_not_delay_reads() -> None:
     cluster.run_async(work())
 
 
-def test_a_client_that_reaches_only_the_leader_asks_ever_more_rarely() -> None:
-    cluster = InMemoryCluster(3).create_cluster()
+def test_a_client_that_reaches_only_the_leader_asks_ever_more_rarely(
+    cluster: InMemoryCluster,
+) -> None:
     cluster.hidden = set(cluster.nodes) - {cluster.leader().name}
 
     async def work() -> None:
@@ -181,9 +172,9 @@ def test_a_client_that_reaches_only_the_leader_asks_ever_more_rarely() -> None:
 
 
 @BOTH_PATHS
-def test_a_silent_confirmer_delays_one_read_a_little(read: Reading) -> None:
-    cluster = InMemoryCluster(3).create_cluster()
-
+def test_a_silent_confirmer_delays_one_read_a_little(
+    cluster: InMemoryCluster, read: Reading
+) -> None:
     async def work() -> None:
         client = await invited_client(cluster)
         cluster.hidden = {node.name for node in confirmers(cluster)}
@@ -227,9 +218,9 @@ def test_the_answer_of_a_deposed_leader_is_not_used(
     cluster.run_async(work())
 
 
-def test_an_unconfirmed_answer_stays_unused_when_another_call_ends_the_fast_path() -> None:
-    cluster = InMemoryCluster(3).create_cluster()
-
+def test_an_unconfirmed_answer_stays_unused_when_another_call_ends_the_fast_path(
+    cluster: InMemoryCluster,
+) -> None:
     async def work() -> None:
         client = await invited_client(cluster)
         await depose(cluster)
@@ -242,9 +233,9 @@ def test_an_unconfirmed_answer_stays_unused_when_another_call_ends_the_fast_path
 
 
 @BOTH_PATHS
-def test_the_refusal_of_a_deposed_leader_does_not_end_the_read(read: Reading) -> None:
-    cluster = InMemoryCluster(3).create_cluster()
-
+def test_the_refusal_of_a_deposed_leader_does_not_end_the_read(
+    cluster: InMemoryCluster, read: Reading
+) -> None:
     async def work() -> None:
         client = await invited_client(cluster)
         old = await depose(cluster)
@@ -263,9 +254,7 @@ def test_the_refusal_of_a_deposed_leader_does_not_end_the_read(read: Reading) ->
 
 
 @BOTH_PATHS
-def test_a_replayed_confirmation_confirms_nothing(read: Reading) -> None:
-    cluster = InMemoryCluster(3).create_cluster()
-
+def test_a_replayed_confirmation_confirms_nothing(cluster: InMemoryCluster, read: Reading) -> None:
     async def work() -> None:
         client = await invited_client(cluster)
         name, origin, replayed = cluster.network.latest[TermAnswer]
@@ -304,9 +293,9 @@ def test_a_doubled_confirmation_counts_once(read: Reading) -> None:
 
 
 @BOTH_PATHS
-def test_a_follower_that_restarted_empty_confirms_nothing(read: Reading) -> None:
-    cluster = InMemoryCluster(3).create_cluster()
-
+def test_a_follower_that_restarted_empty_confirms_nothing(
+    cluster: InMemoryCluster, read: Reading
+) -> None:
     async def work() -> None:
         client = await invited_client(cluster)
         (confirmer,) = confirmers(cluster)
@@ -320,9 +309,10 @@ def test_a_follower_that_restarted_empty_confirms_nothing(read: Reading) -> None
 
 
 @BOTH_PATHS
-def test_another_instance_in_the_same_term_confirms_nothing(read: Reading) -> None:
+def test_another_instance_in_the_same_term_confirms_nothing(
+    cluster: InMemoryCluster, read: Reading
+) -> None:
     """Such as a learner of the deposed leader, which has taken over the confirmer's address."""
-    cluster = InMemoryCluster(3).create_cluster()
 
     async def work() -> None:
         client = await invited_client(cluster)
@@ -342,8 +332,7 @@ def test_another_instance_in_the_same_term_confirms_nothing(read: Reading) -> No
     cluster.run_async(work())
 
 
-def test_a_replica_that_checks_its_disk_confirms_no_term() -> None:
-    cluster = InMemoryCluster(3).create_cluster()
+def test_a_replica_that_checks_its_disk_confirms_no_term(cluster: InMemoryCluster) -> None:
     follower = cluster.follower()
     client = InMemoryClient(cluster)
     term = follower.replica.latest_status.term
@@ -354,9 +343,9 @@ def test_a_replica_that_checks_its_disk_confirms_no_term() -> None:
 
 
 @BOTH_PATHS
-def test_a_confirmer_in_another_recovery_epoch_confirms_nothing(read: Reading) -> None:
-    cluster = InMemoryCluster(3).create_cluster()
-
+def test_a_confirmer_in_another_recovery_epoch_confirms_nothing(
+    cluster: InMemoryCluster, read: Reading
+) -> None:
     async def work() -> None:
         client = await invited_client(cluster)
         (survivor,) = confirmers(cluster)
@@ -385,9 +374,9 @@ def test_a_confirmer_in_another_recovery_epoch_confirms_nothing(read: Reading) -
 
 
 @BOTH_PATHS
-def test_a_read_waits_for_a_round_if_its_confirmer_was_removed_meanwhile(read: Reading) -> None:
-    cluster = InMemoryCluster(3).create_cluster()
-
+def test_a_read_waits_for_a_round_if_its_confirmer_was_removed_meanwhile(
+    cluster: InMemoryCluster, read: Reading
+) -> None:
     async def work() -> None:
         client = await invited_client(cluster)
         (confirmer,) = confirmers(cluster)
@@ -410,9 +399,9 @@ def test_a_read_waits_for_a_round_if_its_confirmer_was_removed_meanwhile(read: R
 
 
 @BOTH_PATHS
-def test_the_refusal_of_an_older_confirmer_does_not_end_the_read(read: Reading) -> None:
-    cluster = InMemoryCluster(3).create_cluster()
-
+def test_the_refusal_of_an_older_confirmer_does_not_end_the_read(
+    cluster: InMemoryCluster, read: Reading
+) -> None:
     async def work() -> None:
         client = await invited_client(cluster)
         cluster.network.delay_s = lambda one: None if type(one) is TermRequest else DELAY_S

@@ -130,7 +130,9 @@ def test_a_network_without_loss_pays_little(
 
 
 @pytest.mark.parametrize("lost_message", ["Watch", "WatchPage"])
-def test_an_idle_watch_is_repaired_only_after_a_change(lost_message: str) -> None:
+def test_an_idle_watch_is_repaired_only_after_a_change(
+    cluster: InMemoryCluster, lost_message: str
+) -> None:
     async def run() -> None:
         writer = InMemoryAsyncClient(cluster)
         await writer.put("a", "1")
@@ -143,13 +145,14 @@ def test_an_idle_watch_is_repaired_only_after_a_change(lost_message: str) -> Non
         await writer.put("a", "last")
         await asyncio.wait_for(watching, 0.01)
 
-    cluster = InMemoryCluster(3).create_cluster()
     cluster.run_async(run())
 
 
 @pytest.mark.parametrize("late_message", ["Write", "AppendEntriesResponse", "WriteAnswer"])
 @pytest.mark.parametrize("is_session_expired", [False, True])
-def test_a_late_write_is_in_the_log_once(late_message: str, is_session_expired: bool) -> None:
+def test_a_late_write_is_in_the_log_once(
+    cluster: InMemoryCluster, late_message: str, is_session_expired: bool
+) -> None:
     """An expired session costs two more entries, and the caller notices nothing."""
 
     async def run() -> None:
@@ -172,7 +175,6 @@ def test_a_late_write_is_in_the_log_once(late_message: str, is_session_expired: 
         assert cluster.network.sent.count("Write") > expected_entries
         assert "Hello" not in cluster.network.sent
 
-    cluster = InMemoryCluster(3).create_cluster()
     cluster.run_async(run())
 
 
@@ -212,7 +214,9 @@ def test_a_refused_second_copy_of_a_write_waits_for_the_first(
     cluster.run_async(run())
 
 
-def test_a_repeated_lock_wait_that_crosses_its_turn_takes_no_place_in_the_queue() -> None:
+def test_a_repeated_lock_wait_that_crosses_its_turn_takes_no_place_in_the_queue(
+    cluster: InMemoryCluster,
+) -> None:
     async def run() -> None:
         holder = InMemoryAsyncClient(cluster).lock("n")
         waiter = InMemoryAsyncClient(cluster).lock("n")
@@ -226,11 +230,10 @@ def test_a_repeated_lock_wait_that_crosses_its_turn_takes_no_place_in_the_queue(
         assert cluster.network.sent.count("LockWait") == 2 and not queue.waiting
         await waiter.release()
 
-    cluster = InMemoryCluster(3).create_cluster()
     cluster.run_async(run())
 
 
-def test_a_replica_repeats_answers_only_within_its_budget() -> None:
+def test_a_replica_repeats_answers_only_within_its_budget(cluster: InMemoryCluster) -> None:
     async def run() -> None:
         client = InMemoryAsyncClient(cluster)
         writer = InMemoryAsyncClient(cluster)
@@ -242,18 +245,20 @@ def test_a_replica_repeats_answers_only_within_its_budget() -> None:
         await asyncio.sleep(0.5)
         assert 0 < cluster.network.sent.count("WatchPage") - len(keys) <= 3 * CREDITS_MAXIMUM
 
-    cluster = InMemoryCluster(3).create_cluster()
     cluster.run_async(run())
 
 
-def test_the_search_for_the_leader_shows_a_new_client_that_the_link_is_long() -> None:
-    cluster = InMemoryCluster(3).create_cluster()
+def test_the_search_for_the_leader_shows_a_new_client_that_the_link_is_long(
+    cluster: InMemoryCluster,
+) -> None:
     cluster.network.delay_s = lambda _: 0.015
     cluster.run_async(put_and_get(cluster, 1))
     assert (cluster.network.sent.count("Write"), cluster.network.sent.count("Read")) == (2, 1)
 
 
-def test_the_attempt_to_take_a_lock_confirms_that_the_turn_has_arrived() -> None:
+def test_the_attempt_to_take_a_lock_confirms_that_the_turn_has_arrived(
+    cluster: InMemoryCluster,
+) -> None:
     async def run() -> None:
         holder = InMemoryAsyncClient(cluster).lock("n")
         waiter = InMemoryAsyncClient(cluster).lock("n")
@@ -265,12 +270,10 @@ def test_the_attempt_to_take_a_lock_confirms_that_the_turn_has_arrived() -> None
         assert cluster.network.sent.count("LockTurn") == 1
         await waiter.release()
 
-    cluster = InMemoryCluster(3).create_cluster()
     cluster.run_async(run())
 
 
-def test_an_administrative_request_is_not_repeated_early() -> None:
-    cluster = InMemoryCluster(3).create_cluster()
+def test_an_administrative_request_is_not_repeated_early(cluster: InMemoryCluster) -> None:
     cluster.network.delay_s = slow("Admin", 0.05)
 
     async def run() -> None:
@@ -295,7 +298,7 @@ def test_the_budget_limits_an_overload_and_recovers_in_a_quiet_hour() -> None:
     assert sum(budget.take(HOUR_US) for _ in range(100)) == CREDITS_MAXIMUM
 
 
-def test_lists_that_are_always_slow_stop_being_repeated() -> None:
+def test_lists_that_are_always_slow_stop_being_repeated(cluster: InMemoryCluster) -> None:
     """Their timeout follows their own round trips, although writes and gets are fast."""
 
     async def run() -> None:
@@ -310,11 +313,12 @@ def test_lists_that_are_always_slow_stop_being_repeated() -> None:
                 await client.list("")
         assert cluster.network.sent.count("RangePage") == 5
 
-    cluster = InMemoryCluster(3).create_cluster()
     cluster.run_async(run())
 
 
-def test_a_watch_whose_answers_are_always_late_stops_doubting_its_replica() -> None:
+def test_a_watch_whose_answers_are_always_late_stops_doubting_its_replica(
+    cluster: InMemoryCluster,
+) -> None:
     async def run() -> None:
         watching = asyncio.create_task(follow(InMemoryAsyncClient(cluster), "a"))
         cluster.network.keeps_order = False
@@ -326,7 +330,6 @@ def test_a_watch_whose_answers_are_always_late_stops_doubting_its_replica() -> N
         assert "Watch" in cluster.network.sent and "Status" not in cluster.network.sent
         watching.cancel()
 
-    cluster = InMemoryCluster(3).create_cluster()
     cluster.run_async(run())
 
 

@@ -61,7 +61,9 @@ class ThinLink:
 
 
 @pytest.mark.parametrize(("clogged_s", "staying"), [(0.8, len(KEYS)), (1.1, 0)])
-def test_watches_move_after_a_second_and_do_not_return(clogged_s: float, staying: int) -> None:
+def test_watches_move_after_a_second_and_do_not_return(
+    cluster: InMemoryCluster, clogged_s: float, staying: int
+) -> None:
     async def run() -> None:
         following = await link.watch_at_slow()
         writer = InMemoryAsyncClient(cluster)
@@ -75,12 +77,13 @@ def test_watches_move_after_a_second_and_do_not_return(clogged_s: float, staying
         await asyncio.gather(*(writer.put(key, "last") for key in KEYS))
         await asyncio.wait_for(following, 0.05)
 
-    cluster = InMemoryCluster(3).create_cluster()
     link = ThinLink(cluster)
     cluster.run_async(run())
 
 
-def test_no_watch_ends_if_the_other_replicas_are_full(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_no_watch_ends_if_the_other_replicas_are_full(
+    cluster: InMemoryCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async def run() -> None:
         following = await link.watch_at_slow()
         writer = InMemoryAsyncClient(cluster)
@@ -94,12 +97,11 @@ def test_no_watch_ends_if_the_other_replicas_are_full(monkeypatch: pytest.Monkey
         link.is_clogged = False
         await asyncio.gather(following, *(writer.put(key, "last") for key in KEYS))
 
-    cluster = InMemoryCluster(3).create_cluster()
     link = ThinLink(cluster)
     cluster.run_async(run())
 
 
-def test_a_follower_that_is_behind_gives_only_changes_that_it_has() -> None:
+def test_a_follower_that_is_behind_gives_only_changes_that_it_has(cluster: InMemoryCluster) -> None:
     """The other replicas may have dropped them."""
 
     async def run() -> None:
@@ -110,7 +112,6 @@ def test_a_follower_that_is_behind_gives_only_changes_that_it_has() -> None:
         await writer.put("a", "2")
         await asyncio.sleep(1.2)
 
-    cluster = InMemoryCluster(3).create_cluster()
     link = ThinLink(cluster)
     cluster.run_async(run())
     client = InMemoryClient(cluster)
@@ -121,7 +122,7 @@ def test_a_follower_that_is_behind_gives_only_changes_that_it_has() -> None:
     client.ask(slow, watch_of(3, b"a", Place(revision), 0), RequestRefused)
 
 
-def test_the_age_of_a_mirror_includes_the_sleep_of_the_machine() -> None:
+def test_the_age_of_a_mirror_includes_the_sleep_of_the_machine(cluster: InMemoryCluster) -> None:
     async def run() -> None:
         async with InMemoryAsyncClient(cluster).mirror("a") as mirror:
             awake_ns = clock.time.clock_gettime_ns
@@ -135,11 +136,10 @@ def test_the_age_of_a_mirror_includes_the_sleep_of_the_machine() -> None:
             await asyncio.sleep(1)
             assert mirror.age < 1
 
-    cluster = InMemoryCluster(3).create_cluster()
     cluster.run_async(run())
 
 
-def test_a_follower_that_has_caught_up_serves_watches_again() -> None:
+def test_a_follower_that_has_caught_up_serves_watches_again(cluster: InMemoryCluster) -> None:
     async def run() -> None:
         link.is_clogged = True
         await InMemoryAsyncClient(cluster).put("other", "1")
@@ -147,14 +147,13 @@ def test_a_follower_that_has_caught_up_serves_watches_again() -> None:
         link.is_clogged = False
         await asyncio.sleep(3)
 
-    cluster = InMemoryCluster(3).create_cluster()
     link = ThinLink(cluster)
     cluster.run_async(run())
     place = Place(link.slow.state.get(b"other").revision - 1)
     InMemoryClient(cluster).ask(link.slow, watch_of(1, b"other", place, 100), WatchPage)
 
 
-def test_no_watch_ends_if_only_the_slow_follower_can_be_reached() -> None:
+def test_no_watch_ends_if_only_the_slow_follower_can_be_reached(cluster: InMemoryCluster) -> None:
     async def run() -> None:
         client = InMemoryAsyncClient(cluster)
         writer = InMemoryAsyncClient(cluster)
@@ -170,6 +169,5 @@ def test_no_watch_ends_if_only_the_slow_follower_can_be_reached() -> None:
         link.is_clogged = False
         await asyncio.gather(following, writer.put("a", "last"))
 
-    cluster = InMemoryCluster(3).create_cluster()
     link = ThinLink(cluster)
     cluster.run_async(run())

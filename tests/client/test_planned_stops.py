@@ -130,7 +130,7 @@ def test_quiet_watches_and_an_idle_worker_have_moved(name: str, count: int) -> N
 
 
 @pytest.mark.parametrize("name", ["ss-0", "ss-1", "ss-2"])
-def test_a_busy_program_never_pauses(name: str) -> None:
+def test_a_busy_program_never_pauses(cluster: InMemoryCluster, name: str) -> None:
     async def step(changes: Any) -> None:
         await writer.put("a", "1")
         await anext(changes)
@@ -143,7 +143,6 @@ def test_a_busy_program_never_pauses(name: str) -> None:
                 assert await time_ms(step(aiter(watch))) < DELAY_MS_MAXIMUM
         assert name in cluster.paused
 
-    cluster = InMemoryCluster(3).create_cluster()
     writer = InMemoryAsyncClient(cluster)
     reader = InMemoryAsyncClient(cluster)
     end_s = cluster.now_us / 1e6 + 0.5
@@ -176,7 +175,7 @@ def test_a_watch_does_not_wait_for_unreachable_servers_in_turn(seed: int) -> Non
 
 
 @pytest.mark.parametrize("late", ["TimeoutNow", "RequestVoteResponse"])
-def test_the_search_backs_off_during_a_slow_handover(late: str) -> None:
+def test_the_search_backs_off_during_a_slow_handover(cluster: InMemoryCluster, late: str) -> None:
     async def run() -> None:
         client = InMemoryAsyncClient(cluster)
         await client.put("a", "1")
@@ -186,13 +185,11 @@ def test_the_search_backs_off_during_a_slow_handover(late: str) -> None:
         assert await time_ms(client.put("a", "2")) > 140
         assert cluster.network.sent.count("Hello") <= 6 * 3
 
-    cluster = InMemoryCluster(3).create_cluster()
     cluster.run_async(run())
 
 
-def test_a_replica_that_announces_its_end_answers_no_server() -> None:
+def test_a_replica_that_announces_its_end_answers_no_server(cluster: InMemoryCluster) -> None:
     """Otherwise a new leader would count on it, and could permit a second stop."""
-    cluster = InMemoryCluster(3).create_cluster()
     ending, other = (node for node in cluster.nodes.values() if node is not cluster.leader())
     ending.replica.announce_end(cluster.now_us)
     other.replica.ask_to_stop(cluster.now_us, leaves=False)
@@ -221,7 +218,7 @@ def test_a_client_that_ignores_the_announcement_waits_no_longer_than_after_a_cra
     assert delay_ms(lambda one: stop(one, one.leader())) <= after_crash_ms + 1
 
 
-def test_the_next_process_of_a_replica_can_announce_its_end_too() -> None:
+def test_the_next_process_of_a_replica_can_announce_its_end_too(cluster: InMemoryCluster) -> None:
     async def run() -> None:
         client = InMemoryAsyncClient(cluster)
         node = cluster.leader()
@@ -235,5 +232,4 @@ def test_the_next_process_of_a_replica_can_announce_its_end_too() -> None:
         await InMemoryAsyncClient(cluster).put("a", "last")
         assert await time_ms(following) < DELAY_MS_MAXIMUM
 
-    cluster = InMemoryCluster(3).create_cluster()
     cluster.run_async(run())

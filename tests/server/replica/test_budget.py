@@ -295,9 +295,10 @@ def test_the_bytes_of_puts_count_when_they_are_applied(value_bytes: int) -> None
 
 
 @pytest.mark.parametrize("puts_per_delete", [1, 1_000])
-def test_a_backlog_of_puts_is_applied_one_share_at_a_time(puts_per_delete: int) -> None:
+def test_a_backlog_of_puts_is_applied_one_share_at_a_time(
+    cluster: InMemoryCluster, puts_per_delete: int
+) -> None:
     """Other commands between the batches of puts do not renew the allowance."""
-    cluster = InMemoryCluster(3).create_cluster()
     client = cluster.connect()
     replica = cluster.follower().replica
     cluster.run(ELECTION_US)

@@ -130,8 +130,9 @@ def test_an_invitation_says_how_many_confirmers_are_needed(size: int, needed: in
     assert len(invitation.followers) == (size - 1 if needed else 0)
 
 
-def test_confirmed_reads_count_towards_the_readers_until_they_are_old() -> None:
-    cluster = InMemoryCluster(3).create_cluster()
+def test_confirmed_reads_count_towards_the_readers_until_they_are_old(
+    cluster: InMemoryCluster,
+) -> None:
     cluster.run(ELECTION_US)
     leader = cluster.leader()
     client = InMemoryClient(cluster)
