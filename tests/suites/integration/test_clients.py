@@ -97,7 +97,8 @@ def test_a_restore_deletes_what_it_expects(servers: ScriptedServers) -> None:
         ]
         begin = state_of(client).begin = Mock(wraps=state_of(client).begin)
         made = {change.key: instead for change, instead in change_all(client, changes, timeout=9)}
-        assert {type(call.args[0]) for call in begin.call_args_list} == {Transaction, Get}
+        sent = [call.args[0] for call in begin.call_args_list]
+        assert {type(one[0]) for one in sent if not isinstance(one, Get)} == {Transaction}
         assert made[b"a"] is None and made[b"c"] is None
         assert made[b"b"] is not None and made[b"b"].item is not None
         assert [item.key for item in client.list()] == [b"b"]
