@@ -15,8 +15,9 @@ Clients: `cluster.connect()` sends single requests of the protocol. The real cli
 Faults: add a replica's name to `cut_off`, `apart`, `hidden` or `paused`.
 
 Delay and loss: `run_async` runs a coroutine, its clients and the replicas on one simulated clock.
+The decorator `@timed` does that with a whole test.
 
-    cluster.network.delay_s = lambda message: None if type(message) is Hello else 0.015
+    cluster.network.delay_s = lambda message: None if random.random() < 0.1 else 0.015
     cluster.run_async(InMemoryAsyncClient(cluster).put("a", "2"))
 
 A deposed leader, which has old data and still believes that it leads:
@@ -33,7 +34,7 @@ import itertools
 import random
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextlib import contextmanager
-from functools import cached_property, partial
+from functools import cached_property, partial, wraps
 from typing import Any
 
 from raftudp.common.old_data.levels import KEYSPACE
@@ -485,6 +486,16 @@ class InMemoryCluster:
 def one_replica() -> InMemoryCluster:
     """The fastest cluster, with large datagrams: for tests of clients and gateways."""
     return InMemoryCluster(1, body_bytes=DATAGRAM_BYTES_LOOPBACK - KIB).create_cluster()
+
+
+def timed(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., None]:
+    """Run an async test with `run_async` of its fixture `cluster`."""
+
+    @wraps(test)
+    def run(**arguments: Any) -> None:
+        arguments["cluster"].run_async(test(**arguments))
+
+    return run
 
 
 class InMemoryClient:

@@ -27,7 +27,7 @@ from raftudp.formats.wire.client_messages import (
 from raftudp.limits import ACCESS_PREFIX
 from raftudp.server.replica.requests.confirmed_reads import READERS_MAXIMUM
 from tests.in_memory_async_client import InMemoryAsyncClient
-from tests.in_memory_cluster import InMemoryClient, InMemoryCluster, Node
+from tests.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, timed
 from tests.in_memory_network import DELAY_S
 
 ROUND_TRIP_S = 2 * DELAY_S
@@ -100,22 +100,18 @@ def test_a_client_that_was_given_only_the_leader_finds_confirmers(cluster: InMem
     cluster.run_async(invited_client(cluster, (cluster.leader().address,)))
 
 
-def test_an_invitation_is_renewed(cluster: InMemoryCluster) -> None:
-    async def work() -> None:
-        client = await invited_client(cluster)
-        trips = [await round_trips(value(client)) for _ in range(READS_PER_INVITATION + 9)]
-        assert trips.count(2) == 2
-        assert cluster.network.sent.count("Invitation") == 2
-
-    cluster.run_async(work())
+@timed
+async def test_an_invitation_is_renewed(cluster: InMemoryCluster) -> None:
+    client = await invited_client(cluster)
+    trips = [await round_trips(value(client)) for _ in range(READS_PER_INVITATION + 9)]
+    assert trips.count(2) == 2
+    assert cluster.network.sent.count("Invitation") == 2
 
 
-def test_reads_of_rights_keep_the_round(cluster: InMemoryCluster) -> None:
-    async def work() -> None:
-        client = await invited_client(cluster)
-        assert await round_trips(client.get(ACCESS_PREFIX + b"user")) == 2
-
-    cluster.run_async(work())
+@timed
+async def test_reads_of_rights_keep_the_round(cluster: InMemoryCluster) -> None:
+    client = await invited_client(cluster)
+    assert await round_trips(client.get(ACCESS_PREFIX + b"user")) == 2
 
 
 @pytest.mark.parametrize("count", [READERS_MAXIMUM, READERS_MAXIMUM + 1])
@@ -132,58 +128,50 @@ def test_only_a_few_readers_are_invited(cluster: InMemoryCluster, count: int) ->
     assert ("TermRequest" in cluster.network.sent) == (count <= READERS_MAXIMUM)
 
 
-def test_the_concurrent_reads_of_one_client_share_rounds(cluster: InMemoryCluster) -> None:
-    async def work() -> None:
-        client = await invited_client(cluster)
-        cluster.network.sent.clear()
-        await asyncio.gather(*(read(client) for read in [value, listed] * 8))
-        assert "TermRequest" not in cluster.network.sent
-
-    cluster.run_async(work())
+@timed
+async def test_the_concurrent_reads_of_one_client_share_rounds(cluster: InMemoryCluster) -> None:
+    client = await invited_client(cluster)
+    cluster.network.sent.clear()
+    await asyncio.gather(*(read(client) for read in [value, listed] * 8))
+    assert "TermRequest" not in cluster.network.sent
 
 
-def test_distant_followers_do_not_delay_reads(cluster: InMemoryCluster) -> None:
+@timed
+async def test_distant_followers_do_not_delay_reads(cluster: InMemoryCluster) -> None:
     cluster.network.delay_s = lambda message: (
         5 * DELAY_S if type(message) is TermAnswer else DELAY_S
     )
 
-    async def work() -> None:
-        client = InMemoryAsyncClient(cluster)
-        await client.put("k", "v")
-        assert {await round_trips(value(client)) for _ in range(50)} == {2}
-        assert "TermAnswer" in cluster.network.sent
-
-    cluster.run_async(work())
+    client = InMemoryAsyncClient(cluster)
+    await client.put("k", "v")
+    assert {await round_trips(value(client)) for _ in range(50)} == {2}
+    assert "TermAnswer" in cluster.network.sent
 
 
-def test_a_client_that_reaches_only_the_leader_asks_ever_more_rarely(
+@timed
+async def test_a_client_that_reaches_only_the_leader_asks_ever_more_rarely(
     cluster: InMemoryCluster,
 ) -> None:
     cluster.hidden = set(cluster.nodes) - {cluster.leader().name}
 
-    async def work() -> None:
-        client = InMemoryAsyncClient(cluster)
-        await client.put("k", "v")
-        trips = {await round_trips(value(client)) for _ in range(PAUSE_READS_MAXIMUM)}
-        assert trips == {2}
-        assert cluster.network.sent.count("InvitationRequest") <= 7
-
-    cluster.run_async(work())
+    client = InMemoryAsyncClient(cluster)
+    await client.put("k", "v")
+    trips = {await round_trips(value(client)) for _ in range(PAUSE_READS_MAXIMUM)}
+    assert trips == {2}
+    assert cluster.network.sent.count("InvitationRequest") <= 7
 
 
 @BOTH_PATHS
-def test_a_silent_confirmer_delays_one_read_a_little(
+@timed
+async def test_a_silent_confirmer_delays_one_read_a_little(
     cluster: InMemoryCluster, read: Reading
 ) -> None:
-    async def work() -> None:
-        client = await invited_client(cluster)
-        cluster.hidden = {node.name for node in confirmers(cluster)}
-        trips = [await round_trips(read(client)) for _ in range(20)]
-        assert trips[0] < 10
-        assert max(trips[1:]) == 2
-        assert trips[-1] == 1, "the other follower confirms now"
-
-    cluster.run_async(work())
+    client = await invited_client(cluster)
+    cluster.hidden = {node.name for node in confirmers(cluster)}
+    trips = [await round_trips(read(client)) for _ in range(20)]
+    assert trips[0] < 10
+    assert max(trips[1:]) == 2
+    assert trips[-1] == 1, "the other follower confirms now"
 
 
 @BOTH_PATHS
@@ -218,54 +206,50 @@ def test_the_answer_of_a_deposed_leader_is_not_used(
     cluster.run_async(work())
 
 
-def test_an_unconfirmed_answer_stays_unused_when_another_call_ends_the_fast_path(
+@timed
+async def test_an_unconfirmed_answer_stays_unused_when_another_call_ends_the_fast_path(
     cluster: InMemoryCluster,
 ) -> None:
-    async def work() -> None:
-        client = await invited_client(cluster)
-        await depose(cluster)
-        cluster.network.delay_s = lambda one: None if type(one) is TermAnswer else DELAY_S
-        reading = asyncio.ensure_future(value(client))
-        await asyncio.sleep(1.5 * ROUND_TRIP_S)
-        assert await asyncio.gather(reading, listed(client)) == [b"new", b"new"]
-
-    cluster.run_async(work())
+    client = await invited_client(cluster)
+    await depose(cluster)
+    cluster.network.delay_s = lambda one: None if type(one) is TermAnswer else DELAY_S
+    reading = asyncio.ensure_future(value(client))
+    await asyncio.sleep(1.5 * ROUND_TRIP_S)
+    assert await asyncio.gather(reading, listed(client)) == [b"new", b"new"]
 
 
 @BOTH_PATHS
-def test_the_refusal_of_a_deposed_leader_does_not_end_the_read(
+@timed
+async def test_the_refusal_of_a_deposed_leader_does_not_end_the_read(
     cluster: InMemoryCluster, read: Reading
 ) -> None:
-    async def work() -> None:
-        client = await invited_client(cluster)
-        old = await depose(cluster)
-        cluster.network.delay_s = lambda one: None if type(one) is TermAnswer else DELAY_S
-        reading = asyncio.ensure_future(read(client))
-        await asyncio.sleep(DELAY_S / 2)
+    client = await invited_client(cluster)
+    old = await depose(cluster)
+    cluster.network.delay_s = lambda one: None if type(one) is TermAnswer else DELAY_S
+    reading = asyncio.ensure_future(read(client))
+    await asyncio.sleep(DELAY_S / 2)
 
-        origin, _, (*_, sent) = cluster.network.latest[ConfirmedRead]
-        number = sent.gets[0].request if type(sent) is Read else sent.request
-        hint = old.replica.service.availability.leader
-        refusal = RequestRefused((number,), RefusalReason.RESTORING, hint)
-        cluster.receivers[origin](old, refusal)
-        assert await reading == b"new"
-
-    cluster.run_async(work())
+    origin, _, (*_, sent) = cluster.network.latest[ConfirmedRead]
+    number = sent.gets[0].request if type(sent) is Read else sent.request
+    hint = old.replica.service.availability.leader
+    refusal = RequestRefused((number,), RefusalReason.RESTORING, hint)
+    cluster.receivers[origin](old, refusal)
+    assert await reading == b"new"
 
 
 @BOTH_PATHS
-def test_a_replayed_confirmation_confirms_nothing(cluster: InMemoryCluster, read: Reading) -> None:
-    async def work() -> None:
-        client = await invited_client(cluster)
-        name, origin, replayed = cluster.network.latest[TermAnswer]
-        await depose(cluster)
-        cluster.network.delay_s = lambda one: None if type(one) is TermAnswer else DELAY_S
-        cluster.network.loop.call_later(
-            DELAY_S, cluster.receivers[origin], cluster.nodes[name], replayed
-        )
-        assert await read(client) == b"new"
-
-    cluster.run_async(work())
+@timed
+async def test_a_replayed_confirmation_confirms_nothing(
+    cluster: InMemoryCluster, read: Reading
+) -> None:
+    client = await invited_client(cluster)
+    name, origin, replayed = cluster.network.latest[TermAnswer]
+    await depose(cluster)
+    cluster.network.delay_s = lambda one: None if type(one) is TermAnswer else DELAY_S
+    cluster.network.loop.call_later(
+        DELAY_S, cluster.receivers[origin], cluster.nodes[name], replayed
+    )
+    assert await read(client) == b"new"
 
 
 @BOTH_PATHS
@@ -293,43 +277,38 @@ def test_a_doubled_confirmation_counts_once(read: Reading) -> None:
 
 
 @BOTH_PATHS
-def test_a_follower_that_restarted_empty_confirms_nothing(
+@timed
+async def test_a_follower_that_restarted_empty_confirms_nothing(
     cluster: InMemoryCluster, read: Reading
 ) -> None:
-    async def work() -> None:
-        client = await invited_client(cluster)
-        (confirmer,) = confirmers(cluster)
-        old = await depose(cluster)
-        cluster.restart(confirmer.name)
-        cluster.apart = {old.name, confirmer.name}
-        with pytest.raises(NoAnswer):
-            await read(client)
-
-    cluster.run_async(work())
+    client = await invited_client(cluster)
+    (confirmer,) = confirmers(cluster)
+    old = await depose(cluster)
+    cluster.restart(confirmer.name)
+    cluster.apart = {old.name, confirmer.name}
+    with pytest.raises(NoAnswer):
+        await read(client)
 
 
 @BOTH_PATHS
-def test_another_instance_in_the_same_term_confirms_nothing(
+@timed
+async def test_another_instance_in_the_same_term_confirms_nothing(
     cluster: InMemoryCluster, read: Reading
 ) -> None:
     """Such as a learner of the deposed leader, which has taken over the confirmer's address."""
+    client = await invited_client(cluster)
+    (confirmer,) = confirmers(cluster)
+    await depose(cluster)
+    cluster.hidden = {confirmer.name}
+    reading = asyncio.ensure_future(read(client))
+    await asyncio.sleep(1.5 * DELAY_S)
 
-    async def work() -> None:
-        client = await invited_client(cluster)
-        (confirmer,) = confirmers(cluster)
-        await depose(cluster)
-        cluster.hidden = {confirmer.name}
-        reading = asyncio.ensure_future(read(client))
-        await asyncio.sleep(1.5 * DELAY_S)
-
-        origin, _, sent = cluster.network.latest[ConfirmedRead]
-        stranger = copy(confirmer)
-        stranger.identity = confirmer.identity._replace(instance_id=b"another instance")
-        cluster.receivers[origin](stranger, TermAnswer(sent.request, sent.term))
-        cluster.hidden.clear()
-        assert await reading == b"new"
-
-    cluster.run_async(work())
+    origin, _, sent = cluster.network.latest[ConfirmedRead]
+    stranger = copy(confirmer)
+    stranger.identity = confirmer.identity._replace(instance_id=b"another instance")
+    cluster.receivers[origin](stranger, TermAnswer(sent.request, sent.term))
+    cluster.hidden.clear()
+    assert await reading == b"new"
 
 
 def test_a_replica_that_checks_its_disk_confirms_no_term(cluster: InMemoryCluster) -> None:
@@ -343,76 +322,70 @@ def test_a_replica_that_checks_its_disk_confirms_no_term(cluster: InMemoryCluste
 
 
 @BOTH_PATHS
-def test_a_confirmer_in_another_recovery_epoch_confirms_nothing(
+@timed
+async def test_a_confirmer_in_another_recovery_epoch_confirms_nothing(
     cluster: InMemoryCluster, read: Reading
 ) -> None:
-    async def work() -> None:
-        client = await invited_client(cluster)
-        (survivor,) = confirmers(cluster)
-        old = cluster.leader()
-        cluster.apart = {survivor.name}
-        cluster.paused = set(cluster.nodes) - {survivor.name}
-        recovered = cluster.identity._replace(epoch=2, epoch_id=b"r" * 16)
-        administrator = InMemoryClient(cluster)
-        administrator.command(survivor, RecoverEpoch(recovered))
-        await asyncio.sleep(2)
-        administrator.command(survivor, OpenCluster(recovered))
-        await InMemoryAsyncClient(cluster).put("k", "new")
-        old.replica.note_pause(2_100_000)
-        cluster.paused.remove(old.name)
+    client = await invited_client(cluster)
+    (survivor,) = confirmers(cluster)
+    old = cluster.leader()
+    cluster.apart = {survivor.name}
+    cluster.paused = set(cluster.nodes) - {survivor.name}
+    recovered = cluster.identity._replace(epoch=2, epoch_id=b"r" * 16)
+    administrator = InMemoryClient(cluster)
+    administrator.command(survivor, RecoverEpoch(recovered))
+    await asyncio.sleep(2)
+    administrator.command(survivor, OpenCluster(recovered))
+    await InMemoryAsyncClient(cluster).put("k", "new")
+    old.replica.note_pause(2_100_000)
+    cluster.paused.remove(old.name)
 
-        # The terms of two epochs are unrelated, so they can be equal.
-        cluster.hidden = {survivor.name}
-        reading = asyncio.ensure_future(read(client))
-        await asyncio.sleep(1.5 * DELAY_S)
-        origin, _, sent = cluster.network.latest[ConfirmedRead]
-        cluster.receivers[origin](survivor, TermAnswer(sent.request, sent.term))
-        cluster.hidden.clear()
-        assert await reading == b"new"
-
-    cluster.run_async(work())
+    # The terms of two epochs are unrelated, so they can be equal.
+    cluster.hidden = {survivor.name}
+    reading = asyncio.ensure_future(read(client))
+    await asyncio.sleep(1.5 * DELAY_S)
+    origin, _, sent = cluster.network.latest[ConfirmedRead]
+    cluster.receivers[origin](survivor, TermAnswer(sent.request, sent.term))
+    cluster.hidden.clear()
+    assert await reading == b"new"
 
 
 @BOTH_PATHS
-def test_a_read_waits_for_a_round_if_its_confirmer_was_removed_meanwhile(
+@timed
+async def test_a_read_waits_for_a_round_if_its_confirmer_was_removed_meanwhile(
     cluster: InMemoryCluster, read: Reading
 ) -> None:
-    async def work() -> None:
-        client = await invited_client(cluster)
-        (confirmer,) = confirmers(cluster)
-        leader = cluster.leader()
-        cluster.network.delay_s = lambda one: 0.2 if type(one) in (ConfirmedRead, Read) else DELAY_S
-        reading = asyncio.ensure_future(round_trips(read(client)))
-        await asyncio.sleep(ROUND_TRIP_S)
+    client = await invited_client(cluster)
+    (confirmer,) = confirmers(cluster)
+    leader = cluster.leader()
+    cluster.network.delay_s = lambda one: 0.2 if type(one) in (ConfirmedRead, Read) else DELAY_S
+    reading = asyncio.ensure_future(round_trips(read(client)))
+    await asyncio.sleep(ROUND_TRIP_S)
 
-        administrator = InMemoryClient(cluster)
-        challenge = administrator.challenge(leader)
-        administrator.send(leader, Admin(1, challenge, RemoveMember(confirmer.name)))
-        await asyncio.sleep(0.1)
-        assert leader.replica.latest_status.membership.member(confirmer.name) is None
-        cluster.network.sent.clear()
-        await reading
-        answered_at = cluster.network.sent.index("ReadAnswer" if read is value else "RangePage")
-        assert "AppendEntriesResponse" in cluster.network.sent[:answered_at]
-
-    cluster.run_async(work())
+    administrator = InMemoryClient(cluster)
+    challenge = administrator.challenge(leader)
+    administrator.send(leader, Admin(1, challenge, RemoveMember(confirmer.name)))
+    await asyncio.sleep(0.1)
+    assert leader.replica.latest_status.membership.member(confirmer.name) is None
+    cluster.network.sent.clear()
+    await reading
+    answered_at = cluster.network.sent.index("ReadAnswer" if read is value else "RangePage")
+    assert "AppendEntriesResponse" in cluster.network.sent[:answered_at]
 
 
 @BOTH_PATHS
-def test_the_refusal_of_an_older_confirmer_does_not_end_the_read(
+@timed
+async def test_the_refusal_of_an_older_confirmer_does_not_end_the_read(
     cluster: InMemoryCluster, read: Reading
 ) -> None:
-    async def work() -> None:
-        client = await invited_client(cluster)
-        cluster.network.delay_s = lambda one: None if type(one) is TermRequest else DELAY_S
-        reading = asyncio.ensure_future(round_trips(read(client)))
-        await asyncio.sleep(ROUND_TRIP_S)
+    client = await invited_client(cluster)
+    cluster.network.delay_s = lambda one: None if type(one) is TermRequest else DELAY_S
+    reading = asyncio.ensure_future(round_trips(read(client)))
+    await asyncio.sleep(ROUND_TRIP_S)
 
-        origin, name, sent = cluster.network.latest[TermRequest]
-        node = cluster.nodes[name]
-        hint = node.replica.service.availability.leader
-        refusal = RequestRefused((sent.request,), RefusalReason.UNKNOWN_REQUEST, hint)
-        cluster.receivers[origin](node, refusal)
-        assert await reading == 3
-
-    cluster.run_async(work())
+    origin, name, sent = cluster.network.latest[TermRequest]
+    node = cluster.nodes[name]
+    hint = node.replica.service.availability.leader
+    refusal = RequestRefused((sent.request,), RefusalReason.UNKNOWN_REQUEST, hint)
+    cluster.receivers[origin](node, refusal)
+    assert await reading == 3

@@ -20,7 +20,7 @@ from raftudp import OutcomeUnknown, StoreFull
 from raftudp.core.congestion.repetitions import CREDITS_MAXIMUM, RepetitionBudget
 from tests.client.delays import follow, slow
 from tests.in_memory_async_client import InMemoryAsyncClient
-from tests.in_memory_cluster import InMemoryCluster
+from tests.in_memory_cluster import InMemoryCluster, timed
 from tests.in_memory_network import DELAY_S
 
 SECOND_US = 10**6
@@ -130,52 +130,47 @@ def test_a_network_without_loss_pays_little(
 
 
 @pytest.mark.parametrize("lost_message", ["Watch", "WatchPage"])
-def test_an_idle_watch_is_repaired_only_after_a_change(
+@timed
+async def test_an_idle_watch_is_repaired_only_after_a_change(
     cluster: InMemoryCluster, lost_message: str
 ) -> None:
-    async def run() -> None:
-        writer = InMemoryAsyncClient(cluster)
-        await writer.put("a", "1")
-        watching = asyncio.create_task(follow(InMemoryAsyncClient(cluster), "a"))
-        await asyncio.sleep(2)
-        delay_next_datagram(cluster, lost_message, None)
-        with mock.patch.object(RepetitionBudget, "take") as take_credit:
-            await asyncio.sleep(1)
-        assert not take_credit.called
-        await writer.put("a", "last")
-        await asyncio.wait_for(watching, 0.01)
-
-    cluster.run_async(run())
+    writer = InMemoryAsyncClient(cluster)
+    await writer.put("a", "1")
+    watching = asyncio.create_task(follow(InMemoryAsyncClient(cluster), "a"))
+    await asyncio.sleep(2)
+    delay_next_datagram(cluster, lost_message, None)
+    with mock.patch.object(RepetitionBudget, "take") as take_credit:
+        await asyncio.sleep(1)
+    assert not take_credit.called
+    await writer.put("a", "last")
+    await asyncio.wait_for(watching, 0.01)
 
 
 @pytest.mark.parametrize("late_message", ["Write", "AppendEntriesResponse", "WriteAnswer"])
 @pytest.mark.parametrize("is_session_expired", [False, True])
-def test_a_late_write_is_in_the_log_once(
+@timed
+async def test_a_late_write_is_in_the_log_once(
     cluster: InMemoryCluster, late_message: str, is_session_expired: bool
 ) -> None:
     """An expired session costs two more entries, and the caller notices nothing."""
-
-    async def run() -> None:
-        client = InMemoryAsyncClient(cluster)
-        await client.put("a", "1")
-        await asyncio.sleep(0.1)
-        if is_session_expired:
-            for node in cluster.nodes.values():
-                node.state._sessions.by_client.clear()
-        replica = cluster.leader().replica
-        cluster.network.delay_s = slow(late_message, 0.02)
-        entries_before = replica.log_entries
-        cluster.network.sent = []
-        if late_message != "AppendEntriesResponse":
-            delay_next_datagram(cluster, late_message, 0.02)
-        await client.put("a", "2")
-        await asyncio.sleep(0.1)
-        expected_entries = 3 if is_session_expired else 1
-        assert replica.log_entries - entries_before == expected_entries
-        assert cluster.network.sent.count("Write") > expected_entries
-        assert "Hello" not in cluster.network.sent
-
-    cluster.run_async(run())
+    client = InMemoryAsyncClient(cluster)
+    await client.put("a", "1")
+    await asyncio.sleep(0.1)
+    if is_session_expired:
+        for node in cluster.nodes.values():
+            node.state._sessions.by_client.clear()
+    replica = cluster.leader().replica
+    cluster.network.delay_s = slow(late_message, 0.02)
+    entries_before = replica.log_entries
+    cluster.network.sent = []
+    if late_message != "AppendEntriesResponse":
+        delay_next_datagram(cluster, late_message, 0.02)
+    await client.put("a", "2")
+    await asyncio.sleep(0.1)
+    expected_entries = 3 if is_session_expired else 1
+    assert replica.log_entries - entries_before == expected_entries
+    assert cluster.network.sent.count("Write") > expected_entries
+    assert "Hello" not in cluster.network.sent
 
 
 @pytest.mark.parametrize("late_message", ["Write", "WriteRefused"])
@@ -214,38 +209,34 @@ def test_a_refused_second_copy_of_a_write_waits_for_the_first(
     cluster.run_async(run())
 
 
-def test_a_repeated_lock_wait_that_crosses_its_turn_takes_no_place_in_the_queue(
+@timed
+async def test_a_repeated_lock_wait_that_crosses_its_turn_takes_no_place_in_the_queue(
     cluster: InMemoryCluster,
 ) -> None:
-    async def run() -> None:
-        holder = InMemoryAsyncClient(cluster).lock("n")
-        waiter = InMemoryAsyncClient(cluster).lock("n")
-        await holder.acquire()
-        cluster.network.delay_s = slow("LockTurn", 0.02)
-        acquiring = asyncio.create_task(waiter.acquire())
-        await asyncio.sleep(0.02)
-        await holder.release()
-        await acquiring
-        (queue,) = cluster.leader().replica.service.lock_queues.by_key.values()
-        assert cluster.network.sent.count("LockWait") == 2 and not queue.waiting
-        await waiter.release()
-
-    cluster.run_async(run())
+    holder = InMemoryAsyncClient(cluster).lock("n")
+    waiter = InMemoryAsyncClient(cluster).lock("n")
+    await holder.acquire()
+    cluster.network.delay_s = slow("LockTurn", 0.02)
+    acquiring = asyncio.create_task(waiter.acquire())
+    await asyncio.sleep(0.02)
+    await holder.release()
+    await acquiring
+    (queue,) = cluster.leader().replica.service.lock_queues.by_key.values()
+    assert cluster.network.sent.count("LockWait") == 2 and not queue.waiting
+    await waiter.release()
 
 
-def test_a_replica_repeats_answers_only_within_its_budget(cluster: InMemoryCluster) -> None:
-    async def run() -> None:
-        client = InMemoryAsyncClient(cluster)
-        writer = InMemoryAsyncClient(cluster)
-        keys = [f"{n:02}" for n in range(60)]
-        watching = asyncio.gather(*(follow(client, key) for key in keys))
-        await asyncio.sleep(0.1)
-        cluster.network.sent = []
-        await asyncio.gather(watching, *(writer.put(key, "last") for key in keys))
-        await asyncio.sleep(0.5)
-        assert 0 < cluster.network.sent.count("WatchPage") - len(keys) <= 3 * CREDITS_MAXIMUM
-
-    cluster.run_async(run())
+@timed
+async def test_a_replica_repeats_answers_only_within_its_budget(cluster: InMemoryCluster) -> None:
+    client = InMemoryAsyncClient(cluster)
+    writer = InMemoryAsyncClient(cluster)
+    keys = [f"{n:02}" for n in range(60)]
+    watching = asyncio.gather(*(follow(client, key) for key in keys))
+    await asyncio.sleep(0.1)
+    cluster.network.sent = []
+    await asyncio.gather(watching, *(writer.put(key, "last") for key in keys))
+    await asyncio.sleep(0.5)
+    assert 0 < cluster.network.sent.count("WatchPage") - len(keys) <= 3 * CREDITS_MAXIMUM
 
 
 def test_the_search_for_the_leader_shows_a_new_client_that_the_link_is_long(
@@ -256,21 +247,19 @@ def test_the_search_for_the_leader_shows_a_new_client_that_the_link_is_long(
     assert (cluster.network.sent.count("Write"), cluster.network.sent.count("Read")) == (2, 1)
 
 
-def test_the_attempt_to_take_a_lock_confirms_that_the_turn_has_arrived(
+@timed
+async def test_the_attempt_to_take_a_lock_confirms_that_the_turn_has_arrived(
     cluster: InMemoryCluster,
 ) -> None:
-    async def run() -> None:
-        holder = InMemoryAsyncClient(cluster).lock("n")
-        waiter = InMemoryAsyncClient(cluster).lock("n")
-        async with holder:
-            acquiring = asyncio.create_task(waiter.acquire())
-            await asyncio.sleep(0.1)
-        await acquiring
+    holder = InMemoryAsyncClient(cluster).lock("n")
+    waiter = InMemoryAsyncClient(cluster).lock("n")
+    async with holder:
+        acquiring = asyncio.create_task(waiter.acquire())
         await asyncio.sleep(0.1)
-        assert cluster.network.sent.count("LockTurn") == 1
-        await waiter.release()
-
-    cluster.run_async(run())
+    await acquiring
+    await asyncio.sleep(0.1)
+    assert cluster.network.sent.count("LockTurn") == 1
+    await waiter.release()
 
 
 def test_an_administrative_request_is_not_repeated_early(cluster: InMemoryCluster) -> None:
@@ -298,39 +287,34 @@ def test_the_budget_limits_an_overload_and_recovers_in_a_quiet_hour() -> None:
     assert sum(budget.take(HOUR_US) for _ in range(100)) == CREDITS_MAXIMUM
 
 
-def test_lists_that_are_always_slow_stop_being_repeated(cluster: InMemoryCluster) -> None:
+@timed
+async def test_lists_that_are_always_slow_stop_being_repeated(cluster: InMemoryCluster) -> None:
     """Their timeout follows their own round trips, although writes and gets are fast."""
-
-    async def run() -> None:
-        client = InMemoryAsyncClient(cluster)
-        await client.put("a", "1")
-        await client.list("")
-        cluster.network.keeps_order = False
-        cluster.network.delay_s = slow("RangePage", 0.3)
-        for list_calls in (10, 5):
-            cluster.network.sent = []
-            for _ in range(list_calls):
-                await client.list("")
-        assert cluster.network.sent.count("RangePage") == 5
-
-    cluster.run_async(run())
+    client = InMemoryAsyncClient(cluster)
+    await client.put("a", "1")
+    await client.list("")
+    cluster.network.keeps_order = False
+    cluster.network.delay_s = slow("RangePage", 0.3)
+    for list_calls in (10, 5):
+        cluster.network.sent = []
+        for _ in range(list_calls):
+            await client.list("")
+    assert cluster.network.sent.count("RangePage") == 5
 
 
-def test_a_watch_whose_answers_are_always_late_stops_doubting_its_replica(
+@timed
+async def test_a_watch_whose_answers_are_always_late_stops_doubting_its_replica(
     cluster: InMemoryCluster,
 ) -> None:
-    async def run() -> None:
-        watching = asyncio.create_task(follow(InMemoryAsyncClient(cluster), "a"))
-        cluster.network.keeps_order = False
-        cluster.network.delay_s = slow("WatchPage", 0.5)
-        await asyncio.sleep(10)
-        assert "Status" in cluster.network.sent
-        cluster.network.sent = []
-        await asyncio.sleep(10)
-        assert "Watch" in cluster.network.sent and "Status" not in cluster.network.sent
-        watching.cancel()
-
-    cluster.run_async(run())
+    watching = asyncio.create_task(follow(InMemoryAsyncClient(cluster), "a"))
+    cluster.network.keeps_order = False
+    cluster.network.delay_s = slow("WatchPage", 0.5)
+    await asyncio.sleep(10)
+    assert "Status" in cluster.network.sent
+    cluster.network.sent = []
+    await asyncio.sleep(10)
+    assert "Watch" in cluster.network.sent and "Status" not in cluster.network.sent
+    watching.cancel()
 
 
 def test_lost_answers_do_not_lengthen_the_timeout_of_a_busy_watch() -> None:

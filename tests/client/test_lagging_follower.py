@@ -16,7 +16,7 @@ from raftudp.formats.wire.client_messages import RequestRefused, WatchPage, watc
 from raftudp.server.replica.requests import watch_requests
 from tests.client.delays import follow
 from tests.in_memory_async_client import InMemoryAsyncClient
-from tests.in_memory_cluster import InMemoryClient, InMemoryCluster, Node
+from tests.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, timed
 
 KEYS = [f"{number:02}" for number in range(12)]
 """A client with this many watches does not prefer the leader."""
@@ -61,44 +61,40 @@ class ThinLink:
 
 
 @pytest.mark.parametrize(("clogged_s", "staying"), [(0.8, len(KEYS)), (1.1, 0)])
-def test_watches_move_after_a_second_and_do_not_return(
+@timed
+async def test_watches_move_after_a_second_and_do_not_return(
     cluster: InMemoryCluster, clogged_s: float, staying: int
 ) -> None:
-    async def run() -> None:
-        following = await link.watch_at_slow()
-        writer = InMemoryAsyncClient(cluster)
-        link.is_clogged = True
-        await writer.put("other", "1")
-        await asyncio.sleep(clogged_s)
-        assert link.watches_at_slow == staying
-        link.is_clogged = False
-        await asyncio.sleep(3)
-        assert link.watches_at_slow == staying
-        await asyncio.gather(*(writer.put(key, "last") for key in KEYS))
-        await asyncio.wait_for(following, 0.05)
-
     link = ThinLink(cluster)
-    cluster.run_async(run())
+    following = await link.watch_at_slow()
+    writer = InMemoryAsyncClient(cluster)
+    link.is_clogged = True
+    await writer.put("other", "1")
+    await asyncio.sleep(clogged_s)
+    assert link.watches_at_slow == staying
+    link.is_clogged = False
+    await asyncio.sleep(3)
+    assert link.watches_at_slow == staying
+    await asyncio.gather(*(writer.put(key, "last") for key in KEYS))
+    await asyncio.wait_for(following, 0.05)
 
 
-def test_no_watch_ends_if_the_other_replicas_are_full(
+@timed
+async def test_no_watch_ends_if_the_other_replicas_are_full(
     cluster: InMemoryCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def run() -> None:
-        following = await link.watch_at_slow()
-        writer = InMemoryAsyncClient(cluster)
-        monkeypatch.setattr(watch_requests, "WATCHES_MAXIMUM", 5)
-        for node in cluster.nodes.values():
-            if node is not link.slow:
-                node.replica.service.watches.pending |= dict.fromkeys(range(5))
-        link.is_clogged = True
-        await writer.put("other", "1")
-        await asyncio.sleep(13)
-        link.is_clogged = False
-        await asyncio.gather(following, *(writer.put(key, "last") for key in KEYS))
-
     link = ThinLink(cluster)
-    cluster.run_async(run())
+    following = await link.watch_at_slow()
+    writer = InMemoryAsyncClient(cluster)
+    monkeypatch.setattr(watch_requests, "WATCHES_MAXIMUM", 5)
+    for node in cluster.nodes.values():
+        if node is not link.slow:
+            node.replica.service.watches.pending |= dict.fromkeys(range(5))
+    link.is_clogged = True
+    await writer.put("other", "1")
+    await asyncio.sleep(13)
+    link.is_clogged = False
+    await asyncio.gather(following, *(writer.put(key, "last") for key in KEYS))
 
 
 def test_a_follower_that_is_behind_gives_only_changes_that_it_has(cluster: InMemoryCluster) -> None:
@@ -122,21 +118,21 @@ def test_a_follower_that_is_behind_gives_only_changes_that_it_has(cluster: InMem
     client.ask(slow, watch_of(3, b"a", Place(revision), 0), RequestRefused)
 
 
-def test_the_age_of_a_mirror_includes_the_sleep_of_the_machine(cluster: InMemoryCluster) -> None:
-    async def run() -> None:
-        async with InMemoryAsyncClient(cluster).mirror("a") as mirror:
-            awake_ns = clock.time.clock_gettime_ns
+@timed
+async def test_the_age_of_a_mirror_includes_the_sleep_of_the_machine(
+    cluster: InMemoryCluster,
+) -> None:
+    async with InMemoryAsyncClient(cluster).mirror("a") as mirror:
+        awake_ns = clock.time.clock_gettime_ns
 
-            def after_sleep_ns(which: int) -> int:
-                slept_ns = 60 * 10**9 if which == clock._BOOT_CLOCK else 0
-                return awake_ns(which) + slept_ns
+        def after_sleep_ns(which: int) -> int:
+            slept_ns = 60 * 10**9 if which == clock._BOOT_CLOCK else 0
+            return awake_ns(which) + slept_ns
 
-            clock.time.clock_gettime_ns = after_sleep_ns
-            assert mirror.age >= 60
-            await asyncio.sleep(1)
-            assert mirror.age < 1
-
-    cluster.run_async(run())
+        clock.time.clock_gettime_ns = after_sleep_ns
+        assert mirror.age >= 60
+        await asyncio.sleep(1)
+        assert mirror.age < 1
 
 
 def test_a_follower_that_has_caught_up_serves_watches_again(cluster: InMemoryCluster) -> None:
@@ -153,21 +149,21 @@ def test_a_follower_that_has_caught_up_serves_watches_again(cluster: InMemoryClu
     InMemoryClient(cluster).ask(link.slow, watch_of(1, b"other", place, 100), WatchPage)
 
 
-def test_no_watch_ends_if_only_the_slow_follower_can_be_reached(cluster: InMemoryCluster) -> None:
-    async def run() -> None:
-        client = InMemoryAsyncClient(cluster)
-        writer = InMemoryAsyncClient(cluster)
-        following = asyncio.create_task(follow(client, "a"))
-        await asyncio.sleep(0.1)
-        address = link.slow.address
-        own_link = state_of(client).link
-        deliver = own_link._deliver_request
-        own_link._deliver_request = lambda to, *rest: to == address and deliver(to, *rest)
-        link.is_clogged = True
-        await writer.put("other", "1")
-        await asyncio.sleep(13)
-        link.is_clogged = False
-        await asyncio.gather(following, writer.put("a", "last"))
-
+@timed
+async def test_no_watch_ends_if_only_the_slow_follower_can_be_reached(
+    cluster: InMemoryCluster,
+) -> None:
     link = ThinLink(cluster)
-    cluster.run_async(run())
+    client = InMemoryAsyncClient(cluster)
+    writer = InMemoryAsyncClient(cluster)
+    following = asyncio.create_task(follow(client, "a"))
+    await asyncio.sleep(0.1)
+    address = link.slow.address
+    own_link = state_of(client).link
+    deliver = own_link._deliver_request
+    own_link._deliver_request = lambda to, *rest: to == address and deliver(to, *rest)
+    link.is_clogged = True
+    await writer.put("other", "1")
+    await asyncio.sleep(13)
+    link.is_clogged = False
+    await asyncio.gather(following, writer.put("a", "last"))

@@ -18,7 +18,7 @@ from raftudp.server.runtime.stopping.graceful_shutdown import ANNOUNCEMENT_US, G
 from tests.client.delays import follow, slow
 from tests.client.timed_operations import IN_EACH_RUN, OPERATIONS, Run
 from tests.in_memory_async_client import InMemoryAsyncClient
-from tests.in_memory_cluster import InMemoryCluster, Node
+from tests.in_memory_cluster import InMemoryCluster, Node, timed
 
 DELAY_MS_MAXIMUM = 50
 STARTS_MS = {"leader": (-400, -100, 0, 2, 11, 700), "follower": (-48, 0)}
@@ -175,17 +175,17 @@ def test_a_watch_does_not_wait_for_unreachable_servers_in_turn(seed: int) -> Non
 
 
 @pytest.mark.parametrize("late", ["TimeoutNow", "RequestVoteResponse"])
-def test_the_search_backs_off_during_a_slow_handover(cluster: InMemoryCluster, late: str) -> None:
-    async def run() -> None:
-        client = InMemoryAsyncClient(cluster)
-        await client.put("a", "1")
-        cluster.network.delay_s = slow(late, 0.14)
-        cluster.network.sent = []
-        stop(cluster, cluster.leader())
-        assert await time_ms(client.put("a", "2")) > 140
-        assert cluster.network.sent.count("Hello") <= 6 * 3
-
-    cluster.run_async(run())
+@timed
+async def test_the_search_backs_off_during_a_slow_handover(
+    cluster: InMemoryCluster, late: str
+) -> None:
+    client = InMemoryAsyncClient(cluster)
+    await client.put("a", "1")
+    cluster.network.delay_s = slow(late, 0.14)
+    cluster.network.sent = []
+    stop(cluster, cluster.leader())
+    assert await time_ms(client.put("a", "2")) > 140
+    assert cluster.network.sent.count("Hello") <= 6 * 3
 
 
 def test_a_replica_that_announces_its_end_answers_no_server(cluster: InMemoryCluster) -> None:
@@ -218,18 +218,18 @@ def test_a_client_that_ignores_the_announcement_waits_no_longer_than_after_a_cra
     assert delay_ms(lambda one: stop(one, one.leader())) <= after_crash_ms + 1
 
 
-def test_the_next_process_of_a_replica_can_announce_its_end_too(cluster: InMemoryCluster) -> None:
-    async def run() -> None:
-        client = InMemoryAsyncClient(cluster)
-        node = cluster.leader()
-        following = asyncio.create_task(follow(client, "a"))
-        await asyncio.sleep(0.1)
-        roster = state_of(client).link.session.roster
-        roster.note_end(roster.servers[node.address], b"an older process")
-        await asyncio.sleep(2)
-        stop(cluster, node)
-        await asyncio.sleep(0.2)
-        await InMemoryAsyncClient(cluster).put("a", "last")
-        assert await time_ms(following) < DELAY_MS_MAXIMUM
-
-    cluster.run_async(run())
+@timed
+async def test_the_next_process_of_a_replica_can_announce_its_end_too(
+    cluster: InMemoryCluster,
+) -> None:
+    client = InMemoryAsyncClient(cluster)
+    node = cluster.leader()
+    following = asyncio.create_task(follow(client, "a"))
+    await asyncio.sleep(0.1)
+    roster = state_of(client).link.session.roster
+    roster.note_end(roster.servers[node.address], b"an older process")
+    await asyncio.sleep(2)
+    stop(cluster, node)
+    await asyncio.sleep(0.2)
+    await InMemoryAsyncClient(cluster).put("a", "last")
+    assert await time_ms(following) < DELAY_MS_MAXIMUM
