@@ -4,10 +4,13 @@ A plain `tox` tries few examples of each property (`--hypothesis-profile few`), 
 marked `thorough` or `release`. tests/README.md says what runs when.
 """
 
+import asyncio
+import inspect
 import pkgutil
 import signal
 import sys
 from collections.abc import Generator, Iterator
+from typing import Any
 
 import pytest
 import structlog
@@ -85,3 +88,14 @@ def _unit_tests_do_not_sleep(request: pytest.FixtureRequest) -> Iterator[None]:
     with recorded_sleeps() as sleeps:
         yield
     assert not sleeps, "give this test a clock, or move it to tests/suites/real_time"
+
+
+@pytest.fixture
+def done() -> Iterator[Any]:
+    """Returns the result of a call of either client."""
+
+    async def awaited(result: Any) -> Any:
+        return await result
+
+    with asyncio.Runner() as runner:
+        yield lambda result: runner.run(awaited(result)) if inspect.isawaitable(result) else result

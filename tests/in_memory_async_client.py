@@ -6,6 +6,7 @@ The clock of the cluster stands still, so no key expires outside `InMemoryCluste
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from typing import Any
 
 from raftudp import AsyncClient
@@ -88,9 +89,9 @@ async def no_fault(_operation: Any) -> None:
 class FaultyState(AsyncState):
     """It passes each operation through the faults of its client."""
 
-    def __init__(self, client: InMemoryAsyncClient, timeout_s: float) -> None:
+    def __init__(self, client: InMemoryAsyncClient, open_link: Any, timeout_s: float) -> None:
         self.client = client
-        super().__init__(client.new_link, NOWHERE, timeout_s)
+        super().__init__(open_link, NOWHERE, timeout_s)
 
     async def result_of(self, operation: Any, timeout_s: float) -> Any:
         try:
@@ -128,18 +129,15 @@ class InMemoryAsyncClient(AsyncClient):
     ) -> None:
         """`servers` are the addresses that it knows at first. By default it knows all."""
         self.replicas = replicas
-        self._first_servers = servers
         replicas.closers.append(self.close)
-        self._raftudp_state = self._raftudp_state_type(self, timeout_s)
+        open_link = partial(InMemoryLink, replicas, NOWHERE, servers=servers)
+        self._raftudp_state = self._raftudp_state_type(self, open_link, timeout_s)
         self.listed: list[bytes] = []
         """The keys that lists have returned."""
         self.before: Fault = no_fault
         """Runs on the way to the replicas."""
         self.after: Fault = no_fault
         """Runs on the way back."""
-
-    def new_link(self, wake: Callable[[], None]) -> Link:
-        return InMemoryLink(self.replicas, NOWHERE, wake, self._first_servers)
 
     async def status(self, **_: Any) -> list[Any]:
         return []

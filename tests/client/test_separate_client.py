@@ -2,8 +2,6 @@
 the client's session.
 """
 
-import asyncio
-import inspect
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
@@ -62,13 +60,6 @@ def network(monkeypatch: pytest.MonkeyPatch) -> Network:
     monkeypatch.setattr(BlockingState, "ask_servers", ask_servers)
     monkeypatch.setattr(AsyncState, "ask_servers", ask_servers)
     return network
-
-
-@pytest.fixture
-def done() -> Iterator[Done]:
-    """Returns the result of a call of either client."""
-    with asyncio.Runner() as runner:
-        yield lambda result: runner.run(result) if inspect.iscoroutine(result) else result
 
 
 @pytest.fixture(params=[Client, AsyncClient])

@@ -1,7 +1,5 @@
 """One replica for all tests that leave it as it is, and both clients for it."""
 
-import asyncio
-import inspect
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any
@@ -17,17 +15,6 @@ from tests.suites.integration.replicas import TIMEOUT_S, RealCluster
 def real(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealCluster]:
     with RealCluster(tmp_path_factory.mktemp("shared"), 1, options=["--machine", NOTES]) as cluster:
         yield cluster
-
-
-@pytest.fixture
-def done() -> Iterator[Any]:
-    """Returns the result of a call of either client."""
-
-    async def awaited(result: Any) -> Any:
-        return await result
-
-    with asyncio.Runner() as runner:
-        yield lambda result: runner.run(awaited(result)) if inspect.isawaitable(result) else result
 
 
 @pytest.fixture

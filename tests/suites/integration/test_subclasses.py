@@ -1,7 +1,5 @@
 """Users derive their own classes from both clients."""
 
-import asyncio
-import inspect
 from collections.abc import Callable, Iterator
 from typing import Any
 from unittest.mock import patch
@@ -12,13 +10,6 @@ from raftudp import AsyncClient, Client
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster
 
 Done = Callable[[Any], Any]
-
-
-@pytest.fixture
-def done() -> Iterator[Done]:
-    """Returns the result of a call of either client."""
-    with asyncio.Runner() as runner:
-        yield lambda result: runner.run(result) if inspect.iscoroutine(result) else result
 
 
 @pytest.fixture(params=[Client, AsyncClient])
