@@ -434,14 +434,14 @@ class InMemoryCluster:
         """Create the cluster, elect a leader, and open the cluster to clients."""
         administrator = InMemoryClient(self)
         for node in self.nodes.values():
-            administrator.command(node, CreateCluster(CLUSTER, self.membership))
+            administrator.command(node, CreateCluster(self.identity, self.membership))
         end_us = self.now_us + ELECTION_US
         while self.now_us < end_us and not all(
             node.replica.latest_status.leader for node in self.nodes.values()
         ):
             self.run(SETTLING_US)
         if is_open:
-            administrator.command(self.leader(), OpenCluster(CLUSTER))
+            administrator.command(self.leader(), OpenCluster(self.identity))
             self.run(SETTLING_US)
         return self
 

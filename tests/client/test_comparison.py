@@ -8,16 +8,24 @@ from raftudp.client.inspection.comparison import Comparison, ComparisonProgress
 from raftudp.client.results import ServerReport
 from raftudp.errors import NoAnswer
 from raftudp.formats.wire.admin_messages import DigestAnswer
-from tests.shell.fakes import ADDRESSES, CLUSTER, FakeCluster
+from tests.in_memory_cluster import CLUSTER
+from tests.shell.clusters import ADDRESSES, status_of, three_replicas
 
 SERVERS = list(ADDRESSES.values())
+REPORTS = status_of(three_replicas())
 TIMEOUT_US = 10_000_000
 GOOD = b"\1" * 32
 BAD = b"\2" * 32
 
 
 def begin(reports: list[ServerReport] | None = None) -> ComparisonProgress:
-    return ComparisonProgress(reports or FakeCluster().status(), 0, TIMEOUT_US)
+    return ComparisonProgress(reports or REPORTS, 0, TIMEOUT_US)
+
+
+def with_last(**fields: object) -> list[ServerReport]:
+    """The reports, with other fields in the status of ss-2."""
+    *others, last = REPORTS
+    return [*others, last._replace(answer=last.answer._replace(**fields))]
 
 
 def answers(*told: tuple[int, bool, bytes]) -> dict[str, DigestAnswer]:
@@ -72,7 +80,7 @@ def test_a_cluster_with_writes() -> None:
 
 def test_servers_that_can_not_be_compared() -> None:
     """The others are compared. One has stopped answering, and a removed server doesn't count."""
-    reports = FakeCluster(empty={"ss-2"}).status()
+    reports = status_of(three_replicas(emptied={"ss-2"}))
     progress = begin(reports)
     silence = NoAnswer("no", "silent")
     found = progress.receive(
@@ -85,7 +93,7 @@ def test_servers_that_can_not_be_compared() -> None:
         "stopped answering: it is overloaded, or has ended",
         "is empty",
     ]
-    progress = begin(FakeCluster(dismissed={"ss-2"}).status())
+    progress = begin(with_last(is_dismissed=True))
     assert list(asked(progress)) == SERVERS[:2]
 
 
@@ -117,13 +125,12 @@ def test_a_server_that_ends_meanwhile() -> None:
 def test_no_server_has_data() -> None:
     """There is nothing to compare."""
     with pytest.raises(NoAnswer, match="no server that has data answers; 'why' shows"):
-        begin(FakeCluster(silent=set(ADDRESSES)).status())
+        begin([report._replace(answer=None) for report in REPORTS])
 
 
 def test_a_server_of_another_cluster_is_not_compared() -> None:
     """The same index means other data there."""
-    cluster = FakeCluster(answers={"ss-2": {"cluster": CLUSTER._replace(epoch=0)}})
-    progress = begin(cluster.status())
+    progress = begin(with_last(cluster=CLUSTER._replace(epoch=0)))
     assert list(asked(progress)) == SERVERS[:2]
     found = progress.receive(answers(*[(4, True, GOOD)] * 3), 1)
     assert found is not None and found.equal is None

@@ -6,7 +6,7 @@ from raftudp.client.inspection.directory import SILENT_TIMEOUT_S, Directory
 from raftudp.core.consensus.vocabulary import Member, Membership
 from raftudp.errors import ClientError, InvalidRequest, NoAnswer, NotDone
 from raftudp.formats.wire.client_messages import LeaderHint, StatusAnswer
-from tests.shell.fakes import FakeCluster
+from tests.shell.clusters import status_of, three_replicas
 
 A = "127.0.0.1:6000"
 B = "127.0.0.1:6001"
@@ -14,7 +14,7 @@ C = "127.0.0.1:6002"
 NEW = "127.0.0.1:7001"
 BEFORE = {"ss-0": A, "ss-1": B, "ss-2": C}
 AFTER = {"ss-0": A, "ss-1": NEW, "ss-2": C}
-ANSWER = FakeCluster().status()[0].answer
+ANSWER = status_of(three_replicas())[0].answer
 
 
 def timeouts(directory: Directory, *asked: str, timeout_s: float = 1.0) -> dict[str, float]:
@@ -39,8 +39,7 @@ def test_the_leader_that_an_empty_server_names_is_asked_too() -> None:
     Without asking the leader, a client would see no other server.
     """
     directory = Directory([A])
-    cluster = FakeCluster(empty={"ss-0"}, leader="ss-1")
-    answer = cluster.status()[0].answer
+    answer = status_of(three_replicas("ss-1", emptied={"ss-0"}))[0].answer
     assert answer is not None and not answer.membership.members
     directory.learn({A: answer})
     assert list(timeouts(directory, A)) == [B]

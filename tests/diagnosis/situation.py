@@ -1,4 +1,4 @@
-"""Builds a fake cluster from one line of text, such as those of `situations.txt`.
+"""Builds the evidence for a diagnosis from one line of text, such as those of `situations.txt`.
 
 A line has the servers ss-0, ss-1 and so on, separated by spaces, and then `|` and options.
 A server is a list of words, separated by commas. Each word may have a value after `=`:
@@ -56,24 +56,27 @@ The options describe the cluster and the user:
     lines, init          `test_situations.py` also records the servers' lines, or what `init` says.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Sequence
 
 from raftudp.client.inspection.directory import Directory
 from raftudp.client.results import Reported, ServerReport
 from raftudp.core.consensus.trace import Action
 from raftudp.core.consensus.vocabulary import Membership
+from raftudp.core.store.keys.items import Item
 from raftudp.diagnosis.advice import UNRESOLVED
 from raftudp.diagnosis.certificate_reports import CertificateReport, RefusedFile
 from raftudp.diagnosis.places import Places, Prompt
 from raftudp.errors import FoundingError, NameNotResolved, NoAnswer
 from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as wire
-from raftudp.limits import CERTIFICATE_REPORT_PREFIX
 from raftudp.operations.local.process_failure import ProcessFailure
 from raftudp.system.kubernetes.replica_pods import StuckPod
 from raftudp.system.marker.content import MarkerContent, MarkerState
-from tests.shell.fakes import ADDRESSES, CLUSTER, MEMBERSHIP, FakeCluster, FakeProcessManager
+from tests.in_memory_cluster import CLUSTER
+from tests.shell.clusters import ADDRESSES, MEMBERSHIP, status_of, three_replicas
+from tests.shell.fake_processes import FakeProcessManager
 
+ANSWERS = {report.name: report.answer for report in status_of(three_replicas())}
 NO_IMAGE = StuckPod("ImagePullBackOff", found={}, is_waiting=True)
 PODS = {
     "new": NO_IMAGE._replace(why="ContainerCreating"),
@@ -105,8 +108,10 @@ def _words(words: Iterable[str]) -> dict[str, str]:
     return values
 
 
-class Situation(FakeCluster):
+class Situation:
     """The answers of the servers, and all else that a reader can find out."""
+
+    epoch = None
 
     def __init__(self, line: str) -> None:
         servers, _, rest = line.partition("|")
@@ -114,20 +119,18 @@ class Situation(FakeCluster):
         self.servers = {f"ss-{n}": _words(one.split(",")) for n, one in enumerate(servers.split())}
 
         leaders = self.having("leader") or self.having("followed")
-        super().__init__(
-            leader=next(iter(leaders), ""),
-            membership=Membership(MEMBERSHIP.members[: int(options.get("members", 3))]),
-            cluster_id=CLUSTER.cluster_id if "used" in options else None,
-        )
+        self.leader = next(iter(leaders), "")
+        self.membership = Membership(MEMBERSHIP.members[: int(options.get("members", 3))])
+        self.cluster_id = CLUSTER.cluster_id if "used" in options else None
 
         self.addresses = {name: ADDRESSES[name] for name in self.servers}
         self.listening = {ADDRESSES[name]: False for name in self.having("stopped")}
         self.listening |= {ADDRESSES[name]: True for name in self.having("suspended")}
         self.pods = {name: PODS[pod] for name, pod in self.having("pod").items()}
-        self._store_gateway_reports()
         self._place_user()
 
-    def _store_gateway_reports(self) -> None:
+    def list(self, prefix: bytes, **_: object) -> Iterator[Item]:
+        """The reports of the gateways."""
         for number, kind in enumerate(self.options.get("certificates", "").split(",")):
             if kind:
                 has_expired = "expired" in kind
@@ -136,11 +139,11 @@ class Situation(FakeCluster):
                 report = CertificateReport(
                     expires, has_expired, is_authority, "CN=a", "/a.crt", f"etcd-{number}:2379"
                 )
-                self.values[CERTIFICATE_REPORT_PREFIX + b"%d" % number] = report.encode(), 1
+                yield Item(prefix + b"%d" % number, report.encode(), 1)
 
         for number, file in enumerate(filter(None, self.options.get("files", "").split(","))):
             refused = RefusedFile(file, "it has a typo", f"etcd-{number}:2379")
-            self.values[CERTIFICATE_REPORT_PREFIX + b"file%d" % number] = refused.encode(), 1
+            yield Item(prefix + b"file%d" % number, refused.encode(), 1)
 
     def _place_user(self) -> None:
         """Set the paths and processes that are known where the user types."""
@@ -187,7 +190,10 @@ class Situation(FakeCluster):
         words = self.servers.get(name, {})
         if not words.keys() & {"leader", "data", "empty"}:
             return None
-        answer = self._report(name, ADDRESSES[name]).answer._replace(
+        answer = ANSWERS[name]._replace(
+            role="leader" if name == self.leader else "follower",
+            leader=wire.LeaderHint(self.leader, ADDRESSES.get(self.leader, "")),
+            membership=self.membership,
             state=words.get("data") or ("ready" if self.leader else "no-quorum"),
             durability="disk" if "disk" in self.options else "memory",
             cluster=CLUSTER._replace(epoch=int(words.get("epoch", 1))),
@@ -227,7 +233,7 @@ class Situation(FakeCluster):
                 found[address] = Reported(answer)
         return found
 
-    def status(self, **_: object) -> list[ServerReport]:
+    def status(self, **_: object) -> Sequence[ServerReport]:
         outcomes = self.ask_status(self.addresses.values()).items()
         reports = Directory(()).report({at: getattr(one, "answer", one) for at, one in outcomes})
         names = {} if "unnamed" in self.options else {a: n for n, a in ADDRESSES.items()}

@@ -6,7 +6,7 @@ from raftudp.diagnosis.cluster_rules.order import diagnose_cluster
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer, Heard
 from tests.diagnosis.situation import Situation
-from tests.shell.fakes import ADDRESSES
+from tests.shell.clusters import ADDRESSES
 
 
 @pytest.mark.parametrize(("ago_us", "is_named"), [(9, True), (60_000_000, False)])

@@ -12,7 +12,7 @@ from raftudp.diagnosis.places import NOWHERE
 from raftudp.server.runtime.log.telemetry import Telemetry
 from raftudp.server.runtime.marker_file.marker_watch import MarkerWatch
 from tests.server.runtime.server_statuses import LEADER as ALONE
-from tests.shell.fakes import ADDRESSES
+from tests.shell.clusters import ADDRESSES
 
 SITE = Site(list(ADDRESSES.items()), NOWHERE)
 

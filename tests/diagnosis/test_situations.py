@@ -34,8 +34,10 @@ from raftudp.server.runtime.marker_file.marker_watch import MarkerWatch
 from raftudp_shell.running.commands import status as server_status
 from raftudp_shell.running.commands import why
 from tests.diagnosis.situation import Situation
+from tests.in_memory_cluster import CLUSTER
 from tests.server.runtime.server_statuses import LEADER
-from tests.shell.fakes import ADDRESSES, CLUSTER, context_for
+from tests.shell.clusters import ADDRESSES
+from tests.shell.running import context_for
 
 FILE = Path(__file__).with_name("situations.txt")
 BLOCKS = dict(re.findall(r"^(.+)\n----\n((?:.+\n)*)", FILE.read_text(), re.MULTILINE))

@@ -12,7 +12,7 @@ from unittest.mock import Mock, patch
 import pytest
 
 from raftudp_shell.printing import output
-from tests.shell.fakes import as_at_a_terminal
+from tests.shell.running import as_at_a_terminal
 
 if TYPE_CHECKING:
     from _typeshed import WriteableBuffer

@@ -7,12 +7,13 @@ import click
 import pytest
 from click.testing import CliRunner
 
+from raftudp import Client
 from raftudp.cli import lease_run, lock
 from raftudp.cli.administration import explaining
 from raftudp.common import python_advice
 from raftudp.diagnosis.advice import ERROR_UP_SILENT
 from raftudp.errors import ClientError, NoAnswer
-from tests.shell.fakes import Captured, FakeCluster, run
+from tests.shell.running import Captured, failing, run
 
 FOR_PYTHON = re.compile(r"`with`|`after`|block|\bcall\b|\(\)|new client|next read")
 ADVICE = [text for name, text in vars(python_advice).items() if re.fullmatch("[A-Z][A-Z_]+", name)]
@@ -25,15 +26,17 @@ def assert_is_for_people(told: str) -> None:
 
 @pytest.mark.parametrize("as_json", [False, True])
 @pytest.mark.parametrize("line", ["get a", "store ss-0"])
-def test_the_shell(capsys: Captured, line: str, as_json: bool) -> None:
-    run(FakeCluster(failure=ERROR), line, as_json=as_json)
+def test_the_shell(idle: Client, capsys: Captured, line: str, as_json: bool) -> None:
+    with failing(ERROR, "get", "read_page"):
+        run(idle, line, as_json=as_json)
     assert_is_for_people("".join(capsys.readouterr()))
 
 
-def test_a_command_beside_an_up_that_has_ended(capsys: Captured) -> None:
+def test_a_command_beside_an_up_that_has_ended(idle: Client, capsys: Captured) -> None:
     error = NoAnswer("no answer", "silent")
     error.finding = ERROR_UP_SILENT.found(asked="127.0.0.1:6000")
-    run(FakeCluster(failure=error), "get a")
+    with failing(error, "get"):
+        run(idle, "get a")
 
     told = capsys.readouterr().err
     assert "and run the command again" in told and not FOR_PYTHON.search(told)

@@ -1,15 +1,15 @@
 """`status` and `why` tell what the regular backup jobs have recorded."""
 
 from contextlib import suppress
-from typing import Any
 
 import pytest
 
+from raftudp import Client
 from raftudp.errors import BackupError
 from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.operations.administration.regular_backups import recorded_run
 from raftudp_shell.printing.command_results import ExitStatus
-from tests.shell.fakes import Captured, FakeCluster, run
+from tests.shell.running import Captured, run
 
 ENDINGS = {"fails": BackupError("failed"), "killed": SystemExit()}
 
@@ -28,6 +28,7 @@ ENDINGS = {"fails": BackupError("failed"), "killed": SystemExit()}
 )
 def test_the_age_and_the_last_run_decide(
     *,
+    client: Client,
     capsys: Captured,
     monkeypatch: pytest.MonkeyPatch,
     runs: str,
@@ -35,19 +36,18 @@ def test_the_age_and_the_last_run_decide(
     cause: str,
     text: str,
 ) -> None:
-    cluster: Any = FakeCluster()
     monkeypatch.setattr("time.time", lambda: 0)
     for kind, _, ending in (one.partition(":") for one in runs.split()):
         overdue_s = None if kind == "by-hand" else 26 * 3600
-        job = recorded_run(cluster, CommandSettings(), overdue_s, is_offsite=kind != "local")
+        job = recorded_run(client, CommandSettings(), overdue_s, is_offsite=kind != "local")
         with suppress(BackupError, SystemExit), job:
             if ending:
                 raise ENDINGS[ending]
     monkeypatch.setattr("time.time", lambda: hours * 3600)
-    assert run(cluster, "why --check", as_json=True) is ExitStatus.failed_if(cause != "none")
+    assert run(client, "why --check", as_json=True) is ExitStatus.failed_if(cause != "none")
     told = capsys.readouterr().out
     assert f'"{cause}"' in told and text in told
-    run(cluster, "status")  # a script gets more than the table only if there is a problem
+    run(client, "status")  # a script gets more than the table only if there is a problem
     assert (text in capsys.readouterr().out) == (cause != "none")
-    run(cluster, "status ss-0")
+    run(client, "status ss-0")
     assert text in capsys.readouterr().out

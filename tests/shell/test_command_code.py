@@ -10,7 +10,6 @@ from raftudp_shell.parsing.arguments import ShellCommand
 from raftudp_shell.parsing.command_table import command_tree
 from raftudp_shell.running.context import CommandCode
 from raftudp_shell.shell import Shell
-from tests.shell.fakes import FakeCluster
 
 COMMANDS = command_tree(with_start=True).commands()
 each_command = pytest.mark.parametrize("command", COMMANDS, ids=lambda one: " ".join(one.words))
@@ -21,7 +20,7 @@ def code_of(command: ShellCommand) -> CommandCode:
     first, *others = command.words
     runner = mock.Mock()
     runner.context.command_tree = command_tree(with_start=True)
-    shell = Shell(FakeCluster(), runner=runner)
+    shell = Shell(mock.Mock(), runner=runner)
 
     getattr(shell, f"do_{first}")("")
 

@@ -6,10 +6,10 @@ import pytest
 
 from raftudp_shell.parsing import command_lines
 from raftudp_shell.printing.command_results import ExitStatus
-from tests.shell import fakes
-from tests.shell.fakes import Captured
+from tests.shell import running
+from tests.shell.running import Captured
 
-run_piped = partial(fakes.run_piped, precious=b"1")
+run_piped = partial(running.run_piped, precious=b"1")
 
 
 @pytest.mark.parametrize("quote", ["'", '"'])

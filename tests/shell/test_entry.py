@@ -6,9 +6,10 @@ from click.testing import CliRunner
 from raftudp.errors import ConfigurationError
 from raftudp_shell.printing.command_results import ExitStatus
 from raftudp_shell.program.options import client_addresses
-from raftudp_shell.program.session import run_shell
 from raftudp_shell.program.shell_program import main
-from tests.shell.fakes import Captured, FakeCluster, run_piped
+from tests.in_memory_cluster import one_replica
+from tests.shell.clusters import values_of
+from tests.shell.running import Captured, run_commands, run_piped
 
 TEXT = "submit write año “1”\r\n# naïve\r\nsubmit write b 2"
 
@@ -100,12 +101,12 @@ def test_the_error_of_a_single_command_has_no_number() -> None:
 def test_stop_on_error_ends_with_the_status_of_the_first_failure(
     capsys: Captured, second: str, expected: ExitStatus
 ) -> None:
-    cluster = FakeCluster()
+    cluster = one_replica()
     commands = ["put a 1", second, "del a"]
 
-    status = run_shell(cluster, named={}, commands=commands, as_json=False, stop_on_error=True)
+    status = run_commands(cluster, *commands, stop_on_error=True)
 
     has_failed = expected is not ExitStatus.DONE
     assert status is expected
-    assert (b"a" in cluster.values) == has_failed
+    assert (b"a" in values_of(cluster)) == has_failed
     assert ("nothing was run from command 3 on" in capsys.readouterr().err) == has_failed

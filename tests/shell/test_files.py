@@ -8,9 +8,10 @@ import pytest
 
 from raftudp.limits import VALUE_BYTES_MAXIMUM
 from raftudp_shell.printing.command_results import ExitStatus
-from raftudp_shell.program.session import run_shell
 from raftudp_shell.running.value_files import as_utf8, paths_beginning
-from tests.shell.fakes import Captured, FakeCluster, as_at_a_terminal, run
+from tests.in_memory_cluster import one_replica
+from tests.shell.clusters import values_of, with_keys
+from tests.shell.running import Captured, as_at_a_terminal, run, run_commands
 
 BINARY = bytes(range(256)) + b"\n"
 
@@ -20,9 +21,9 @@ def test_a_file_is_written_and_read_byte_for_byte(
 ) -> None:
     """Nothing is added or removed."""
     (tmp_path / "a file").write_bytes(BINARY)
-    cluster = FakeCluster()
+    cluster = one_replica()
     assert run(cluster, f"put k --file '{tmp_path}/a file'") is ExitStatus.DONE
-    assert cluster.values[b"k"][0] == BINARY
+    assert cluster.value(b"k") == BINARY
     capfdbinary.readouterr()
     assert run(cluster, "get k --raw") is ExitStatus.DONE
     assert capfdbinary.readouterr().out == BINARY
@@ -30,7 +31,7 @@ def test_a_file_is_written_and_read_byte_for_byte(
 
 def test_an_absent_key_has_no_value(capsys: Captured) -> None:
     """The exit status distinguishes it from an empty value."""
-    cluster = FakeCluster(values={b"empty": (b"", 1)})
+    cluster = with_keys({b"empty": b""})
     assert run(cluster, "get empty --raw") is ExitStatus.DONE
     assert run(cluster, "get k --raw") is ExitStatus.FAILED
     assert capsys.readouterr() == ("", "line 1: k is absent\n")
@@ -39,7 +40,7 @@ def test_an_absent_key_has_no_value(capsys: Captured) -> None:
 def test_a_file_that_cannot_be_read_changes_nothing(capsys: Captured, tmp_path: Path) -> None:
     """It is missing, a directory or too large, or it is standard input, which has the commands."""
     (tmp_path / "large").write_bytes(bytes(VALUE_BYTES_MAXIMUM + 1))
-    cluster = FakeCluster(values={b"k": (b"old", 1)})
+    cluster = with_keys({b"k": b"old"})
     for name, why in (
         (tmp_path / "missing", "No such file or directory"),
         (tmp_path, "Is a directory"),
@@ -48,7 +49,7 @@ def test_a_file_that_cannot_be_read_changes_nothing(capsys: Captured, tmp_path: 
     ):
         assert run(cluster, f"submit write k --file {name}") is ExitStatus.FAILED
         assert why in capsys.readouterr().err
-    assert cluster.values == {b"k": (b"old", 1)}
+    assert values_of(cluster) == {b"k": b"old"}
 
 
 def test_paths_are_completed(tmp_path: Path) -> None:
@@ -71,9 +72,9 @@ def test_text_of_windows_editors_is_stored_as_utf_8(
     Binary data that begins with the same bytes is not changed.
     """
     (tmp_path / "text").write_text("año\n", encoding=encoding)
-    cluster = FakeCluster()
+    cluster = one_replica()
     run(cluster, f"put k --file {tmp_path}/text")
-    assert cluster.values[b"k"][0] == "año\n".encode()
+    assert cluster.value(b"k") == "año\n".encode()
     assert "stored as UTF-8" in capsys.readouterr().err
     for binary in (b"\xff\xfe\x00\xd8", b"\xef\xbb\xbf\x00\x01", b"\xff\xfe\x01"):
         assert as_utf8(binary) == binary
@@ -86,9 +87,9 @@ def test_the_exact_bytes_of_a_file_can_be_stored(
     monkeypatch.setenv("HOME", str(tmp_path))
     data = "año\n".encode("utf-16")
     (tmp_path / "text").write_bytes(data)
-    cluster = FakeCluster()
+    cluster = one_replica()
     assert run(cluster, "put k --file=~/text --exact") is ExitStatus.DONE
-    assert cluster.values[b"k"][0] == data
+    assert cluster.value(b"k") == data
     assert capsys.readouterr().err == ""
     assert run(cluster, "put k v --exact") is ExitStatus.WRONG_USAGE
 
@@ -96,11 +97,11 @@ def test_the_exact_bytes_of_a_file_can_be_stored(
 def test_standard_input_is_read_once(capsys: Captured, monkeypatch: pytest.MonkeyPatch) -> None:
     """A second command would get nothing from it, and would empty its key."""
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"new")))
-    cluster = FakeCluster(values={b"b": (b"old", 1)})
+    cluster = with_keys({b"b": b"old"})
     lines = ("put a --file -", "put b --file -")
-    assert run_shell(cluster, named={}, commands=lines, as_json=False) is ExitStatus.FAILED
+    assert run_commands(cluster, *lines) is ExitStatus.FAILED
     assert "was read by an earlier command" in capsys.readouterr().err
-    assert (cluster.values[b"a"][0], cluster.values[b"b"][0]) == (b"new", b"old")
+    assert (cluster.value(b"a"), cluster.value(b"b")) == (b"new", b"old")
 
 
 @pytest.mark.parametrize("line", ["get k --raw", "export --format env"])
@@ -109,7 +110,7 @@ def test_no_control_character_reaches_a_terminal(
 ) -> None:
     """Another user's value could otherwise control it."""
     as_at_a_terminal(monkeypatch)
-    run(FakeCluster(values={b"k": (b"a\x1b[2Jb", 1)}), line)
+    run(with_keys({b"k": b"a\x1b[2Jb"}), line)
     out = capsys.readouterr().out
     assert "a\\x1b[2Jb" in out and "\x1b" not in out
 
@@ -125,7 +126,7 @@ def test_a_variable_for_colours_changes_only_colours(
     variable: str,
     line: str,
 ) -> None:
-    cluster = FakeCluster(values={b"k": (bytes(range(256)), 1)})
+    cluster = with_keys({b"k": bytes(range(256))})
     monkeypatch.setenv("TERM", "xterm")
     monkeypatch.delenv(variable, raising=False)
     run(cluster, line)
@@ -142,6 +143,6 @@ def test_a_variable_for_colours_changes_only_colours(
 
 def test_a_line_end_is_not_empty_input(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"\n")))
-    cluster = FakeCluster()
-    assert run_shell(cluster, named={}, commands=["put a --file -"], as_json=False) == 0
-    assert cluster.values[b"a"][0] == b"\n"
+    cluster = one_replica()
+    assert run_commands(cluster, "put a --file -") == 0
+    assert cluster.value(b"a") == b"\n"

@@ -1,30 +1,32 @@
 """What the shell says to a user who types as in bash, Redis or SQL."""
 
-from unittest.mock import Mock
+from unittest import mock
 
 import pytest
 
+from raftudp import Client
 from raftudp.cli.dispatch import is_for_shell
+from raftudp.client.watches.watch_iterator import Watch
 from raftudp.common.durations import parse_duration
-from raftudp.diagnosis.finding import Finding
 from raftudp.errors import NoAnswer
 from raftudp_shell.printing.command_results import ExitStatus
 from raftudp_shell.running.commands import why
 from raftudp_shell.running.lifetimes import time_left_text
-from tests.shell.fakes import (
+from tests.in_memory_blocking_client import connect
+from tests.in_memory_cluster import one_replica
+from tests.shell.clusters import quorum_lost, values_of, with_keys
+from tests.shell.fake_processes import FakeProcessManager
+from tests.shell.running import (
     Captured,
-    FakeCluster,
-    FakeProcessManager,
     as_at_a_terminal,
     context_for,
+    failing,
     printed,
     printed_json,
     run,
 )
 
-
-def cluster() -> FakeCluster:
-    return FakeCluster(values={b"app/HOST": (b"db", 2), b"raftudp/lock/a": (b"1 me", 3)})
+KEYS = {b"app/HOST": b"db", b"raftudp/lock/a": b"1 me"}
 
 
 @pytest.mark.parametrize(
@@ -44,17 +46,18 @@ def test_a_folder_or_pattern_gets_the_command_for_a_prefix(
     capsys: Captured, line: str, advised: str | None
 ) -> None:
     """Only if there are such keys. Nothing is deleted, and the exit status is as before."""
-    store = cluster()
-    assert run(store, line) is ExitStatus.DONE
+    store = with_keys(KEYS)
+    with mock.patch.object(Watch, "__iter__", return_value=iter(())):  # or `watch` would not end
+        assert run(store, line) is ExitStatus.DONE
     out, err = capsys.readouterr()
     assert err.endswith(f", run:\n{advised}\n") if advised else "run:" not in err
     assert not advised or "absent already" not in out
-    assert store.values == cluster().values
+    assert values_of(store) == KEYS
 
 
 def test_the_json_of_a_deletion_has_no_hint(capsys: Captured) -> None:
     """Programs read `found`."""
-    (fields,) = printed_json(capsys, cluster(), "del app/")
+    (fields,) = printed_json(capsys, with_keys(KEYS), "del app/")
     assert (fields["found"], fields["outcome"]) == (False, "done")
 
 
@@ -68,8 +71,8 @@ def test_the_json_of_a_deletion_has_no_hint(capsys: Captured) -> None:
 )
 def test_short_and_full_names_can_be_mixed(capsys: Captured, lines: tuple[str, ...]) -> None:
     """Abbreviations mean the same as without them."""
-    expected = printed(capsys, FakeCluster(), "put a 1", "get a", "ls a", "del a")
-    assert printed(capsys, FakeCluster(), *lines) == expected
+    expected = printed(capsys, one_replica(), "put a 1", "get a", "ls a", "del a")
+    assert printed(capsys, one_replica(), *lines) == expected
     assert is_for_shell("delete")
 
 
@@ -90,10 +93,10 @@ def test_short_and_full_names_can_be_mixed(capsys: Captured, lines: tuple[str, .
     ],
 )
 def test_a_pipe_or_redirection_is_named(
-    capsys: Captured, line: str, operator: str, advice: str
+    idle: Client, capsys: Captured, line: str, operator: str, advice: str
 ) -> None:
     """And not the word after it."""
-    assert run(FakeCluster(), line) is ExitStatus.WRONG_USAGE
+    assert run(idle, line) is ExitStatus.WRONG_USAGE
     error = capsys.readouterr().err
     assert error.startswith(f"line 1: '{operator}' does not work here")
     assert error.endswith(f"{advice}\n")
@@ -108,15 +111,15 @@ def test_a_pipe_or_redirection_is_named(
         ("get 'a|b' z", "unexpected argument 'z'"),
     ],
 )
-def test_the_wrong_word_is_named(capsys: Captured, line: str, error: str) -> None:
+def test_the_wrong_word_is_named(idle: Client, capsys: Captured, line: str, error: str) -> None:
     """A character in a value or in quotes is no operator."""
-    assert run(FakeCluster(), line) is ExitStatus.WRONG_USAGE
+    assert run(idle, line) is ExitStatus.WRONG_USAGE
     assert capsys.readouterr().err.startswith(f"line 1: {error}")
 
 
 def test_operators_stay_valid_as_keys_and_values(capsys: Captured) -> None:
     """Only a line that is wrong anyway gets the hint."""
-    assert printed(capsys, FakeCluster(), "put | >", "get | --raw").endswith("\n>")
+    assert printed(capsys, one_replica(), "put | >", "get | --raw").endswith("\n>")
 
 
 @pytest.mark.parametrize(
@@ -126,16 +129,16 @@ def test_operators_stay_valid_as_keys_and_values(capsys: Captured) -> None:
 def test_y_is_asked_again(capsys: Captured, answers: list[str], error: str) -> None:
     """A single letter confirms nothing, but the user need not type the command again."""
     remaining = iter(answers)
-    status = run(cluster(), "unlock a", ask=lambda _: next(remaining))
+    status = run(with_keys(KEYS), "unlock a", ask=lambda _: next(remaining))
     assert status == bool(error) and next(remaining, None) is None
     assert capsys.readouterr().err.endswith(error)
 
 
-def test_help_shows_both_names(capsys: Captured) -> None:
+def test_help_shows_both_names(idle: Client, capsys: Captured) -> None:
     """The help of each name has the other one, and not itself."""
-    assert "\nget, submit read KEY [--raw] " in printed(capsys, FakeCluster(), "help")
-    assert "read a key; also: submit read\n" in printed(capsys, FakeCluster(), "help get")
-    assert "write a key; also: put, set\n" in printed(capsys, FakeCluster(), "help submit write")
+    assert "\nget, submit read KEY [--raw] " in printed(capsys, idle, "help")
+    assert "read a key; also: submit read\n" in printed(capsys, idle, "help get")
+    assert "write a key; also: put, set\n" in printed(capsys, idle, "help submit write")
 
 
 @pytest.mark.parametrize(
@@ -150,27 +153,23 @@ def test_the_time_that_is_left(seconds: float, text: str) -> None:
 
 def test_why_shows_the_command_first_at_a_terminal() -> None:
     """The lines about each server follow it."""
-    context = context_for(FakeCluster(lost="quorum-lost", leader=""), FakeProcessManager())
-    lines = str(why.run(context._replace(is_terminal=True)).text).splitlines()
+    with connect(quorum_lost()) as client:
+        context = context_for(client, FakeProcessManager())
+        lines = str(why.run(context._replace(is_terminal=True)).text).splitlines()
     assert lines[2].startswith("raftudp backup ")
     assert lines[3:7] == ["Next, run:", "recover ss-0", "", "Servers:"]
 
 
 def test_the_error_without_a_quorum_is_short(capsys: Captured) -> None:
     """One sentence and the command. `recover` explains the rest before it asks."""
-    lost = FakeCluster(lost="quorum-lost", leader="", failure=NoAnswer("lost", "quorum-lost"))
-    assert isinstance(lost.failure, NoAnswer)
-    lost.failure.finding = Finding("quorum-lost", "Quorum lost.")
-    run(lost, "get a", processes=FakeProcessManager())
+    run(quorum_lost(), "get a", processes=FakeProcessManager())
     assert capsys.readouterr().err.endswith("are refused. Next, run:\nrecover ss-0\n")
 
 
-def test_a_hint_is_left_out_if_the_cluster_fails(
-    capsys: Captured, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_hint_is_left_out_if_the_cluster_fails(capsys: Captured) -> None:
     """The command itself has succeeded."""
-    monkeypatch.setattr(FakeCluster, "list", Mock(side_effect=NoAnswer("no", "slow")))
-    assert run(cluster(), "del app/") is ExitStatus.DONE
+    with failing(NoAnswer("no", "slow"), "list"):
+        assert run(with_keys(KEYS), "del app/") is ExitStatus.DONE
     assert not capsys.readouterr().err
 
 
@@ -190,5 +189,5 @@ def test_a_write_says_that_it_has_made_a_key_stay(
     """Only at a terminal, because that takes another request."""
     if is_terminal:
         as_at_a_terminal(monkeypatch)
-    assert run(FakeCluster(), "put a 1 --ttl 30", line) is ExitStatus.DONE
+    assert run(one_replica(), "put a 1 --ttl 30", line) is ExitStatus.DONE
     assert ("now never expires" in capsys.readouterr().err) is is_told

@@ -4,8 +4,18 @@ from typing import Any
 
 import pytest
 
+from raftudp import Client
 from raftudp.errors import NotDone, OutcomeUnknown
-from tests.shell.fakes import Captured, FakeCluster, printed_json
+from raftudp.formats.wire.client_messages import Follower
+from tests.in_memory_cluster import CLUSTER, InMemoryCluster, one_replica
+from tests.shell.clusters import (
+    MEMBERSHIP,
+    change_answers,
+    three_replicas,
+    with_keys,
+    without_leader,
+)
+from tests.shell.running import Captured, failing, printed_json
 
 STATUS_FIELDS = [
     *("name", "role", "term", "leader", "commit_index", "last_applied", "last_log_index"),
@@ -21,18 +31,21 @@ def test_status_has_one_object_for_each_server(capsys: Captured) -> None:
 
     Only the leader has `followers`, and a silent server has only `name` and `error`.
     """
-    leader, follower, silent = printed_json(capsys, FakeCluster(silent={"ss-2"}), "status")
+    followers = [Follower("ss-1", 4, 0, 250, 12_500)]
+    cluster = three_replicas(stopped={"ss-2"}, version="0.11.13+native")
+    change_answers(cluster, "ss-0", followers=followers)
+    leader, follower, silent = printed_json(capsys, cluster, "status")
     assert list(leader) == [*STATUS_FIELDS, "followers", *DATA_FIELDS]
     assert list(follower) == [*STATUS_FIELDS, *DATA_FIELDS]
     assert list(silent) == ["name", "error"]
     assert silent["name"] == "ss-2"
-    assert leader["cluster_id"] == bytes(range(16)).hex()
+    assert leader["cluster_id"] == CLUSTER.cluster_id.hex()
     assert leader["epoch"] == 1
     assert leader["version"] == "0.11.13"  # the replica reports 0.11.13+native
-    assert follower["incarnation"] == "01" * 16
-    assert leader["membership"][1] == {
+    assert follower["incarnation"] == MEMBERSHIP.members[1].instance_id.hex()
+    assert leader["membership"][0] == {
         "name": "ss-1",
-        "incarnation": "01" * 16,
+        "incarnation": MEMBERSHIP.members[1].instance_id.hex(),
         "voter": True,
         "address": "127.0.0.1:6001",
     }
@@ -48,22 +61,25 @@ def test_status_has_one_object_for_each_server(capsys: Captured) -> None:
 
 def test_status_of_one_that_was_removed_says_so(capsys: Captured) -> None:
     """Only then, the object has the field `removed`."""
-    removed, other, _ = printed_json(capsys, FakeCluster(dismissed={"ss-0"}), "status")
+    cluster = change_answers(three_replicas(), "ss-0", is_dismissed=True)
+    removed, other, _ = printed_json(capsys, cluster, "status")
     assert removed["removed"] is True
     assert "removed" not in other
 
 
-def test_status_of_one_server_has_the_same_fields(capsys: Captured) -> None:
+def test_status_of_one_server_has_the_same_fields(idle: Client, capsys: Captured) -> None:
     """NAME only selects the object."""
-    (one,) = printed_json(capsys, FakeCluster(), "status ss-1")
+    (one,) = printed_json(capsys, idle, "status ss-1")
     assert list(one) == [*STATUS_FIELDS, *DATA_FIELDS]
-    (silent,) = printed_json(capsys, FakeCluster(silent={"ss-1"}), "status ss-1", fails=True)
+    (silent,) = printed_json(capsys, three_replicas(stopped={"ss-1"}), "status ss-1", fails=True)
     assert list(silent) == ["name", "error"]
 
 
 def test_an_unknown_leader_is_null(capsys: Captured) -> None:
     """An empty string could be mistaken for a name."""
-    assert printed_json(capsys, FakeCluster(leader=""), "status ss-1")[0]["leader"] is None
+    assert (
+        printed_json(capsys, without_leader(three_replicas()), "status ss-1")[0]["leader"] is None
+    )
 
 
 def numbers(created: int | None) -> dict[str, int | None]:
@@ -75,25 +91,25 @@ def test_submit_has_these_fields(capsys: Captured) -> None:
     """Every operation has these five. Reads and deletes also say whether the key existed."""
     written, read, missing, deleted, absent = printed_json(
         capsys,
-        FakeCluster(),
+        one_replica(),
         *("sub w a 1", "sub r a", "sub r b", "sub d a", "sub d a"),
     )
-    assert written == dict(zip(SUBMIT_FIELDS, ("write", "a", "1", 5, "done"), strict=True))
+    assert written == dict(zip(SUBMIT_FIELDS, ("write", "a", "1", 6, "done"), strict=True))
     fields = (*SUBMIT_FIELDS, "found")
-    assert read == dict(zip(fields, ("read", "a", "1", 5, "done", True), strict=True)) | numbers(5)
+    assert read == dict(zip(fields, ("read", "a", "1", 6, "done", True), strict=True)) | numbers(6)
     assert missing == dict(
         zip(fields, ("read", "b", None, None, "done", False), strict=True)
     ) | numbers(None)
-    assert deleted == dict(zip(fields, ("delete", "a", None, 6, "done", True), strict=True))
+    assert deleted == dict(zip(fields, ("delete", "a", None, 7, "done", True), strict=True))
     assert absent == dict(zip(fields, ("delete", "a", None, 7, "done", False), strict=True))
 
 
 def test_compare_says_whether_it_was_done(capsys: Captured) -> None:
     """A different value is an outcome, not an error."""
     _, done, not_done = printed_json(
-        capsys, FakeCluster(), "sub w a 1", "sub c a 1 2", "sub c a 1 3", fails=True
+        capsys, one_replica(), "sub w a 1", "sub c a 1 2", "sub c a 1 3", fails=True
     )
-    assert done == dict(zip(SUBMIT_FIELDS, ("compare", "a", "2", 6, "done"), strict=True))
+    assert done == dict(zip(SUBMIT_FIELDS, ("compare", "a", "2", 7, "done"), strict=True))
     assert not_done == dict(
         zip(SUBMIT_FIELDS, ("compare", "a", "3", None, "not done"), strict=True)
     )
@@ -101,37 +117,38 @@ def test_compare_says_whether_it_was_done(capsys: Captured) -> None:
 
 def test_a_list_is_one_object(capsys: Captured) -> None:
     """It has the fields of `submit`, and the keys in `items`."""
-    _, _, listed = printed_json(capsys, FakeCluster(), "sub w a 1", "sub w b 2", "sub l a")
+    _, _, listed = printed_json(capsys, one_replica(), "sub w a 1", "sub w b 2", "sub l a")
     assert set(listed) == {*SUBMIT_FIELDS, "items"}
-    assert (listed["key"], listed["revision"]) == ("a", 6)
-    assert listed["items"] == [{"key": "a", "value": "1", "revision": 5, **numbers(5)}]
+    assert (listed["key"], listed["revision"]) == ("a", 7)
+    assert listed["items"] == [{"key": "a", "value": "1", "revision": 6, **numbers(6)}]
 
 
 def test_store_has_one_object_for_each_server(capsys: Captured) -> None:
     """With its index, revision and keys. If a server does not answer: null and an error."""
-    _, *stores = printed_json(capsys, FakeCluster(silent={"ss-1"}), "sub w a 1", "store")
-    items = [{"key": "a", "value": "1", "revision": 5, **numbers(5)}]
-    assert stores[0] == {"name": "ss-0", "applied_index": 5, "revision": 5, "items": items}
-    silent = "127.0.0.1:6001 did not answer within 10 s"
-    assert stores[1] == {"name": "ss-1", **NO_STORE, "error": silent}
+    _, *stores = printed_json(capsys, three_replicas(stopped={"ss-1"}), "sub w a 1", "store")
+    items = [{"key": "a", "value": "1", "revision": 6, **numbers(6)}]
+    assert stores[0] == {"name": "ss-0", "applied_index": 6, "revision": 6, "items": items}
+    silent = "127.0.0.1:6001 did not answer"
+    assert stores[1].pop("error").startswith(silent)
+    assert stores[1] == {"name": "ss-1", **NO_STORE}
     assert stores[2]["name"] == "ss-2"
 
 
 def test_binary_data_is_base64(capsys: Captured) -> None:
     """Keys and values that are not UTF-8 are objects."""
-    cluster = FakeCluster(values={b"\xff": (b"\x00\xfe", 3)})
+    cluster = with_keys({b"\xff": b"\x00\xfe"})
     (listed,) = printed_json(capsys, cluster, "sub l")
     assert listed["items"] == [
-        {"key": {"base64": "/w=="}, "value": {"base64": "AP4="}, "revision": 3, **numbers(3)}
+        {"key": {"base64": "/w=="}, "value": {"base64": "AP4="}, "revision": 6, **numbers(6)}
     ]
 
 
 def test_binary_data_from_a_pipe_is_stored_unchanged(capsys: Captured) -> None:
     """A pipe can have any bytes."""
-    cluster = FakeCluster()
+    cluster = one_replica()
     typed = b"sub w k \xff".decode("utf-8", "surrogateescape")
     (written,) = printed_json(capsys, cluster, typed)
-    assert cluster.values[b"k"][0] == b"\xff"
+    assert cluster.value(b"k") == b"\xff"
     assert written["value"] == {"base64": "/w=="}
 
 
@@ -140,16 +157,22 @@ def test_binary_data_from_a_pipe_is_stored_unchanged(capsys: Captured) -> None:
     [(NotDone("no"), "not done"), (OutcomeUnknown("timed out", "7"), "unknown")],
 )
 def test_a_failed_submit_says_its_outcome(
-    capsys: Captured, failure: Exception, outcome: str
+    idle: Client, capsys: Captured, failure: Exception, outcome: str
 ) -> None:
     """The five fields and the error. If the outcome is unknown, also the ID of the request."""
-    (failed,) = printed_json(capsys, FakeCluster(failure=failure), "sub c k 1 2", fails=True)
+    with failing(failure, "compare_and_set"):
+        (failed,) = printed_json(capsys, idle, "sub c k 1 2", fails=True)
     expected = ("compare", "k", "2", None, outcome)
     assert {name: failed[name] for name in SUBMIT_FIELDS} == dict(
         zip(SUBMIT_FIELDS, expected, strict=True)
     )
     assert failed["error"] == str(failure)
     assert failed.get("request_id") == ("7" if outcome == "unknown" else None)
+
+
+@pytest.fixture(scope="module")
+def leaderless() -> InMemoryCluster:
+    return without_leader(three_replicas(stopped={"ss-1"}))
 
 
 NO_STORE = dict.fromkeys(("applied_index", "revision", "items"))
@@ -198,11 +221,10 @@ NO_SUBMIT = dict.fromkeys(("operation", "key", "value", "revision")) | {"outcome
     ],
 )
 def test_a_failed_command_has_its_fields_and_an_error(
-    capsys: Captured, line: str, fields: dict[str, Any]
+    capsys: Captured, leaderless: InMemoryCluster, line: str, fields: dict[str, Any]
 ) -> None:
     """It has the same fields as after a success. Unknown values are null."""
-    (failed,) = printed_json(
-        capsys, FakeCluster(leader="", silent={"ss-1"}, failure=NotDone("no")), line, fails=True
-    )
+    with failing(NotDone("no"), "get", "list", "read_page"):
+        (failed,) = printed_json(capsys, leaderless, line, fails=True)
     assert failed.pop("error")
     assert failed == fields

@@ -13,13 +13,16 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
+from raftudp import Client
 from raftudp.common.user_text import decode_chunks
 from raftudp.core.store.keys.items import Item
 from raftudp.errors import NoAnswer
 from raftudp.limits import LOCK_PREFIX, VALUE_BYTES_MAXIMUM
 from raftudp_shell.running.commands import import_
 from raftudp_shell.running.key_files.formats import FORMATS, lines_in, read_keys
-from tests.shell.fakes import Captured, FakeCluster, run
+from tests.in_memory_cluster import one_replica
+from tests.shell.clusters import values_of, with_keys
+from tests.shell.running import Captured, failing, run, short_pages
 
 SYNTAX = st.text("\\\"'$`#= \t\r\nnxu0{}[]:,é\xa0")
 BYTES = st.binary() | (st.text() | SYNTAX).map(str.encode)
@@ -233,7 +236,7 @@ def test_a_value_whose_spelling_shows_its_meaning_is_read(written: str, value: s
 def test_a_refusal_names_several_keys_and_writes_nothing(tmp_path: Path, capsys: Captured) -> None:
     file = tmp_path / "f"
     file.write_text("HASH=$$2y$$10\nPORT=80\nPASSWORD=\"pa$$word\"\nCOLOUR=#f f\nEXACT='a$$b'\n")
-    cluster = FakeCluster()
+    cluster = one_replica()
 
     assert run(cluster, f"import '{file}' --yes") == 1
 
@@ -241,7 +244,7 @@ def test_a_refusal_names_several_keys_and_writes_nothing(tmp_path: Path, capsys:
     assert "'HASH', 'PASSWORD': Compose reads $$" in error
     assert "'COLOUR': Node" in error
     assert "EXACT" not in error
-    assert not cluster.values
+    assert not values_of(cluster)
 
 
 @pytest.mark.parametrize(
@@ -268,9 +271,9 @@ def test_an_unquoted_path_or_pattern_keeps_its_backslashes(value: str) -> None:
 )
 def test_a_dry_run_lists_each_key(tmp_path: Path, capsys: Captured, states: dict[str, str]) -> None:
     """The list is sorted, and leaves out locks as the import does."""
-    present = {"changed": (b"old", 1), "same": (b"1", 1)}
+    present = {"changed": b"old", "same": b"1"}
     values = {key.encode(): present[state] for key, state in states.items() if state != "new"}
-    cluster = FakeCluster(values=dict(values))
+    cluster = with_keys(values)
     file = tmp_path / "f"
     file.write_text(json.dumps(dict.fromkeys([*reversed(states), f"{LOCK_PREFIX.decode()}a"], "1")))
 
@@ -282,7 +285,7 @@ def test_a_dry_run_lists_each_key(tmp_path: Path, capsys: Captured, states: dict
     result = json.loads(capsys.readouterr().out)
     assert result["items"] == [{"key": key, "state": state} for key, state in states.items()]
     assert (result["unchanged"], result["outcome"]) == (1, "not done")
-    assert cluster.values == values
+    assert values_of(cluster) == values
 
 
 def test_an_env_file_of_version_0_4_is_read_as_before() -> None:
@@ -317,12 +320,12 @@ def test_the_size_of_a_file_is_limited(
     """A larger file is refused, and not cut."""
     monkeypatch.setattr(import_, "IMPORT_BYTES_MAXIMUM", 4)
     (tmp_path / "f").write_text(text)
-    assert run(FakeCluster(), f"import '{tmp_path}/f' --dry-run") == status
+    assert run(one_replica(), f"import '{tmp_path}/f' --dry-run") == status
 
 
 def test_a_file_name_in_place_of_a_prefix_is_noticed(capsys: Captured) -> None:
     """Without the note, the user would believe that the keys were saved."""
-    assert run(FakeCluster(), "export keys.json") == 0
+    assert run(one_replica(), "export keys.json") == 0
     out, err = capsys.readouterr()
     assert not out and "No key begins with 'keys.json'" in err
 
@@ -330,7 +333,7 @@ def test_a_file_name_in_place_of_a_prefix_is_noticed(capsys: Captured) -> None:
 def test_a_backup_is_not_imported(tmp_path: Path, capsys: Captured) -> None:
     """The error names the right command, and no encoding."""
     (tmp_path / "f").write_bytes(b'{"raftudp_backup": 1}\n\xa6')
-    assert run(FakeCluster(), f"import '{tmp_path}/f'") == 1
+    assert run(one_replica(), f"import '{tmp_path}/f'") == 1
     assert "raftudp restore" in capsys.readouterr().err
 
 
@@ -349,11 +352,11 @@ def test_a_backup_is_not_imported(tmp_path: Path, capsys: Captured) -> None:
     ids=["redis", "gzip", "bzip2", "xz", "zstd", "zip", "etcd"],
 )
 def test_a_binary_format_is_named(
-    tmp_path: Path, capsys: Captured, data: bytes, cause: str, options: str
+    idle: Client, tmp_path: Path, capsys: Captured, data: bytes, cause: str, options: str
 ) -> None:
     (tmp_path / "f").write_bytes(data)
 
-    assert run(FakeCluster(), f"import '{tmp_path}/f' {options}") == 1
+    assert run(idle, f"import '{tmp_path}/f' {options}") == 1
 
     error = capsys.readouterr().err
     assert cause in error
@@ -368,7 +371,7 @@ def test_an_encoding_is_advised_only_for_text(
 ) -> None:
     (tmp_path / "f").write_bytes(data)
 
-    assert run(FakeCluster(), f"import '{tmp_path}/f'") == 1
+    assert run(one_replica(), f"import '{tmp_path}/f'") == 1
 
     error = capsys.readouterr().err
     assert ("--encoding cp1252" in error) == is_text
@@ -381,7 +384,7 @@ def test_an_incomplete_file_of_etcd_is_reported(
 ) -> None:
     """It is not refused, because a large store can be moved in parts."""
     (tmp_path / "f").write_text(f'{{"header": {{}}, "kvs": [{{"key": "YQ=="}}], "more": {more}}}')
-    assert run(FakeCluster(), f"import '{tmp_path}/f' --dry-run") == 0
+    assert run(one_replica(), f"import '{tmp_path}/f' --dry-run") == 0
     assert ("etcd left out keys" in capsys.readouterr().err) == (more == "true")
 
 
@@ -392,24 +395,24 @@ def test_an_empty_pipe_is_an_error(text: str, status: int) -> None:
     with os.fdopen(reading), os.fdopen(writing, "wb") as pipe:
         pipe.write(text.encode())
         pipe.close()
-        assert run(FakeCluster(), f"import /dev/fd/{reading} --yes") == status
+        assert run(one_replica(), f"import /dev/fd/{reading} --yes") == status
 
 
 @pytest.mark.parametrize("name", FORMATS)
 def test_the_export_of_no_keys_can_be_imported(tmp_path: Path, capsys: Captured, name: str) -> None:
     """A script that saves and loads keys works on an empty store too. An empty file is named."""
     file = tmp_path / "f"
-    assert run(FakeCluster(), f"export --format {name} --file '{file}'") == 0
-    assert run(FakeCluster(), f"import '{file}' --yes") == 0
+    assert run(one_replica(), f"export --format {name} --file '{file}'") == 0
+    assert run(one_replica(), f"import '{file}' --yes") == 0
     assert ("is empty" in capsys.readouterr().err) == (not file.read_bytes())
 
 
 def test_keys_without_values_from_etcd_empty_no_value(tmp_path: Path, capsys: Captured) -> None:
     """`etcdctl get --keys-only` writes the same as for empty values. New keys get a warning."""
     (tmp_path / "f").write_text('{"header": {}, "kvs": [{"key": "YQ==", "version": 1}]}')
-    assert run(FakeCluster(values={b"a": (b"1", 1)}), f"import '{tmp_path}/f' --yes") == 1
+    assert run(with_keys({b"a": b"1"}), f"import '{tmp_path}/f' --yes") == 1
     assert "would empty 1 key, such as 'a'" in capsys.readouterr().err
-    assert run(FakeCluster(), f"import '{tmp_path}/f' --dry-run") == 0
+    assert run(one_replica(), f"import '{tmp_path}/f' --dry-run") == 0
     assert "--keys-only" in capsys.readouterr().err
 
 
@@ -425,14 +428,14 @@ def test_the_name_of_a_file_chooses_the_format(
     tmp_path: Path, capsys: Captured, name: str, start: str
 ) -> None:
     """A name that promises a format that is not written gets a warning."""
-    assert run(FakeCluster(values={b"A": (b"1", 1)}), f"export --file '{tmp_path / name}'") == 0
+    assert run(with_keys({b"A": b"1"}), f"export --file '{tmp_path / name}'") == 0
     assert (tmp_path / name).read_text().startswith(start)
     assert ("has JSON lines" in capsys.readouterr().err) == name.endswith(".yaml")
 
 
 def test_export_without_the_prefix(capsys: Captured) -> None:
     """It undoes `import --prefix`. With the prefix, the names are no names of variables."""
-    cluster = FakeCluster(values={b"app/": (b"", 1), b"app/A": (b"1", 2), b"b": (b"2", 3)})
+    cluster = with_keys({b"app/": b"", b"app/A": b"1", b"b": b"2"})
     assert run(cluster, "export app/ --format env --strip-prefix") == 0
     out, err = capsys.readouterr()
     assert out == "A=1\n" and err.startswith("Warning: 'app/': left out")
@@ -450,7 +453,7 @@ def test_export_without_the_prefix(capsys: Captured) -> None:
 def test_the_advice_for_a_nested_key_is_not_the_given_option(
     capsys: Captured, option: str, advice: str
 ) -> None:
-    cluster = FakeCluster(values={b"app/db/HOST": (b"1", 1)})
+    cluster = with_keys({b"app/db/HOST": b"1"})
 
     assert run(cluster, f"export app/ --format env {option}") == 0
 
@@ -464,7 +467,7 @@ def test_the_advice_for_a_nested_key_is_not_the_given_option(
 )
 def test_an_export_needs_a_place(tmp_path: Path, capsys: Captured, name: str, error: str) -> None:
     """It leaves no file behind."""
-    assert run(FakeCluster(), f"export --file {tmp_path / name} --yes") == 1
+    assert run(one_replica(), f"export --file {tmp_path / name} --yes") == 1
     assert error in capsys.readouterr().err and not any(tmp_path.iterdir())
 
 
@@ -472,9 +475,9 @@ def test_an_export_that_breaks_off_keeps_the_old_file(tmp_path: Path, capsys: Ca
     """The error is that of the cluster."""
     file = tmp_path / "f.json"
     file.write_text("old")
-    cluster = FakeCluster(values={b"a": (b"1", 1), b"b": (b"2", 2)}, page_keys=1)
-    cluster.failure_after_page = NoAnswer("nobody leads", "no-leader")
-    assert run(cluster, f"export --file {file} --yes") == 1
+    cluster = with_keys({b"a": b"1", b"b": b"2"})
+    with short_pages(1, then=NoAnswer("nobody leads", "no-leader")):
+        assert run(cluster, f"export --file {file} --yes") == 1
     assert capsys.readouterr().err == "line 1: nobody leads\n"
     assert [one.read_text() for one in tmp_path.iterdir()] == ["old"]
 
@@ -493,7 +496,7 @@ def test_a_file_that_does_not_fit_is_refused(
     """The error says what is expected."""
     file = tmp_path / "f"
     file.write_text(text)
-    assert run(FakeCluster(), f"import {file} --format json --yes") == 1
+    assert run(one_replica(), f"import {file} --format json --yes") == 1
     assert error in capsys.readouterr().err
 
 
@@ -503,11 +506,11 @@ def test_an_interrupted_import_is_checked_by_a_dry_run(
     """The command has the same options, and can be run as it is."""
     monkeypatch.chdir(tmp_path)
     Path("a file").write_text("k=1")
-    interrupted = FakeCluster(failure=KeyboardInterrupt())
     for more in ("--yes", "--dry-run"):
-        run(interrupted, f"import 'a file' --prefix 'my app/' {more}")
+        with failing(KeyboardInterrupt(), "read_page"):
+            run(one_replica(), f"import 'a file' --prefix 'my app/' {more}")
         check = capsys.readouterr().err.partition("To check, run: ")[2].strip()
-        assert run(FakeCluster(), check) == 0
+        assert run(one_replica(), check) == 0
         assert "would change this cluster:\n- add 1 key: my app/k" in capsys.readouterr().out
 
 

@@ -24,9 +24,12 @@ from raftudp.limits import (
     VALUE_BYTES_MAXIMUM,
 )
 from raftudp_shell.running import staged_keys
+from raftudp_shell.running.commands import export
 from raftudp_shell.running.key_files.formats import FORMATS
-from tests.shell.fakes import Captured, FakeCluster, run
+from tests.in_memory_cluster import one_replica
+from tests.shell.clusters import values_of, with_keys
 from tests.shell.key_files import KEYS, limit_entries, outcome, text_in
+from tests.shell.running import Captured, run, short_pages
 
 
 def peak_bytes(action: Callable[[], object]) -> int:
@@ -106,15 +109,17 @@ def test_an_import_keeps_neither_the_text_nor_the_values(
     limit_entries(monkeypatch, MIB // 16)
     monkeypatch.setattr(user_files, "_CHUNK_BYTES", MIB // 16)
     (tmp_path / "f").write_text(text_in(name, large_keys))
-    assert peak_bytes(lambda: run(FakeCluster(), f"import '{tmp_path}/f' --dry-run")) < 4 * MIB
+    assert peak_bytes(lambda: run(one_replica(), f"import '{tmp_path}/f' --dry-run")) < 4 * MIB
 
 
 def test_an_export_does_not_collect_large_values(
-    tmp_path: Path, large_keys: dict[bytes, bytes]
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, large_keys: dict[bytes, bytes]
 ) -> None:
     """They are fewer than the small ones that are written together."""
-    cluster = FakeCluster(values={key: (value, 1) for key, value in large_keys.items()})
-    assert peak_bytes(lambda: run(cluster, f"export --file '{tmp_path}/f'")) < 4 * MIB
+    cluster = with_keys(large_keys)
+    monkeypatch.setattr(export, "_BATCH_BYTES", MIB // 4)
+    with short_pages(8):
+        assert peak_bytes(lambda: run(cluster, f"export --file '{tmp_path}/f'")) < 4 * MIB
     assert len((tmp_path / "f").read_text().splitlines()) == len(large_keys)
 
 
@@ -145,10 +150,10 @@ def test_a_full_temporary_directory_changes_nothing(
 
     monkeypatch.setattr(sqlite3, "connect", small)
     (tmp_path / "f").write_text(f"a=1\nb={'v' * MIB}")
-    cluster = FakeCluster()
+    cluster = one_replica()
     assert run(cluster, f"import '{tmp_path}/f' --yes") == 1
     assert "is full). Set TMPDIR to a directory with more room" in capsys.readouterr().err
-    assert not cluster.values
+    assert not values_of(cluster)
 
 
 def test_a_python_without_sqlite_gets_advice() -> None:

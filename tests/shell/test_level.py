@@ -2,8 +2,9 @@
 
 import pytest
 
+from raftudp import Client
 from raftudp.client.results import FeatureLevel
-from tests.shell.fakes import Captured, FakeCluster, run
+from tests.shell.running import Captured, run
 
 LEASES = "lease=counter.lease"
 SLIDING = "keep_lease=True"
@@ -21,13 +22,12 @@ GATEWAYS = "Upgrade all gateways and clients"
     ],
 )
 def test_the_question_names_only_the_changes_that_are_ahead(
-    capsys: Captured, level: int, newest: int, named: list[str]
+    client: Client, capsys: Captured, level: int, newest: int, named: list[str]
 ) -> None:
-    cluster = FakeCluster()
     asked = []
-    cluster.feature_level = lambda: FeatureLevel(level, newest, (), ())
+    client.feature_level = lambda: FeatureLevel(level, newest, (), ())
 
-    run(cluster, "level raise", ask=lambda question: asked.append(question) or "no")
+    run(client, "level raise", ask=lambda question: asked.append(question) or "no")
 
     text = "".join((*asked, *capsys.readouterr()))
     assert asked and [change for change in (LEASES, SLIDING, GATEWAYS) if change in text] == named

@@ -2,27 +2,28 @@
 
 import pytest
 
+from raftudp import Client
 from raftudp_shell.parsing.arguments import WrongUsage
 from raftudp_shell.printing.command_results import ExitStatus
 from raftudp_shell.printing.live_view import BOLD, RED, Line
 from raftudp_shell.printing.screen import Screen, whole_screen
 from raftudp_shell.running.commands.status_live import show_live
-from tests.shell.fakes import Captured, FakeCluster, context_for, run
+from tests.shell.running import Captured, context_for, run
 
 
 @pytest.mark.parametrize("as_json", [True, False])
-def test_without_a_terminal(capsys: Captured, as_json: bool) -> None:
+def test_without_a_terminal(idle: Client, capsys: Captured, as_json: bool) -> None:
     """The error names the option of kubectl that gives one."""
-    assert run(FakeCluster(), "status --live", as_json=as_json) is ExitStatus.WRONG_USAGE
+    assert run(idle, "status --live", as_json=as_json) is ExitStatus.WRONG_USAGE
     assert "--live needs a terminal" in capsys.readouterr().err
 
 
 def test_a_terminal_without_a_cursor_is_refused(
-    capsys: Captured, monkeypatch: pytest.MonkeyPatch
+    idle: Client, capsys: Captured, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Control sequences would be printed as text."""
     monkeypatch.setenv("TERM", "dumb")
-    context = context_for(FakeCluster())._replace(take_screen=whole_screen)
+    context = context_for(idle)._replace(take_screen=whole_screen)
     with pytest.raises(WrongUsage, match="a terminal that can move the cursor"):
         show_live(context)
 

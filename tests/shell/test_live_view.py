@@ -4,23 +4,25 @@ from datetime import datetime
 
 import pytest
 
+from raftudp.client.results import ServerReport
 from raftudp.core.consensus.trace import Action
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer, Figure, HistoryAnswer, PastEvent
 from raftudp_shell.printing.live_view import LiveView
-from tests.shell.fakes import ADDRESSES, FakeCluster
+from tests.shell.clusters import ADDRESSES, status_of, three_replicas, without_leader
 
 NOON_S = datetime(2026, 7, 1, 12).timestamp()  # in local time, as it is shown
 FIRST = ADDRESSES["ss-0"]
+HEALTHY = status_of(three_replicas())
+ONE_SILENT = status_of(three_replicas(stopped={"ss-2"}))
 
 
 def update(
-    view: LiveView, cluster: FakeCluster, after_s: float, served: int = 0, *events: PastEvent
+    view: LiveView, reports: list[ServerReport], after_s: float, served: int = 0, *events: PastEvent
 ) -> None:
     """The answers at this number of seconds after noon."""
     figures = (Figure("reads_served", served), Figure("writes_served", 10), Figure("new", 5))
     diagnoses = {FIRST: DiagnosisAnswer(1, (), "", figures)}
     histories = {FIRST: HistoryAnswer(1, 4, 1, (), events)}
-    reports = [r._replace(name=r.name or "ss-2") for r in cluster.status()]
     view.update(reports, diagnoses, histories, NOON_S + after_s)
 
 
@@ -31,14 +33,14 @@ def shown(view: LiveView, columns: int = 80, rows: int = 24) -> list[str]:
 def test_a_row_for_each_server() -> None:
     """Rates are shown from the second answer on, for servers that report their counters."""
     view = LiveView()
-    update(view, FakeCluster(), 0, 100)
-    update(view, FakeCluster(silent={"ss-2"}), 2, 700)
+    update(view, HEALTHY, 0, 100)
+    update(view, ONE_SILENT, 2, 700)
     head, _, *table = shown(view)
     assert head == f"{'ss-0 is the leader of term 2.':<62} 12:00:02  q: quit"
     assert table[:4] == [
         "NAME  ROLE       TERM  COMMIT  LAG  RTT ms  OPS/s  STATE",
         "ss-0  leader        2       4    -       -    300  ready",
-        "ss-1  follower      2       4    0     0.2      -  ready",
+        "ss-1  follower      2       4    0     0.0      -  ready",
         "ss-2  no answer     -       -    -       -      -  -",
     ]
 
@@ -51,9 +53,9 @@ def test_the_latest_events() -> None:
     view = LiveView()
     elected = PastEvent(7_000_000, Action.BECOME_LEADER, 2, "", "")
     refused = PastEvent(6_000_000, Action.REFUSE_VOTE, 2, "ss-1", "its log is older")
-    update(view, FakeCluster(), 0, 0, elected, refused, PastEvent(1, "Unknown", 2, "", ""))
-    update(view, FakeCluster(silent={"ss-2"}), 3, 0, elected._replace(ago_us=10_300_000))
-    update(view, FakeCluster(), 5)
+    update(view, HEALTHY, 0, 0, elected, refused, PastEvent(1, "Unknown", 2, "", ""))
+    update(view, ONE_SILENT, 3, 0, elected._replace(ago_us=10_300_000))
+    update(view, HEALTHY, 5)
     lines = shown(view)
     assert lines[lines.index("LATEST EVENTS") + 1 :] == [
         "12:00:05  ss-2 answers again",
@@ -70,15 +72,15 @@ def test_an_old_leader() -> None:
     """
     view = LiveView()
     follow = PastEvent(90_000_000, Action.FOLLOW, 2, "ss-1", "")
-    update(view, FakeCluster(), 0, 0, follow)
-    update(view, FakeCluster(), 1, 0, follow._replace(ago_us=500_000))
+    update(view, HEALTHY, 0, 0, follow)
+    update(view, HEALTHY, 1, 0, follow._replace(ago_us=500_000))
     assert shown(view)[-1] == "11:58:30  ss-0 follows ss-1, the leader of term 2"
     histories = {
         ADDRESSES["ss-1"]: HistoryAnswer(
             1, 4, 1, (), (PastEvent(99_000_000, Action.BECOME_LEADER, 2, "", ""),)
         )
     }
-    view.update(FakeCluster().status(), {}, histories, NOON_S)
+    view.update(HEALTHY, {}, histories, NOON_S)
     assert [line for line in shown(view) if "leader of term 2" in line][1:] == [
         "11:58:21  ss-1 is the leader of term 2"
     ]
@@ -87,7 +89,7 @@ def test_an_old_leader() -> None:
 def test_no_leader() -> None:
     """The view names the command that shows the reason."""
     view = LiveView()
-    update(view, FakeCluster(lost="no-quorum"), 0)
+    update(view, status_of(without_leader(three_replicas())), 0)
     assert shown(view)[0].startswith("There is no leader. 'why' shows the reason.")
 
 
@@ -96,7 +98,7 @@ def test_it_fits_the_terminal(columns: int, rows: int) -> None:
     """No line wraps, nothing scrolls, and names can't control the terminal."""
     view = LiveView()
     events = [PastEvent(n, Action.REMOVE, n, f"\x1b[2Jserver-{n}", "") for n in range(30)]
-    update(view, FakeCluster(), 0, 0, *events)
+    update(view, HEALTHY, 0, 0, *events)
     lines = shown(view, columns, rows)
     assert 0 < len(lines) <= rows
     assert max(map(len, lines)) <= columns
@@ -106,6 +108,6 @@ def test_it_fits_the_terminal(columns: int, rows: int) -> None:
 def test_a_server_that_is_ready_again_is_an_event() -> None:
     """It has answered all the time."""
     view = LiveView()
-    update(view, FakeCluster(empty={"ss-1"}), 0)
-    update(view, FakeCluster(), 2)
+    update(view, status_of(three_replicas(emptied={"ss-1"})), 0)
+    update(view, HEALTHY, 2)
     assert any(line.endswith("ss-1 is ready again") for line in shown(view))

@@ -5,21 +5,27 @@ from textwrap import dedent
 import pytest
 
 from raftudp.client.locks.lock_progress import key_of
+from raftudp.core.store.commands import Put, PutWithTtl
 from raftudp.core.store.keys.items import Item
 from raftudp_shell.printing.command_results import ExitStatus, TableLayout
 from raftudp_shell.printing.long_results import item_texts
 from raftudp_shell.reading.line_completion import complete
-from tests.shell.fakes import Captured, FakeCluster, context_for, printed_json, run
+from tests.in_memory_blocking_client import connect
+from tests.in_memory_cluster import InMemoryCluster, one_replica
+from tests.shell.clusters import values_of, with_keys
+from tests.shell.running import Captured, context_for, printed_json, run
 
 
-def cluster() -> FakeCluster:
+def cluster() -> InMemoryCluster:
     values = {
-        b"a": (b"1", 2),
-        key_of("nightly"): (b"17 host-1:4021", 3),
-        key_of("b\udcff\n"): (b"18 me\x1b", 4),
-        key_of("no lock"): (b"text", 5),
+        b"a": b"1",
+        key_of("b\udcff\n"): b"18 me\x1b",
+        key_of("no lock"): b"text",
     }
-    return FakeCluster(values=values, times_to_live={key_of("nightly"): 700.2})
+    locked = with_keys(values)
+    # The cluster adds a margin of one minute.
+    locked.write(PutWithTtl(key_of("nightly"), b"17 host-1:4021", 640_200, None, None))
+    return locked
 
 
 def test_locks_are_listed_with_their_holders(capsys: Captured) -> None:
@@ -46,7 +52,7 @@ def test_unlock_asks_first(capsys: Captured, answer: str | None, status: ExitSta
     assert run(locked, "unlock nightly", ask=None if answer is None else lambda _: answer) is status
     question = "host-1:4021 holds the lock nightly. Without a renewal, it ends in 11m41s."
     assert question in capsys.readouterr().err
-    assert (key_of("nightly") not in locked.values) == (answer == "yes")
+    assert (key_of("nightly") not in values_of(locked)) == (answer == "yes")
 
 
 def test_unlock_keeps_the_lock_of_a_later_holder(capsys: Captured) -> None:
@@ -54,12 +60,12 @@ def test_unlock_keeps_the_lock_of_a_later_holder(capsys: Captured) -> None:
     locked = cluster()
 
     def answer_late(_question: str) -> str:
-        locked.values[key_of("nightly")] = (b"19 host-1:4021", 9)
+        locked.write(Put(key_of("nightly"), b"19 host-1:4021"))
         return "yes"
 
     assert run(locked, "unlock nightly", ask=answer_late) is ExitStatus.FAILED
     assert "no longer holds the lock nightly" in capsys.readouterr().err
-    assert key_of("nightly") in locked.values
+    assert key_of("nightly") in values_of(locked)
 
 
 def test_unlock_in_a_script(capsys: Captured) -> None:
@@ -73,14 +79,15 @@ def test_unlock_in_a_script(capsys: Captured) -> None:
 
 def test_the_names_of_locks_are_completed() -> None:
     """Without the prefix of their keys."""
-    context = context_for(cluster())
-    _, words = complete(context.command_tree, "unlock ni", list, context.lookups.keys)
+    with connect(cluster()) as client:
+        context = context_for(client)
+        _, words = complete(context.command_tree, "unlock ni", list, context.lookups.keys)
     assert words == ["nightly "]
 
 
 def test_no_lock_is_held(capsys: Captured) -> None:
     """This is not an error."""
-    assert run(FakeCluster(), "locks") is ExitStatus.DONE
+    assert run(one_replica(), "locks") is ExitStatus.DONE
     assert capsys.readouterr().out == "nobody holds a lock\n"
 
 

@@ -12,7 +12,9 @@ from raftudp_shell.printing import long_results
 from raftudp_shell.printing.command_results import ExitStatus, TableLayout
 from raftudp_shell.printing.item_table import ROWS_PER_PAGE
 from raftudp_shell.printing.long_results import item_texts
-from tests.shell.fakes import Captured, FakeCluster, run
+from tests.in_memory_cluster import one_replica
+from tests.shell.clusters import with_keys
+from tests.shell.running import Captured, run, short_pages
 
 LONG_KEY = "key-" + 40 * "a-long-name-"
 
@@ -47,7 +49,7 @@ def test_nothing_is_wrapped_in_a_pipe(
     if columns is not None:
         monkeypatch.setenv("COLUMNS", columns)
     lock = f"raftudp/locks/{LONG_KEY}".encode()
-    cluster = FakeCluster(values={LONG_KEY.encode(): (b"v " * 90, 1), lock: (b"17 me", 2)})
+    cluster = with_keys({LONG_KEY.encode(): b"v " * 90, lock: b"17 me"})
     for command in ("ls", "store ss-0", "store"):
         run(cluster, command)
         lines = capsys.readouterr().out.splitlines()
@@ -56,9 +58,10 @@ def test_nothing_is_wrapped_in_a_pipe(
 
 def test_pages_are_joined(capsys: Captured) -> None:
     """Each key is printed once, in order."""
-    cluster = FakeCluster(values={b"%d" % n: (b"v", n) for n in range(10)}, page_keys=3)
-    run(cluster, "ls", "store ss-0")
-    run(cluster, "ls", "store ss-0", as_json=True)
+    cluster = with_keys({b"%d" % n: b"v" for n in range(10)})
+    with short_pages(3):
+        run(cluster, "ls", "store ss-0")
+        run(cluster, "ls", "store ss-0", as_json=True)
     *texts, listed, stored = capsys.readouterr().out.splitlines()
     assert [line.split()[0] for line in texts if line[0].isdigit()] == [
         "10",
@@ -73,10 +76,10 @@ def test_a_list_that_breaks_off_has_an_error(
     capsys: Captured, monkeypatch: pytest.MonkeyPatch, command: str
 ) -> None:
     """With --json it is still one object, with the keys that were read."""
-    cluster = FakeCluster(values={b"%d" % n: (b"v", n) for n in range(10)}, page_keys=3)
+    cluster = with_keys({b"%d" % n: b"v" for n in range(10)})
     monkeypatch.setattr(long_results, "CHARACTERS_JOINED", 1)
-    cluster.failure_after_page = NoAnswer("nobody leads", "no-leader")
-    assert run(cluster, f"{command} --json") is ExitStatus.FAILED
+    with short_pages(3, then=NoAnswer("nobody leads", "no-leader")):
+        assert run(cluster, f"{command} --json") is ExitStatus.FAILED
     out, err = capsys.readouterr()
     found = json.loads(out)
     assert [item["key"] for item in found["items"]] == ["0", "1", "2"]
@@ -87,12 +90,12 @@ def test_a_list_that_breaks_off_has_an_error(
 
 def test_an_empty_list_is_an_object_too(capsys: Captured) -> None:
     """With an empty list of items."""
-    assert run(FakeCluster(), "ls x", as_json=True) is ExitStatus.DONE
+    assert run(one_replica(), "ls x", as_json=True) is ExitStatus.DONE
     assert json.loads(capsys.readouterr().out)["items"] == []
 
 
 def test_a_watch_prints_without_rich(capsys: Captured, monkeypatch: pytest.MonkeyPatch) -> None:
     """With it, a watch can't keep up with 10,000 writes a second."""
     monkeypatch.delattr(Console, "print")
-    assert run(FakeCluster(), "watch") is ExitStatus.DONE
-    assert "new is deleted" in capsys.readouterr().out
+    assert run(with_keys({b"a": b"1"}), "watch --count 1") is ExitStatus.DONE
+    assert "a = 1" in capsys.readouterr().out

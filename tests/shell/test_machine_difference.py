@@ -4,16 +4,28 @@ tells it.
 
 import pytest
 
+from raftudp.formats.wire.admin_messages import DiagnosisAnswer, DigestAnswer, Figure
 from raftudp_shell.printing.live_view import LiveView
-from tests.shell.fakes import ADDRESSES, Captured, FakeCluster, FakeProcessManager, printed
+from tests.in_memory_blocking_client import connect
+from tests.in_memory_cluster import InMemoryCluster
+from tests.shell.clusters import ADDRESSES, change_answers, three_replicas
+from tests.shell.fake_processes import FakeProcessManager
+from tests.shell.running import Captured, printed
 
 TOLD = "not deterministic: ss-1 and ss-2 had other results than the leader."
+
+
+def differing() -> InMemoryCluster:
+    cluster = change_answers(three_replicas(), "ss-1", DigestAnswer, digest=bytes(32))
+    for name in ("ss-1", "ss-2"):
+        change_answers(cluster, name, DiagnosisAnswer, figures=(Figure("machine_differs_at", 9),))
+    return cluster
 
 
 @pytest.mark.parametrize("command", ["status", "why", "compare"])
 def test_commands_name_all_servers_that_differ(capsys: Captured, command: str) -> None:
     """With what to do. Other data would not help, because it would soon differ again."""
-    cluster = FakeCluster(differing={"ss-1", "ss-2"}, digests={"ss-1": "cd" * 32})
+    cluster = differing()
     out = " ".join(
         printed(
             capsys, cluster, command, fails=command == "compare", processes=FakeProcessManager()
@@ -26,10 +38,10 @@ def test_commands_name_all_servers_that_differ(capsys: Captured, command: str) -
 
 def test_the_live_view_tells_it() -> None:
     """Below the leader."""
-    cluster = FakeCluster(differing={"ss-1", "ss-2"})
     view = LiveView()
-    reports = cluster.status()
-    view.update(reports, cluster.ask_diagnosis(ADDRESSES.values()), {}, 0)
+    with connect(differing()) as client:
+        reports = client.status()
+        view.update(reports, client.ask_diagnosis(ADDRESSES.values()), {}, 0)
     assert TOLD in view.lines(120, 20)[1].text
     view.update(reports, {}, {}, 0)
     assert not any(TOLD in line.text for line in view.lines(120, 20))

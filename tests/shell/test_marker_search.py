@@ -1,5 +1,6 @@
 """The shell finds a marker file that the user did not name, if it is that of the servers."""
 
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -8,7 +9,10 @@ from raftudp.core.consensus.vocabulary import Membership
 from raftudp.diagnosis.places import Places
 from raftudp.system.marker.content import MarkerContent, MarkerState
 from raftudp.system.marker.file_marker import FileMarker
-from tests.shell.fakes import CLUSTER, MEMBERSHIP, Captured, FakeCluster, printed, run
+from tests.in_memory_blocking_client import stop
+from tests.in_memory_cluster import CLUSTER, InMemoryCluster
+from tests.shell.clusters import MEMBERSHIP, quorum_lost, total_loss
+from tests.shell.running import Captured, printed, run
 
 ID = CLUSTER.cluster_id.hex()
 
@@ -28,14 +32,19 @@ def places(
 @pytest.mark.parametrize("command", ["status", "why"])
 @pytest.mark.parametrize(
     ("lost", "end"),
-    [("quorum-lost", "--from ss-0 --accept-data-loss"), ("total-loss", f"--after-total-loss {ID}")],
+    [(quorum_lost, "--from ss-0 --accept-data-loss"), (total_loss, f"--after-total-loss {ID}")],
 )
 def test_the_advised_command_is_complete(
-    capsys: Captured, tmp_path: Path, places: Places, command: str, lost: str, end: str
+    capsys: Captured,
+    tmp_path: Path,
+    places: Places,
+    command: str,
+    lost: Callable[[], InMemoryCluster],
+    end: str,
 ) -> None:
     """It has no placeholder, so it can be copied."""
     FileMarker(tmp_path / "marker").create(MarkerContent(MarkerState.CREATED, CLUSTER, MEMBERSHIP))
-    run(FakeCluster(lost=lost, leader=""), command, places=places)
+    run(lost(), command, places=places)
     last = capsys.readouterr().out.splitlines()[-1]
     assert f" --marker {tmp_path}/marker " in last and last.endswith(end)
 
@@ -52,7 +61,7 @@ def test_another_file_is_not_used(
         )
     else:
         (tmp_path / "marker").write_text("a line")
-    run(FakeCluster(lost="quorum-lost", leader=""), "status", places=places)
+    run(quorum_lost(), "status", places=places)
     assert " --marker FILE " in capsys.readouterr().out
 
 
@@ -61,7 +70,7 @@ def test_the_marker_file_tells_of_a_lost_cluster(
     capsys: Captured, tmp_path: Path, places: Places, silent: set[str]
 ) -> None:
     """The servers run without a marker file, so they look new."""
-    cluster = FakeCluster(lost="unformed", leader="", silent=silent)
+    cluster = stop(InMemoryCluster(3), *silent)
     assert "No cluster was created yet" in printed(capsys, cluster, "why", places=places)
     FileMarker(tmp_path / "marker").create(MarkerContent(MarkerState.CREATED, CLUSTER, MEMBERSHIP))
     out = printed(capsys, cluster, "why", places=places)
@@ -80,7 +89,7 @@ def test_no_new_cluster_is_advised_beside_a_file_that_is_not_used(
     FileMarker(tmp_path / "marker").create(earlier)
     if content == "damaged":
         (tmp_path / "marker").write_text("a line")
-    run(FakeCluster(lost="unformed", leader=""), command, places=places)
+    run(InMemoryCluster(3), command, places=places)
     out = " ".join(capsys.readouterr().out.split())
     assert f"there is a marker file {tmp_path}/marker, which was not used" in out
     assert "raftudp init" not in out

@@ -2,16 +2,23 @@
 
 from queue import SimpleQueue
 from threading import Event, Thread, current_thread
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import Mock
 
 import pytest
 
-from raftudp import NotDone
-from raftudp.client import counting
+from raftudp import Client, NotDone
 from raftudp_shell.printing import output
-from raftudp_shell.program.session import run_shell
 from raftudp_shell.shell import Shell
-from tests.shell.fakes import Captured, FakeCluster, as_at_a_terminal, context_for, run, run_piped
+from tests.shell.clusters import with_keys
+from tests.shell.running import (
+    Captured,
+    as_at_a_terminal,
+    context_for,
+    failing,
+    run,
+    run_commands,
+    run_piped,
+)
 
 DATA_COMMANDS = ("export", "ls --keys", "ls --values", "ls --count", "get a --raw", "get a --json")
 
@@ -23,9 +30,8 @@ def test_a_single_command_adds_nothing_to_its_data_on_a_terminal(
     as_at_a_terminal(monkeypatch)
     spinner = Mock()
     monkeypatch.setattr(output, "_Spinner", spinner)
-    monkeypatch.setattr(counting, "count", AsyncMock(return_value=1))
-    cluster = FakeCluster(values={b"a": (b"1", 1)})
-    assert run_shell(cluster, named={}, commands=[line], as_json=False) == 0
+    cluster = with_keys({b"a": b"1"})
+    assert run_commands(cluster, line) == 0
     assert capsys.readouterr().err == ""
     assert spinner.call_args.kwargs["needs_reason"] == (line in DATA_COMMANDS)
 
@@ -102,16 +108,16 @@ def test_missing_input_is_reported(capsys: Captured, data: bytes) -> None:
     ],
 )
 def test_a_switch_shows_the_traceback(
-    capsys: Captured, monkeypatch: pytest.MonkeyPatch, switch: str, is_on: bool
+    idle: Client, capsys: Captured, monkeypatch: pytest.MonkeyPatch, switch: str, is_on: bool
 ) -> None:
     class OwnShell(Shell):
         def do_fail(self, _: str) -> None:
             raise NotDone("no")
 
     monkeypatch.setenv("RAFTUDP_TRACEBACK", switch)
-    monkeypatch.setattr(FakeCluster, "get", Mock(side_effect=ZeroDivisionError))
-    run(FakeCluster(), "get a")
-    OwnShell.with_context(context_for(FakeCluster()), output.Output()).onecmd("fail")
+    with failing(ZeroDivisionError(), "get"):
+        run(idle, "get a")
+    OwnShell.with_context(context_for(idle), output.Output()).onecmd("fail")
     errors = capsys.readouterr().err
     assert "RAFTUDP_TRACEBACK=1" in errors
     assert ("in read" in errors) == ("in do_fail" in errors) == is_on

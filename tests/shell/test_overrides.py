@@ -8,7 +8,9 @@ import pytest
 
 from raftudp_shell.printing.output import Output
 from raftudp_shell.shell import Shell
-from tests.shell.fakes import FakeCluster, context_for
+from tests.in_memory_blocking_client import connect
+from tests.in_memory_cluster import one_replica
+from tests.shell.running import context_for
 
 
 class WithoutKeyword(Shell):
@@ -39,9 +41,10 @@ def status_after_ctrl_c(kind: type[Shell], line: str, *, is_terminal: bool) -> i
             return super().readline() or press_ctrl_c()
 
     output = Output()
-    shell = kind.with_context(context_for(FakeCluster(), output=output), output)
-    shell.stdin = Input(line)
-    shell.cmdloop()
+    with connect(one_replica()) as client:
+        shell = kind.with_context(context_for(client, output=output), output)
+        shell.stdin = Input(line)
+        shell.cmdloop()
     return shell.exit_status
 
 

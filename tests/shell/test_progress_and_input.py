@@ -2,16 +2,18 @@
 
 import os
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from threading import Thread
 from typing import Any, NoReturn
+from unittest import mock
 from unittest.mock import MagicMock, Mock
 
 import click
 import pytest
 
-from raftudp import NotDone
+from raftudp import Client, NotDone
 from raftudp.cli import restore, up, work_display
 from raftudp.common.user_files import is_pipe_or_terminal
 from raftudp.common.waiting_files import open_input
@@ -19,13 +21,14 @@ from raftudp.operations.administration.backup_file import BackupWriter
 from raftudp.operations.administration.backup_places import InMemory
 from raftudp_shell.printing.command_results import ExitStatus
 from raftudp_shell.printing.output import Output
-from raftudp_shell.program.session import run_shell
 from raftudp_shell.program.without_cluster import run_without_cluster
 from raftudp_shell.running.commands import export, why
 from raftudp_shell.running.signals import Ended
 from raftudp_shell.shell import Shell
+from tests.in_memory_cluster import one_replica
 from tests.operations.administration.backup_source import stream
-from tests.shell.fakes import Captured, FakeCluster, context_for
+from tests.shell.clusters import values_of
+from tests.shell.running import Captured, context_for, failing, run_commands
 from tests.shell.slow_input import ProgressMessages, pipe_with, slow_standard_input
 
 REASON = "no server answers"
@@ -40,25 +43,22 @@ def messages(monkeypatch: pytest.MonkeyPatch) -> ProgressMessages:
     return ProgressMessages(monkeypatch)
 
 
-class SilentCluster(FakeCluster):
-    """A cluster whose requests fail after a long wait."""
+@contextmanager
+def failing_slowly(messages: ProgressMessages) -> Iterator[list[list[str]]]:
+    """Requests fail after a long wait. Yields the messages that were shown before each one."""
+    shown_before = []
 
-    def __init__(self, messages: ProgressMessages) -> None:
-        super().__init__()
-        self._messages = messages
-        self.shown_before: list[str] | None = None
-        """The messages that were shown before the request."""
-
-    def _fail(self, *_arguments: object, **_options: object) -> NoReturn:
-        self.shown_before = list(self._messages.shown)
-        self._messages.wait()
+    def fail(*_arguments: object, **_options: object) -> NoReturn:
+        shown_before.append(list(messages.shown))
+        messages.wait()
         raise NotDone(REASON)
 
-    put = get = call = ask = read_page = _fail
+    with mock.patch.multiple(Client, put=fail, get=fail, call=fail, ask=fail, read_page=fail):
+        yield shown_before
 
 
-def check_message_follows_input(cluster: SilentCluster, messages: ProgressMessages) -> None:
-    assert cluster.shown_before == []
+def check_message_follows_input(shown_before: list[str], messages: ProgressMessages) -> None:
+    assert shown_before == []
     plain, explained = messages.shown
     assert plain.startswith("waiting for an answer to ")
     assert explained == f"{plain}\n{REASON}"
@@ -78,18 +78,18 @@ def backup_bytes() -> bytes:
     return backup.open().read()
 
 
-def run_with_input(line: str, descriptor: int, messages: ProgressMessages) -> SilentCluster:
-    cluster = SilentCluster(messages)
-    with slow_standard_input(descriptor, messages.wait):
-        run_shell(cluster, named={}, commands=[line], as_json=False)
-    return cluster
+def run_with_input(line: str, descriptor: int, messages: ProgressMessages) -> list[str]:
+    """Returns the messages that were shown before the last request."""
+    with failing_slowly(messages) as shown_before, slow_standard_input(descriptor, messages.wait):
+        run_commands(one_replica(), line)
+    return shown_before[-1]
 
 
 @pytest.mark.parametrize("command", COMMANDS)
 def test_the_message_follows_the_end_of_a_pipe(messages: ProgressMessages, command: str) -> None:
-    cluster = run_with_input(f"{command} -", pipe_with(DATA), messages)
+    shown_before = run_with_input(f"{command} -", pipe_with(DATA), messages)
 
-    check_message_follows_input(cluster, messages)
+    check_message_follows_input(shown_before, messages)
 
 
 @pytest.mark.parametrize(
@@ -101,18 +101,18 @@ def test_the_message_follows_the_end_of_a_pipe(messages: ProgressMessages, comma
     ],
 )
 def test_the_message_follows_each_format_of_import(messages: ProgressMessages, data: bytes) -> None:
-    cluster = run_with_input("import --yes -", pipe_with(data), messages)
+    shown_before = run_with_input("import --yes -", pipe_with(data), messages)
 
-    check_message_follows_input(cluster, messages)
+    check_message_follows_input(shown_before, messages)
 
 
 def test_the_message_follows_a_typed_value(messages: ProgressMessages) -> None:
     keyboard, terminal = os.openpty()
     with os.fdopen(keyboard, "wb", buffering=0) as keys:
         keys.write(DATA + CTRL_D)
-        cluster = run_with_input("put a --file -", terminal, messages)
+        shown_before = run_with_input("put a --file -", terminal, messages)
 
-    check_message_follows_input(cluster, messages)
+    check_message_follows_input(shown_before, messages)
 
 
 def test_a_socket_counts_as_a_pipe(messages: ProgressMessages) -> None:
@@ -120,20 +120,24 @@ def test_a_socket_counts_as_a_pipe(messages: ProgressMessages) -> None:
     with writer:
         writer.sendall(DATA)
 
-    cluster = run_with_input("put a --file -", reader.detach(), messages)
+    shown_before = run_with_input("put a --file -", reader.detach(), messages)
 
-    check_message_follows_input(cluster, messages)
+    check_message_follows_input(shown_before, messages)
 
 
 def test_a_regular_file_keeps_its_message(messages: ProgressMessages, tmp_path: Path) -> None:
-    cluster = run_with_input("import --yes -", file_with(tmp_path, DATA), messages)
+    shown_before = run_with_input("import --yes -", file_with(tmp_path, DATA), messages)
 
-    assert cluster.shown_before
+    assert shown_before
 
 
 @pytest.mark.parametrize("command", COMMANDS)
 def test_the_message_follows_a_named_pipe_and_the_terminal_keeps_its_settings(
-    messages: ProgressMessages, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, command: str
+    idle: Client,
+    messages: ProgressMessages,
+    monkeypatch: pytest.MonkeyPatch,
+    tmp_path: Path,
+    command: str,
 ) -> None:
     """Opening the pipe already waits. With other settings, the terminal would cut a long paste."""
     pipe = tmp_path / "pipe"
@@ -146,13 +150,13 @@ def test_the_message_follows_a_named_pipe_and_the_terminal_keeps_its_settings(
 
     monkeypatch.setattr("raftudp_shell.running.value_files.open_input", open_slowly)
     monkeypatch.setenv("HOME", str(tmp_path))
-    cluster = SilentCluster(messages)
     release_terminal = Mock()
-    context = context_for(cluster)._replace(release_terminal=release_terminal)
+    context = context_for(idle)._replace(release_terminal=release_terminal)
 
-    Shell.with_context(context, Output(has_given_commands=False)).onecmd(f"{command} ~/pipe")
+    with failing_slowly(messages) as shown_before:
+        Shell.with_context(context, Output(has_given_commands=False)).onecmd(f"{command} ~/pipe")
 
-    check_message_follows_input(cluster, messages)
+    check_message_follows_input(shown_before[-1], messages)
     assert not release_terminal.called
 
 
@@ -182,9 +186,9 @@ def test_a_renewed_message_ends_with_its_command(messages: ProgressMessages) -> 
 
 
 def test_a_program_gets_only_the_reason_after_a_pipe(messages: ProgressMessages) -> None:
-    cluster = run_with_input("put a --json --file -", pipe_with(DATA), messages)
+    shown_before = run_with_input("put a --json --file -", pipe_with(DATA), messages)
 
-    assert cluster.shown_before == []
+    assert shown_before == []
     assert [REASON in message for message in messages.shown] == [True]
 
 
@@ -201,7 +205,7 @@ def export_offline(words: list[str]) -> int | None:
 
 
 def export_in_the_shell(words: list[str]) -> int | None:
-    return run_shell(FakeCluster(), named={}, commands=[" ".join(words)], as_json=False)
+    return run_commands(one_replica(), " ".join(words))
 
 
 @pytest.mark.parametrize("run", [export_offline, export_in_the_shell])
@@ -301,19 +305,21 @@ def test_a_signal_during_the_reading_leaves_nothing_unknown(
     command: str, interruption: type[BaseException], capsys: Captured
 ) -> None:
     """It also ends the script, like any other interruption."""
-    cluster = FakeCluster()
-    cluster.call = cluster.ask = Mock()
+    cluster = one_replica()
     with slow_standard_input(pipe_with(DATA), Mock(side_effect=interruption)):
         commands = [f"{command} -", "put later 1"]
-        status = run_shell(cluster, named={}, commands=commands, as_json=False)
+        status = run_commands(cluster, *commands)
 
-    assert status is ExitStatus.FAILED and not cluster.values
+    assert status is ExitStatus.FAILED and not values_of(cluster)
     assert "nothing was sent" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("command", ["put a --file", "import --yes"])
 def test_a_signal_after_the_reading_leaves_the_outcome_unknown(command: str) -> None:
-    cluster = FakeCluster(failure=KeyboardInterrupt())
-    with slow_standard_input(pipe_with(DATA), Mock()):
-        status = run_shell(cluster, named={}, commands=[f"{command} -"], as_json=False)
+    cluster = one_replica()
+    with (
+        failing(KeyboardInterrupt(), "put", "read_page"),
+        slow_standard_input(pipe_with(DATA), Mock()),
+    ):
+        status = run_commands(cluster, f"{command} -")
     assert status is ExitStatus.UNKNOWN

@@ -7,8 +7,10 @@ from pathlib import Path
 import pytest
 
 from raftudp_shell.running.key_files.formats import read_keys
-from tests.shell.fakes import Captured, FakeCluster, run
+from tests.in_memory_cluster import one_replica
+from tests.shell.clusters import values_of, with_keys
 from tests.shell.key_files import limit_entries, text_in
+from tests.shell.running import Captured, run
 
 SHOP = r"""digits=\\d+
 folder=C:\\shop\\data
@@ -42,7 +44,7 @@ def check_import(
     capsys: Captured, file: Path, expected: dict[bytes, bytes], options: str = ""
 ) -> str:
     """Assert that `import` finds exactly the expected keys and values. Returns its warnings."""
-    cluster = FakeCluster(values={key: (value, 1) for key, value in expected.items()})
+    cluster = with_keys(expected)
 
     assert run(cluster, f"import '{file}' --dry-run {options}") == 0
 
@@ -102,7 +104,7 @@ def test_xml_is_refused(tmp_path: Path, capsys: Captured) -> None:
     file = tmp_path / "a.properties"
     file.write_text('<?xml version="1.0"?>\n<properties><entry key="a">1</entry></properties>')
 
-    assert run(FakeCluster(), f"import '{file}' --dry-run") != 0
+    assert run(one_replica(), f"import '{file}' --dry-run") != 0
 
     assert "looks like XML" in capsys.readouterr().err
 
@@ -127,12 +129,12 @@ def test_an_export_under_that_name_is_read_as_json(
 )
 def test_an_error_names_the_line(tmp_path: Path, capsys: Captured, text: str, error: str) -> None:
     (tmp_path / "a.properties").write_text(text)
-    cluster = FakeCluster()
+    cluster = one_replica()
 
     assert run(cluster, f"import '{tmp_path}/a.properties' --yes") == 1
 
     assert error in capsys.readouterr().err
-    assert not cluster.values
+    assert not values_of(cluster)
 
 
 @pytest.mark.parametrize("entry", ["a=" + "x" * 300, "a=" + "x\\\n" * 100])
@@ -149,12 +151,12 @@ def test_only_the_size_of_an_entry_is_limited(monkeypatch: pytest.MonkeyPatch, e
 def test_the_env_reader_names_the_option(tmp_path: Path, capsys: Captured) -> None:
     (tmp_path / "shop").write_text(r"mirror=https\://example.org")
 
-    assert run(FakeCluster(), f"import '{tmp_path}/shop' --yes") == 1
+    assert run(one_replica(), f"import '{tmp_path}/shop' --yes") == 1
     assert "add --format properties" in capsys.readouterr().err
 
 
 def test_export_does_not_write_the_format(capsys: Captured) -> None:
-    assert run(FakeCluster(), "export --format properties") == 2
+    assert run(one_replica(), "export --format properties") == 2
     assert "one of jsonl, json, env, consul, etcd, not" in capsys.readouterr().err
 
 

@@ -3,7 +3,9 @@
 import pytest
 
 from raftudp_shell.printing.command_results import ExitStatus
-from tests.shell.fakes import Captured, FakeCluster, run
+from tests.in_memory_cluster import one_replica
+from tests.shell.clusters import values_of
+from tests.shell.running import Captured, run
 
 
 @pytest.mark.parametrize(
@@ -22,19 +24,19 @@ from tests.shell.fakes import Captured, FakeCluster, run
     ],
 )
 def test_the_advised_line_stores_what_was_meant(capsys: Captured, line: str, meant: str) -> None:
-    cluster = FakeCluster()
+    cluster = one_replica()
     assert run(cluster, line) is ExitStatus.WRONG_USAGE
-    assert not cluster.values
+    assert not values_of(cluster)
     assert run(cluster, capsys.readouterr().err.splitlines()[-1]) is ExitStatus.DONE
-    assert cluster.values[b"j"][0].decode() == meant
+    assert cluster.value(b"j").decode() == meant
     assert "quotes" not in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("word", [r"'it'\''s'", """'it'"'"'s'""", """"it'"s""", """'it'"'s\""""])
 def test_the_usual_ways_to_join_parts_get_no_warning(capsys: Captured, word: str) -> None:
-    cluster = FakeCluster()
+    cluster = one_replica()
     run(cluster, f"put j {word}")
-    assert cluster.values[b"j"][0] == b"it's" and not capsys.readouterr().err
+    assert cluster.value(b"j") == b"it's" and not capsys.readouterr().err
 
 
 @pytest.mark.parametrize(
@@ -46,6 +48,6 @@ def test_the_usual_ways_to_join_parts_get_no_warning(capsys: Captured, word: str
     ],
 )
 def test_parts_that_are_joined_into_json_are_stored(word: str, stored: str) -> None:
-    cluster = FakeCluster()
+    cluster = one_replica()
     assert run(cluster, f"put j {word}") is ExitStatus.DONE
-    assert cluster.values[b"j"][0].decode() == stored
+    assert cluster.value(b"j").decode() == stored

@@ -4,51 +4,55 @@ import json
 
 import pytest
 
+from raftudp import Client
 from raftudp.diagnosis.places import Places, Prompt
-from raftudp.errors import NoAnswer
 from raftudp_shell.printing.command_results import ExitStatus
-from tests.shell.fakes import CLUSTER, Captured, FakeCluster, FakeProcessManager, run
+from tests.in_memory_blocking_client import connect
+from tests.in_memory_cluster import CLUSTER, ELECTION_US
+from tests.shell.clusters import restart_empty, three_replicas, total_loss
+from tests.shell.fake_processes import FakeProcessManager
+from tests.shell.running import Captured, run
 
 ID = CLUSTER.cluster_id.hex()
 
 
-def test_recover_declares_servers_gone(capsys: Captured) -> None:
+def test_recover_declares_servers_gone(idle: Client, capsys: Captured) -> None:
     """`--gone` works in the shell as in `raftudp recover`, also in the command that confirms."""
     processes = FakeProcessManager(has_disks=True)
     command = "recover ss-0 --gone ss-1 --gone ss-2"
-    assert run(FakeCluster(), command, processes=processes) is ExitStatus.WRONG_USAGE
+    assert run(idle, command, processes=processes) is ExitStatus.WRONG_USAGE
     confirmed = f"{command} --yes {ID}"
     assert f"\n{confirmed}\n" in capsys.readouterr().err
-    assert run(FakeCluster(), confirmed, processes=processes) is ExitStatus.DONE
+    assert run(idle, confirmed, processes=processes) is ExitStatus.DONE
     assert processes.declared_gone == [["ss-1", "ss-2"]]
 
 
 def test_after_a_total_loss_the_shell_of_up_creates_a_new_cluster(capsys: Captured) -> None:
     """`init` says which data is lost, and asks."""
-    cluster = FakeCluster(lost="total-loss")
-    processes = FakeProcessManager()
-    places = Places("/dir/marker", "/dir/key", prompt=Prompt.SHELL_OF_UP)
-    assert run(cluster, "init", processes=processes, places=places) is ExitStatus.WRONG_USAGE
-    err = capsys.readouterr().err
-    assert "The data of the old cluster is lost." in err
-    assert err.endswith(":\ninit --yes\n")
-    assert processes.created == 0
-    cluster.cluster_id = bytes(16)
-    assert run(cluster, "init --yes", processes=processes, places=places) is ExitStatus.DONE
-    assert processes.created == 1
-    assert cluster.cluster_id is None, "the shell must continue with the new cluster"
-    assert capsys.readouterr().out == f"cluster {ID} was created\n"
-    run(cluster, "init --yes", processes=processes, as_json=True)
-    created = {"cluster_id": ID, "epoch": 1, "is_new": True}
-    assert json.loads(capsys.readouterr().out) == created
+    cluster = three_replicas()
+    with connect(cluster) as client:
+        client.get("a")
+        restart_empty(cluster, *cluster.nodes).run(ELECTION_US)
+        processes = FakeProcessManager()
+        places = Places("/dir/marker", "/dir/key", prompt=Prompt.SHELL_OF_UP)
+        assert run(client, "init", processes=processes, places=places) is ExitStatus.WRONG_USAGE
+        err = capsys.readouterr().err
+        assert "The data of the old cluster is lost." in err
+        assert err.endswith(":\ninit --yes\n")
+        assert processes.created == 0
+        assert run(client, "init --yes", processes=processes, places=places) is ExitStatus.DONE
+        assert processes.created == 1
+        assert client.cluster_id is None, "the shell must continue with the new cluster"
+        assert capsys.readouterr().out == f"cluster {ID} was created\n"
+        run(client, "init --yes", processes=processes, as_json=True)
+        created = {"cluster_id": ID, "epoch": 1, "is_new": True}
+        assert json.loads(capsys.readouterr().out) == created
 
 
 def test_init_needs_all_servers(capsys: Captured) -> None:
     """A stopped server may have data on its disk."""
     processes = FakeProcessManager(ended={"ss-1"}, has_disks=True)
-    assert (
-        run(FakeCluster(lost="total-loss"), "init --yes", processes=processes) is ExitStatus.FAILED
-    )
+    assert run(total_loss(), "init --yes", processes=processes) is ExitStatus.FAILED
     assert capsys.readouterr().err.endswith(" To start them:\nstart ss-1\n")
     assert processes.created == 0
 
@@ -65,16 +69,15 @@ def test_init_needs_all_servers(capsys: Captured) -> None:
         ("clear", "works only at a terminal"),
     ],
 )
-def test_other_programs_are_known(capsys: Captured, line: str, told: str) -> None:
+def test_other_programs_are_known(idle: Client, capsys: Captured, line: str, told: str) -> None:
     """The shell says where they work."""
-    assert run(FakeCluster(), line) is ExitStatus.WRONG_USAGE
+    assert run(idle, line) is ExitStatus.WRONG_USAGE
     err = " ".join(capsys.readouterr().err.split())
     assert told in err and "Did you mean" not in err
 
 
 def test_if_all_servers_are_stopped_they_must_start(capsys: Captured) -> None:
     """In the shell of `raftudp up`, which can start them."""
-    failure = NoAnswer("no server answered. Check --key-file", "silent")
     processes = FakeProcessManager(ended={"ss-0", "ss-1", "ss-2"}, has_disks=True)
-    run(FakeCluster(failure=failure, silent=processes.ended), "get a", processes=processes)
+    run(three_replicas(stopped=processes.ended), "get a", processes=processes)
     assert capsys.readouterr().err.endswith("are stopped. To start them:\nstart ss-0 ss-1 ss-2\n")

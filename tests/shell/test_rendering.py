@@ -7,10 +7,12 @@ import pytest
 from rich.cells import cell_len
 from rich.console import Console
 
+from raftudp import Client
 from raftudp.common.durations import duration_text
 from raftudp.core.store.keys.items import Item
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.formats.wire.client_messages import Follower
+from raftudp.version import __version__
 from raftudp_shell.parsing import command_table
 from raftudp_shell.parsing.arguments import ShellCommand
 from raftudp_shell.parsing.texts import VALUE_CHARACTERS_SHOWN
@@ -19,31 +21,37 @@ from raftudp_shell.printing.long_results import item_texts
 from raftudp_shell.printing.output import Output
 from raftudp_shell.printing.rendering import console, print_text, rendered
 from tests.diagnosis.situation import Situation
-from tests.shell.fakes import (
-    Captured,
-    FakeCluster,
-    FakeProcessManager,
-    as_at_a_terminal,
-    printed,
-    run,
+from tests.in_memory_cluster import one_replica
+from tests.shell.clusters import (
+    MEMBERSHIP,
+    change_answers,
+    restart_empty,
+    three_replicas,
+    with_keys,
+    without_leader,
 )
+from tests.shell.fake_processes import FakeProcessManager
+from tests.shell.running import Captured, as_at_a_terminal, printed, run
 
 
 def test_status_in_80_columns(capsys: Captured) -> None:
     """One line for each server. The reason why a server is silent is below the table."""
-    assert printed(capsys, FakeCluster(silent={"ss-2"}), "status") == dedent("""\
+    silent = "did not answer, and no key was given. Start it, or check its address and the key"
+    assert printed(capsys, three_replicas(stopped={"ss-2"}), "status") == dedent(f"""\
         NAME  ROLE       TERM  COMMIT  APPLIED  LAG  LEADER  STATE  UP
-        ss-0  leader        2       4        4    -  ss-0    ready  1m15s
-        ss-1  follower      2       4        4    0  ss-0    ready  1m15s
+        ss-0  leader        2       4        4    -  ss-0    ready  0s
+        ss-1  follower      2       4        4    0  ss-0    ready  0s
         ss-2  no answer
 
-        ss-2: 127.0.0.1:6002 did not answer within 10 s
+        ss-2: 127.0.0.1:6002 {silent}
     """)
 
 
 def test_status_shows_the_versions_while_they_differ(capsys: Captured) -> None:
     versions = {"ss-0": "0.13.0", "ss-1": "0.11.13+native", "ss-2": "0.13.0"}
-    cluster = FakeCluster(answers={name: {"version": one} for name, one in versions.items()})
+    cluster = three_replicas()
+    for name, version in versions.items():
+        change_answers(cluster, name, version=version)
 
     lines = printed(capsys, cluster, "status").splitlines()
 
@@ -57,7 +65,8 @@ def test_the_lag_comes_from_the_leader_with_the_higher_term(
     follower = Follower("ss-2", 4, 0, 250, 12_500)
     current = {"term": 2, "followers": [follower._replace(lag_entries=3)]}
     outdated = {"term": 1, "role": "leader", "followers": [follower._replace(lag_entries=70)]}
-    cluster = FakeCluster(leader, answers={leader: current, deposed: outdated})
+    cluster = change_answers(three_replicas(leader), leader, **current)
+    change_answers(cluster, deposed, **outdated)
 
     lines = printed(capsys, cluster, "status").splitlines()
 
@@ -67,7 +76,9 @@ def test_the_lag_comes_from_the_leader_with_the_higher_term(
 
 def test_status_of_one_server(capsys: Captured) -> None:
     """Everything that it reports. For the leader, also its followers."""
-    assert printed(capsys, FakeCluster(), "status ss-0") == dedent("""\
+    followers = [Follower(name, 4, 0, 250, 12_500) for name in ("ss-1", "ss-2")]
+    cluster = three_replicas(membership=MEMBERSHIP, followers=followers, uptime_s=75)
+    assert printed(capsys, cluster, "status ss-0") == dedent(f"""\
         name            ss-0
         address         127.0.0.1:6000
         role            leader
@@ -78,16 +89,16 @@ def test_status_of_one_server(capsys: Captured) -> None:
         last applied    4
         last log index  4
         durability      memory
-        instance        00000000000000000000000000000000
-        cluster         000102030405060708090a0b0c0d0e0f
+        instance        73732d302e312e302e2e2e2e2e2e2e2e
+        cluster         7468652d6f6e652d636c757374657221
         recovery epoch  1
         up              1m15s
-        version         0.11.13
+        version         {__version__}
 
         MEMBER  ADDRESS         INSTANCE
-        ss-0    127.0.0.1:6000  00000000000000000000000000000000
-        ss-1    127.0.0.1:6001  01010101010101010101010101010101
-        ss-2    127.0.0.1:6002  02020202020202020202020202020202
+        ss-0    127.0.0.1:6000  73732d302e312e302e2e2e2e2e2e2e2e
+        ss-1    127.0.0.1:6001  73732d312e312e302e2e2e2e2e2e2e2e
+        ss-2    127.0.0.1:6002  73732d322e312e302e2e2e2e2e2e2e2e
 
         FOLLOWER  MATCH  LAG     RTT    HEARD  LOSS
         ss-1          4    0  0.2 ms  12.5 ms     -
@@ -96,32 +107,33 @@ def test_status_of_one_server(capsys: Captured) -> None:
 
 
 @pytest.mark.parametrize("line", ["status", "status ss-1"])
-@pytest.mark.parametrize("leader", ["ss-0", "nobody"])
+@pytest.mark.parametrize("has_leader", [True, False])
 def test_a_restart_with_a_disk_is_no_loss_of_data(
-    capsys: Captured, monkeypatch: pytest.MonkeyPatch, line: str, leader: str
+    capsys: Captured, monkeypatch: pytest.MonkeyPatch, line: str, has_leader: bool
 ) -> None:
     """The server still has its data. An empty server is shown differently."""
     monkeypatch.setenv("COLUMNS", "200")
-    restarted = {"ss-1": {"state": "returning", "durability": "disk"}}
-    text = printed(capsys, FakeCluster(leader, answers=restarted), line)
-    assert text.splitlines()[-1].startswith("ss-1 is a member, and applies what was committed")
+    cluster = three_replicas() if has_leader else without_leader(three_replicas())
+    change_answers(cluster, "ss-1", state="returning", durability="disk")
+    text = printed(capsys, cluster, line)
+    assert "\nss-1 is a member, and applies what was committed" in text
     assert "vote" not in text
-    lost = printed(capsys, FakeCluster(leader, empty={"ss-1"}), line)
+    lost = printed(capsys, restart_empty(cluster, "ss-1"), line)
     assert "can't vote yet" in lost or "is empty" in lost
 
 
 def test_the_data_of_one_server_names_the_server(capsys: Captured) -> None:
     """It also says up to which index. The list of the cluster's keys has neither."""
-    cluster = FakeCluster(values={b"a": (b"1", 3), b"two words": (b"2", 4)})
+    cluster = with_keys({b"a": b"1", b"two words": b"2"}, three_replicas())
     assert printed(capsys, cluster, "store ss-1", "sub l t", "store ss-0 x") == dedent("""\
-        ss-1 itself, applied up to index 4: 2 keys
+        ss-1 itself, applied up to index 7: 2 keys
         KEY        VALUE  REVISION
-        a          1             3
-        two words  2             4
+        a          1             6
+        two words  2             7
         1 key beginning with 't'
         KEY        VALUE  REVISION
-        two words  2             4
-        ss-0 itself, applied up to index 4: no keys beginning with 'x'
+        two words  2             7
+        ss-0 itself, applied up to index 7: no keys beginning with 'x'
     """)
 
 
@@ -131,7 +143,7 @@ def test_stored_text_can_not_control_the_terminal(
     """Control characters, changes of the writing direction and invalid UTF-8 are escaped."""
     monkeypatch.setenv("COLUMNS", "200")
     hostile = "\x1b]0;title\x07\x9b\u202etxt\r\n\t".encode() + b"\xff"
-    cluster = FakeCluster(values={hostile: (hostile, 1)})
+    cluster = with_keys({hostile: hostile})
     text = printed(capsys, cluster, "store ss-0", "sub l")
     typed = hostile.decode("utf-8", "surrogateescape").replace("\n", " ")
     run(cluster, f"sub r '{typed}'", f"stop '{typed}'")
@@ -144,18 +156,18 @@ def test_stored_text_can_not_control_the_terminal(
 def test_tags_of_markup_are_characters(capsys: Captured) -> None:
     """A value with brackets is not taken for a style."""
     assert "[bold]x[/bold] :smile:" in printed(
-        capsys, FakeCluster(), "sub w k '[bold]x[/bold] :smile:'"
+        capsys, one_replica(), "sub w k '[bold]x[/bold] :smile:'"
     )
 
 
 def test_a_long_value_is_shown_whole_only_by_read(capsys: Captured) -> None:
     """Tables show its beginning and its size. `get` shows all of it on one line."""
     value = b"v" * (VALUE_CHARACTERS_SHOWN + 1)
-    cluster = FakeCluster(values={b"k": (value, 1)})
+    cluster = with_keys({b"k": value})
     text = printed(capsys, cluster, "sub l")
     assert text.count("v") == VALUE_CHARACTERS_SHOWN
     assert "(301 bytes)" in text
-    assert printed(capsys, cluster, "sub r k") == f"k = {value.decode()}  (revision 1)\n"
+    assert printed(capsys, cluster, "sub r k") == f"k = {value.decode()}  (revision 6)\n"
 
 
 @pytest.mark.parametrize("width", [30, 80, 200])
@@ -176,14 +188,14 @@ def test_durations(seconds: int, text: str) -> None:
     assert duration_text(seconds) == text
 
 
-def test_help_lists_every_command(capsys: Captured) -> None:
+def test_help_lists_every_command(idle: Client, capsys: Captured) -> None:
     """`help` and `?` are the same.
 
     They fit a terminal of 80 columns and 24 lines, together with the prompt.
     """
-    text = printed(capsys, FakeCluster(), "help")
-    assert text == printed(capsys, FakeCluster(), "?")
-    with_all = printed(capsys, FakeCluster(), "help", processes=FakeProcessManager())
+    text = printed(capsys, idle, "help")
+    assert text == printed(capsys, idle, "?")
+    with_all = printed(capsys, idle, "help", processes=FakeProcessManager())
     for shown in (text, with_all):
         assert max(map(len, shown.splitlines())) <= 80
         assert len(shown.splitlines()) < 24
@@ -193,11 +205,13 @@ def test_help_lists_every_command(capsys: Captured) -> None:
         assert related in text
 
 
-def test_help_has_room_for_new_commands(capsys: Captured, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_help_has_room_for_new_commands(
+    idle: Client, capsys: Captured, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The line "More:" wraps, also in a pipe."""
     added = [ShellCommand((f"new-command-{n}",), (), "is new") for n in range(3)]
     monkeypatch.setattr(command_table, "_MORE", (*command_table._MORE, *added))
-    text = printed(capsys, FakeCluster(), "help", processes=FakeProcessManager())
+    text = printed(capsys, idle, "help", processes=FakeProcessManager())
     assert "new-command-2." in text
     assert max(map(len, text.splitlines())) <= 80 and len(text.splitlines()) < 24
 
@@ -218,29 +232,31 @@ def test_help_has_room_for_new_commands(capsys: Captured, monkeypatch: pytest.Mo
         ("help sub w", "KEY                                 a key"),
     ],
 )
-def test_help_in_the_middle(capsys: Captured, line: str, shown: str) -> None:
+def test_help_in_the_middle(idle: Client, capsys: Captured, line: str, shown: str) -> None:
     """`?` shows what can come next: words, servers, arguments or nothing."""
-    assert shown in printed(capsys, FakeCluster(), line)
+    assert shown in printed(capsys, idle, line)
 
 
 @pytest.mark.parametrize("width", [20, 30, 40, 60, 80, 120])
 @pytest.mark.parametrize("line", ["help", "submit ?", "help submit compare", "status ?"])
 def test_help_is_whole_at_any_width(
-    capsys: Captured, monkeypatch: pytest.MonkeyPatch, width: int, line: str
+    idle: Client, capsys: Captured, monkeypatch: pytest.MonkeyPatch, width: int, line: str
 ) -> None:
     """Words are never cut. What does not fit beside a command is below it."""
     monkeypatch.setenv("COLUMNS", "400")
-    wide = printed(capsys, FakeCluster(), line)
+    wide = printed(capsys, idle, line)
     monkeypatch.setenv("COLUMNS", str(width))
-    narrow = printed(capsys, FakeCluster(), line)
+    narrow = printed(capsys, idle, line)
     assert narrow.split() == wide.split()
     assert max(map(cell_len, narrow.splitlines())) <= width
 
 
-def test_help_in_30_columns(capsys: Captured, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_help_in_30_columns(
+    idle: Client, capsys: Captured, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The description is below the command."""
     monkeypatch.setenv("COLUMNS", "30")
-    assert printed(capsys, FakeCluster(), "submit co?") == dedent("""\
+    assert printed(capsys, idle, "submit co?") == dedent("""\
         submit compare KEY OLD NEW
           write NEW if the value is
           OLD
@@ -249,19 +265,19 @@ def test_help_in_30_columns(capsys: Captured, monkeypatch: pytest.MonkeyPatch) -
 
 def test_the_address_of_a_silent_server_is_shown_once(capsys: Captured) -> None:
     """It takes the place of the name, so the reason does not repeat it."""
-    out = printed(capsys, FakeCluster(silent={"ss-0", "ss-1", "ss-2"}), "status", fails=True)
-    assert out.splitlines()[-1] == "127.0.0.1:6002 did not answer within 10 s"
+    out = printed(capsys, three_replicas(stopped={"ss-0", "ss-1", "ss-2"}), "status", fails=True)
+    assert out.splitlines()[-1].startswith("127.0.0.1:6002 did not answer")
 
 
-def test_help_on_a_command_is_complete(capsys: Captured) -> None:
+def test_help_on_a_command_is_complete(idle: Client, capsys: Captured) -> None:
     """What it does, and every argument. `?` in its place shows what comes next."""
-    assert printed(capsys, FakeCluster(), "help sub del").split("\n\n")[0] + "\n" == dedent("""\
+    assert printed(capsys, idle, "help sub del").split("\n\n")[0] + "\n" == dedent("""\
         submit delete KEY [--prefix]  delete a key; also: del
         KEY                           a key, at most 4 KiB; in quotes if it has spaces
         --prefix                      delete all keys that begin with KEY
         --yes                         do not ask for confirmation
     """)
-    assert printed(capsys, FakeCluster(), "help leader").split("\n\n")[0] + "\n" == dedent("""\
+    assert printed(capsys, idle, "help leader").split("\n\n")[0] + "\n" == dedent("""\
         leader                the current leader
         leader transfer NAME  change the leader; 'leader' shows it
     """)
@@ -270,7 +286,7 @@ def test_help_on_a_command_is_complete(capsys: Captured) -> None:
 def test_status_in_30_columns(capsys: Captured, monkeypatch: pytest.MonkeyPatch) -> None:
     """The most important columns stay readable. `status NAME` has the others."""
     monkeypatch.setenv("COLUMNS", "30")
-    assert printed(capsys, FakeCluster(silent={"ss-2"}), "status").startswith(
+    assert printed(capsys, three_replicas(stopped={"ss-2"}), "status").startswith(
         dedent("""\
             NAME  ROLE       STATE
             ss-0  leader     ready
@@ -282,16 +298,16 @@ def test_status_in_30_columns(capsys: Captured, monkeypatch: pytest.MonkeyPatch)
 
 def test_an_empty_server_waits_for_a_leader(capsys: Captured) -> None:
     """The others can send it the data only when they have a leader."""
-    out = printed(capsys, FakeCluster(empty={"ss-1"}), "status")
+    out = printed(capsys, three_replicas(emptied={"ss-1"}), "status")
     assert "is catching up" in " ".join(out.split())
-    out = printed(capsys, FakeCluster(empty={"ss-1"}, leader=""), "status")
+    out = printed(capsys, without_leader(three_replicas(emptied={"ss-1"})), "status")
     assert "is empty, and waits for a leader to send it the data" in " ".join(out.split())
 
 
 def test_commit_index_after_a_restart(capsys: Captured) -> None:
     """A server that read its log from disk learns from a leader what is committed."""
     unknown = {"commit_index": 0, "last_applied": 0}
-    cluster = FakeCluster(lost="no-quorum", leader="", answers={"ss-0": unknown})
+    cluster = change_answers(without_leader(three_replicas()), "ss-0", **unknown)
     assert printed(capsys, cluster, "status").splitlines()[1].split()[2:6] == ["2", "-", "-", "-"]
     assert "commit index    -\n" in printed(capsys, cluster, "status ss-0")
 
@@ -299,8 +315,8 @@ def test_commit_index_after_a_restart(capsys: Captured) -> None:
 def test_a_comparison_that_fails_does_not_claim_more_than_it_knows(capsys: Captured) -> None:
     """The key may be absent."""
     told = "not done: a is absent or has another value. To see it, run: submit read a\n"
-    assert printed(capsys, FakeCluster(), "submit compare a 1 2", fails=True) == told
-    cluster = FakeCluster(values={b"a": (b"0", 3)})
+    assert printed(capsys, one_replica(), "submit compare a 1 2", fails=True) == told
+    cluster = with_keys({b"a": b"0"})
     assert printed(capsys, cluster, "submit compare a 1 2", fails=True) == told
 
 

@@ -1,27 +1,54 @@
 """The cluster was replaced by another one. The shell says so, and continues with the new one."""
 
 import json
+from collections.abc import Iterator
 
 import pytest
 
+from raftudp import Client
+from raftudp.core.consensus.vocabulary import Member, Membership
 from raftudp.errors import NotDone
 from raftudp_shell.printing.command_results import ExitStatus
 from raftudp_shell.printing.output import Output
 from raftudp_shell.shell import Shell
-from tests.shell.fakes import CLUSTER, Captured, FakeCluster, context_for, run
+from tests.in_memory_blocking_client import connect, stop
+from tests.in_memory_cluster import CLUSTER, InMemoryCluster, one_replica
+from tests.shell.clusters import restart_empty, three_replicas
+from tests.shell.running import Captured, context_for, failing, run
 
 OTHER = CLUSTER._replace(cluster_id=b"\xee" * 16)
 
 
-def test_the_command_after_the_failed_one_works(capsys: Captured) -> None:
+@pytest.fixture
+def cluster() -> InMemoryCluster:
+    return one_replica()
+
+
+@pytest.fixture
+def client(cluster: InMemoryCluster) -> Iterator[Client]:
+    """A client that has used the cluster."""
+    with connect(cluster) as client:
+        client.get("a")
+        yield client
+
+
+def replace(cluster: InMemoryCluster) -> None:
+    """Create another cluster at the same address."""
+    node = cluster.restart("ss-0")
+    cluster.membership = Membership((Member("ss-0", node.address, node.identity.instance_id),))
+    cluster.identity = OTHER
+    cluster.create_cluster()
+
+
+def test_the_command_after_the_failed_one_works(
+    capsys: Captured, cluster: InMemoryCluster, client: Client
+) -> None:
     """The error is followed by both cluster IDs. They are not shown again."""
-    cluster = FakeCluster()
-    shell = Shell.with_context(context_for(cluster), Output())
-    shell.onecmd("submit write a 1")
-    cluster.cluster = OTHER
+    shell = Shell.with_context(context_for(client), Output())
+    replace(cluster)
     shell.onecmd("submit write a 2")
     _, err = capsys.readouterr()
-    assert "was replaced: ss-0, ss-1, ss-2 now belong to" in err
+    assert "was replaced: ss-0 now belongs to" in err
     assert OTHER.cluster_id.hex() in err
     assert CLUSTER.cluster_id.hex() in err
     assert err.endswith("run the command again\n")
@@ -29,15 +56,14 @@ def test_the_command_after_the_failed_one_works(capsys: Captured) -> None:
     out, err = capsys.readouterr()
     assert out.startswith("done: a = 2")
     assert err == ""
-    assert cluster.begun_anew == 1
 
 
-def test_status_shows_it_too(capsys: Captured) -> None:
+def test_status_shows_it_too(capsys: Captured, cluster: InMemoryCluster, client: Client) -> None:
     """Before any command fails. Standard output has only the objects."""
-    cluster = FakeCluster(cluster_id=CLUSTER.cluster_id, cluster=OTHER)
-    assert run(cluster, "status", "submit read a", as_json=True) is ExitStatus.DONE
+    replace(cluster)
+    assert run(client, "status", "submit read a", as_json=True) is ExitStatus.DONE
     out, err = capsys.readouterr()
-    assert len([json.loads(line) for line in out.splitlines()]) == 4
+    assert len([json.loads(line) for line in out.splitlines()]) == 2
     assert err.count("the cluster was replaced") == 1
     assert "again" not in err
 
@@ -45,28 +71,36 @@ def test_status_shows_it_too(capsys: Captured) -> None:
 @pytest.mark.parametrize("silent", [set(), {"ss-1", "ss-2"}, {"ss-0", "ss-1", "ss-2"}])
 def test_other_failures_are_not_taken_for_it(capsys: Captured, silent: set[str]) -> None:
     """The servers are of the same cluster, or don't answer."""
-    cluster = FakeCluster(cluster_id=CLUSTER.cluster_id, failure=NotDone("refused"), silent=silent)
-    assert run(cluster, "submit write a 1") is ExitStatus.FAILED
+    cluster = three_replicas()
+    with connect(cluster) as client, failing(NotDone("refused"), "put"):
+        client.get("a")
+        stop(cluster, *silent)
+        assert run(client, "submit write a 1") is ExitStatus.FAILED
+        assert client.cluster_id == CLUSTER.cluster_id
     assert "replaced" not in capsys.readouterr().err
-    assert cluster.begun_anew == 0
 
 
-def test_empty_servers_are_no_other_cluster(capsys: Captured) -> None:
+def test_empty_servers_are_no_other_cluster(
+    capsys: Captured, cluster: InMemoryCluster, client: Client
+) -> None:
     """After a total loss, there is no other cluster yet."""
-    run(FakeCluster(cluster_id=CLUSTER.cluster_id, lost="total-loss"), "status")
+    restart_empty(cluster, "ss-0")
+    run(client, "status")
     assert "replaced" not in capsys.readouterr().err
 
 
-def test_the_epochs_of_the_new_cluster_start_again(capsys: Captured) -> None:
-    """Its first recovery is reported, although the old cluster was recovered more often."""
-    cluster = FakeCluster(epoch=3)
-    shell = Shell.with_context(context_for(cluster), Output())
+def test_the_epochs_of_the_new_cluster_start_again(
+    capsys: Captured, cluster: InMemoryCluster, client: Client
+) -> None:
+    """Its first recovery is reported, although the old cluster was recovered as often."""
+    cluster.recover()
+    shell = Shell.with_context(context_for(client), Output())
     shell.onecmd("submit read a")
-    cluster.cluster = OTHER
-    cluster.epoch = 1
+    capsys.readouterr()
+    replace(cluster)
     shell.onecmd("status")
     shell.onecmd("submit read a")
     assert "recovered" not in capsys.readouterr().err
-    cluster.epoch = 2
+    cluster.recover()
     shell.onecmd("submit read a")
     assert "the cluster was recovered: epoch 2" in capsys.readouterr().err

@@ -16,18 +16,14 @@ from unittest import mock
 import pytest
 from click.testing import CliRunner
 
+from raftudp import Client
 from raftudp_shell.printing.command_results import ExitStatus
 from raftudp_shell.printing.output import Output
-from raftudp_shell.program.session import run_shell
 from raftudp_shell.program.shell_program import main
 from raftudp_shell.shell import Shell
-from tests.shell.fakes import (
-    Captured,
-    FakeCluster,
-    context_for,
-    run,
-    run_piped,
-)
+from tests.in_memory_cluster import one_replica
+from tests.shell.clusters import values_of, with_keys
+from tests.shell.running import Captured, context_for, run, run_commands, run_piped
 
 CTRL_D = "\x04"
 LONG = "x" * 5_000
@@ -39,10 +35,6 @@ def server() -> Iterator[str]:
     with socket.socket(type=socket.SOCK_DGRAM) as silent:
         silent.bind(("127.0.0.1", 0))
         yield f"127.0.0.1:{silent.getsockname()[1]}"
-
-
-def values_of(cluster: FakeCluster) -> dict[bytes, bytes]:
-    return {key: value for key, (value, _) in cluster.values.items()}
 
 
 def errors_of(capsys: Captured) -> str:
@@ -66,9 +58,9 @@ def test_empty_input_is_refused(
     monkeypatch.chdir(tmp_path)
     Path("empty").write_bytes(data)
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(data)))
-    cluster = FakeCluster(values={b"a": (b"old", 1)})
+    cluster = with_keys({b"a": b"old"})
 
-    status = run_shell(cluster, named={}, commands=[f"{command} --file {file}"], as_json=False)
+    status = run_commands(cluster, f"{command} --file {file}")
 
     assert (status, values_of(cluster)) == (ExitStatus.FAILED, {b"a": b"old"})
     assert "add --allow-empty" in errors_of(capsys)
@@ -76,7 +68,7 @@ def test_empty_input_is_refused(
 
 @pytest.mark.parametrize("line", ["put a ''", f"put a --file {os.devnull} --allow-empty"])
 def test_an_empty_value_can_be_asked_for(capsys: Captured, line: str) -> None:
-    cluster = FakeCluster(values={b"a": (b"old", 1)})
+    cluster = with_keys({b"a": b"old"})
 
     assert run(cluster, line) is ExitStatus.DONE
     assert values_of(cluster) == {b"a": b""}
@@ -138,7 +130,7 @@ def test_keep_going_contradicts_stop_on_error(server: str) -> None:
 
 
 def test_an_error_of_the_last_command_needs_no_advice(capsys: Captured) -> None:
-    run_shell(FakeCluster(), named={}, commands=["put a 1", "statsu"], as_json=False)
+    run_commands(one_replica(), "put a 1", "statsu")
 
     assert "nothing was run" not in errors_of(capsys)
 
@@ -151,7 +143,7 @@ def test_a_pipe_needs_the_advice_only_if_more_can_arrive(capsys: Captured, is_op
     with os.fdopen(reader) as pipe, os.fdopen(writer, "w") as end, mock.patch("sys.stdin", pipe):
         if not is_open:
             end.close()
-        run_shell(FakeCluster(), named={}, commands=(), as_json=False)
+        run_commands(one_replica())
 
     assert ("add --keep-going" in errors_of(capsys)) == is_open
 
@@ -159,21 +151,20 @@ def test_a_pipe_needs_the_advice_only_if_more_can_arrive(capsys: Captured, is_op
 @pytest.mark.parametrize("keep_going", [False, True])
 @pytest.mark.parametrize("script", ["statsu\nput a 1\n", "play\n"])
 def test_the_script_of_a_subclass_ends_at_an_error(
-    capsys: Captured, script: str, keep_going: bool
+    client: Client, capsys: Captured, script: str, keep_going: bool
 ) -> None:
     class Playing(Shell):
         def do_play(self, _arguments: str) -> None:
             self.cmdqueue += ["statsu", "put a 1"]
 
-    cluster = FakeCluster()
     output = Output()
-    shell = Playing.with_context(context_for(cluster, output=output), output)
+    shell = Playing.with_context(context_for(client, output=output), output)
     shell.stdin = io.StringIO(script)
     shell.keep_going = keep_going
 
     shell.cmdloop()
 
-    assert (b"a" in cluster.values) == keep_going
+    assert (client.get("a") is not None) == keep_going
     assert ("stopped at the first failure" in errors_of(capsys)) != keep_going
 
 
@@ -206,10 +197,10 @@ def pasted(text: str, *, is_line_mode: bool = True) -> Iterator[None]:
 
 @pytest.mark.parametrize("value", ["x" * 4_089, LONG, "ä" * 3_000], ids=len)
 def test_a_cut_line_fails_as_one_command(capsys: Captured, value: str) -> None:
-    cluster = FakeCluster()
+    cluster = one_replica()
 
     with pasted(f"put a {value}\nput b 2\nexit\n"):
-        status = run_shell(cluster, named={}, commands=(), as_json=True)
+        status = run_commands(cluster, as_json=True)
 
     first, second = map(json.loads, capsys.readouterr().out.splitlines())
     assert (status, values_of(cluster)) == (ExitStatus.WRONG_USAGE, {b"b": b"2"})
@@ -218,20 +209,20 @@ def test_a_cut_line_fails_as_one_command(capsys: Captured, value: str) -> None:
 
 @pytest.mark.parametrize(("length", "is_line_mode"), [(4_088, True), (5_000, False)])
 def test_a_line_that_is_not_cut_runs(length: int, is_line_mode: bool) -> None:
-    cluster = FakeCluster()
+    cluster = one_replica()
 
     with pasted(f"put a {'x' * length}\nexit\n", is_line_mode=is_line_mode):
-        status = run_shell(cluster, named={}, commands=(), as_json=False)
+        status = run_commands(cluster)
 
     assert (status, values_of(cluster)) == (ExitStatus.DONE, {b"a": b"x" * length})
 
 
 @pytest.mark.parametrize("command", ["put a --file -", "import - --format env --yes"])
 def test_a_cut_line_of_a_file_is_refused(capsys: Captured, command: str) -> None:
-    cluster = FakeCluster()
+    cluster = one_replica()
 
     with pasted(f"a=1\nb={LONG}\nc=3\n{CTRL_D}"):
-        status = run_shell(cluster, named={}, commands=[command], as_json=False)
+        status = run_commands(cluster, command)
 
     assert (status, values_of(cluster)) == (ExitStatus.FAILED, {})
     assert "4,095 bytes" in errors_of(capsys)

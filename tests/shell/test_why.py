@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from raftudp import Client
 from raftudp.client.session.roster import Roster
 from raftudp.diagnosis.advice import QUORUM_LOST
 from raftudp.diagnosis.certificate_reports import CertificateReport
@@ -15,7 +16,11 @@ from raftudp.operations.local.process_failure import ProcessFailure
 from raftudp_shell.printing.command_results import ExitStatus
 from raftudp_shell.running.commands.why import reason_to_wait
 from tests.diagnosis.situation import Situation
-from tests.shell.fakes import Captured, FakeCluster, FakeProcessManager, context_for, run
+from tests.in_memory_blocking_client import connect
+from tests.in_memory_cluster import InMemoryCluster
+from tests.shell.clusters import quorum_lost, three_replicas, with_keys, without_leader
+from tests.shell.fake_processes import FakeProcessManager
+from tests.shell.running import Captured, context_for, failing, run
 
 UP = Places(prompt=Prompt.SHELL_OF_UP)
 
@@ -23,7 +28,7 @@ UP = Places(prompt=Prompt.SHELL_OF_UP)
 def test_for_people(capsys: Captured) -> None:
     """A sentence, a line for each server, and the command on a line of its own."""
     places = Places("/dir/marker", "/dir/key")
-    assert run(FakeCluster(lost="unformed", leader=""), "why", places=places) is ExitStatus.DONE
+    assert run(InMemoryCluster(3), "why", places=places) is ExitStatus.DONE
     cause, *servers, following, command = capsys.readouterr().out.splitlines()
     assert cause.startswith("No cluster was created yet. ss-0, ss-1 and ss-2 have no data")
     assert servers == ["  ss-0: is empty", "  ss-1: is empty", "  ss-2: is empty"]
@@ -32,10 +37,10 @@ def test_for_people(capsys: Captured) -> None:
 
 def test_check_fails_for_each_problem() -> None:
     """For a script that watches the cluster."""
-    cluster = FakeCluster()
+    cluster = three_replicas()
     assert run(cluster, "why --check") is ExitStatus.DONE
     report = CertificateReport("2020-01-01T00:00:00Z", True, False, "CN=a", "/a", "host:1")
-    cluster.values[CERTIFICATE_REPORT_PREFIX + b"a"] = report.encode(), 1
+    with_keys({CERTIFICATE_REPORT_PREFIX + b"a": report.encode()}, cluster)
     assert run(cluster, "why --check") is ExitStatus.FAILED
 
 
@@ -46,7 +51,7 @@ def test_status_does_not_advise_to_start_a_server_that_others_hear(capsys: Captu
 
 def test_for_programs(capsys: Captured) -> None:
     """One object, which `client.explain()` has too."""
-    run(FakeCluster(), "why", as_json=True)
+    run(three_replicas(), "why", as_json=True)
     (line,) = capsys.readouterr().out.splitlines()
     answer = json.loads(line)
     assert answer.keys() == {"cause", "text", "servers", "command"}
@@ -57,23 +62,18 @@ def test_for_programs(capsys: Captured) -> None:
 def test_a_command_for_another_terminal(capsys: Captured) -> None:
     """Only the shell of `raftudp up` has it too."""
     places = Places(prompt=Prompt.SHELL, programs="/my env/bin")
-    run(FakeCluster(lost="unformed", leader=""), "why", places=places)
+    run(InMemoryCluster(3), "why", places=places)
     assert "Next, run in another terminal (keep this shell open):\n" in capsys.readouterr().out
-    run(FakeCluster(lost="unformed", leader=""), "why", places=UP)
+    run(InMemoryCluster(3), "why", places=UP)
     assert capsys.readouterr().out.endswith("Next, run:\ninit\n")
 
 
-def test_the_reason_of_a_waiting_command() -> None:
+def test_the_reason_of_a_waiting_command(idle: Client) -> None:
     """It is shown only if the cluster is the cause. A closed client is no error."""
-    assert reason_to_wait(context_for(FakeCluster())) is None
-    told = reason_to_wait(context_for(FakeCluster(lost="quorum-lost", leader="")))
-    assert told == QUORUM_LOST.problem
-
-    class Closed(FakeCluster):
-        def status(self, *, timeout: float = 1.0) -> list[object]:
-            raise ClientError("the client was closed")
-
-    assert reason_to_wait(context_for(Closed())) is None
+    assert reason_to_wait(context_for(idle)) is None
+    with connect(quorum_lost()) as client:
+        assert reason_to_wait(context_for(client)) == QUORUM_LOST.problem
+    assert reason_to_wait(context_for(client)) is None
 
 
 NO_MACHINE = ProcessFailure(2, "this replica has no state machine. Start it with --machine")
@@ -90,12 +90,16 @@ def error_for(condition: Condition = Condition.SILENT) -> NoAnswer:
 @pytest.mark.parametrize(
     "condition", [Condition.OTHER_CLUSTER, Condition.QUORUM_LOST, Condition.TOTAL_LOSS]
 )
-def test_an_error_has_advice_for_its_reader(capsys: Captured, condition: Condition) -> None:
+def test_an_error_has_advice_for_its_reader(
+    idle: Client, capsys: Captured, condition: Condition
+) -> None:
     """The shell shows no Python code, and at its prompt no command for a terminal."""
     error = NotDone("not done: ").because(error_for(condition))
-    run(FakeCluster(failure=error), "put a 1")
+    with failing(error, "put"):
+        run(idle, "put a 1")
     assert capsys.readouterr().err.endswith(("What to do: check the addresses.\n", " -c status\n"))
-    run(FakeCluster(failure=error), "put a 1", places=Places(prompt=Prompt.SHELL))
+    with failing(error, "put"):
+        run(idle, "put a 1", places=Places(prompt=Prompt.SHELL))
     told = f"{error.without_advice}. Type 'status' to see what to do\n"
     assert capsys.readouterr().err.endswith(told) and "raftudp" not in told
 
@@ -114,9 +118,10 @@ def test_a_failed_command_has_the_advice_of_status(
     """The shell knows which data ended with its processes. The client only knows who is silent."""
     silent = {"ss-1", "ss-2"}
     for has_disks, advice in ((False, "\nrecover ss-0\n"), (True, "\nstart ss-1 ss-2\n")):
-        cluster = FakeCluster(lost="no-quorum", leader="", silent=silent, failure=error)
+        cluster = without_leader(three_replicas(stopped=silent))
         processes = FakeProcessManager(ended=silent, has_disks=has_disks)
-        run(cluster, line, processes=processes, places=UP)
+        with failing(error, "get", "put"):
+            run(cluster, line, processes=processes, places=UP)
         err = capsys.readouterr().err
         problem = "No majority, " if has_disks else QUORUM_LOST.problem
         assert err.startswith(f"line 1: {told}{problem}") and err.endswith(advice)
@@ -124,7 +129,7 @@ def test_a_failed_command_has_the_advice_of_status(
 
 def test_a_process_that_can_not_run_is_the_cause(capsys: Captured) -> None:
     """Starting it again would not help, so this is not advised."""
-    cluster = FakeCluster(leader="", silent={"ss-0", "ss-1"})
+    cluster = without_leader(three_replicas(stopped={"ss-0", "ss-1"}))
     processes = FakeProcessManager(
         ended={"ss-0", "ss-1"}, has_disks=True, failures={"ss-1": NO_MACHINE}
     )
@@ -134,7 +139,8 @@ def test_a_process_that_can_not_run_is_the_cause(capsys: Captured) -> None:
     assert (out.count(NO_MACHINE.text), err.count(NO_MACHINE.text)) == (4, 1)
     assert out.count("exit, and run `raftudp up` with other options.") == 2
     assert "start ss-1" not in out
-    told = reason_to_wait(context_for(cluster, processes))
+    with connect(cluster) as client:
+        told = reason_to_wait(context_for(client, processes))
     assert told == f"ss-1 {NO_MACHINE.text}."
 
 
@@ -142,7 +148,7 @@ def test_a_process_that_failed_once(capsys: Captured) -> None:
     """It is started again, and the reason is still shown."""
     full = ProcessFailure(1, "the disk is full")
     processes = FakeProcessManager(ended={"ss-1"}, has_disks=True, failures={"ss-1": full})
-    run(FakeCluster(silent={"ss-1"}), "status", "why", "start ss-1", processes=processes)
+    run(three_replicas(stopped={"ss-1"}), "status", "why", "start ss-1", processes=processes)
     out, err = capsys.readouterr()
     told = "ss-1 ended with exit status 1: the disk is full"
     assert f"{told}; 'start ss-1' starts it again" in out
@@ -159,7 +165,10 @@ def test_a_process_that_fails_again(capsys: Captured) -> None:
             self.started.append(name)
 
     processes = Failing(ended={"ss-1"}, has_disks=True, failures={"ss-1": NO_MACHINE})
-    assert run(FakeCluster(silent={"ss-1"}), "start ss-1", processes=processes) is ExitStatus.FAILED
+    assert (
+        run(three_replicas(stopped={"ss-1"}), "start ss-1", processes=processes)
+        is ExitStatus.FAILED
+    )
     out, err = capsys.readouterr()
     assert f"ss-1 was started, and {NO_MACHINE.text}" in err
     assert "is started" not in out

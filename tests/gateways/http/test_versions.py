@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from tests.gateways.http.world import GatewayWorld, Served
-from tests.shell.fakes import FakeCluster
+from tests.shell.clusters import status_of, three_replicas
 
 
 @pytest.mark.parametrize(
@@ -22,7 +22,7 @@ def test_readiness(
 ) -> None:
     """The old gateways must serve on. An old follower takes no gateway away."""
     reports = []
-    for report in FakeCluster().status():
+    for report in status_of(three_replicas()):
         version = leader if report.answer.role == "leader" else followers
         answer = report.answer._replace(cluster=world.store.identity, version=version)
         reports.append(report._replace(answer=answer))

@@ -15,7 +15,7 @@ from raftudp import AsyncClient, Client
 from raftudp.client import calls, many_keys
 from raftudp.client.keys import Keyspace
 from raftudp.limits import VALUE_BYTES_MAXIMUM
-from tests.shell.fakes import as_at_a_terminal
+from tests.shell.running import as_at_a_terminal
 from tests.suites.integration.captured_shell import Shell
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, clean_environment
 

@@ -13,23 +13,23 @@ from tests.suites.terminal_process import TerminalProcess
 
 PROGRAM = """
 import sys, termios
+from unittest.mock import Mock
 from raftudp.errors import ClientError
 from raftudp_shell.running.commands import status_live
 from raftudp_shell.program.session import run_shell
 from raftudp_shell.running.signals import Ended, ending_by_signals
-from tests.shell.fakes import FakeCluster
+from tests.in_memory_blocking_client import connect
+from tests.shell.clusters import three_replicas
 
-class Cluster(FakeCluster):
-    def status(self):
-        self.revision += 1
-        if self.revision > 6 and sys.argv[1] == "fails":
-            raise ClientError("the client was closed")
-        return super().status()
+client = connect(three_replicas())
+if sys.argv[1] == "fails":
+    reports = client.status()
+    client.status = Mock(side_effect=[reports, reports, ClientError("the client was closed")])
 
 status_live.INTERVAL_S = 0.2
 before = termios.tcgetattr(0)
-with ending_by_signals():
-    status = run_shell(Cluster(), named={}, commands=["status --live"], as_json=False)
+with client, ending_by_signals():
+    status = run_shell(client, named={}, commands=["status --live"], as_json=False)
 print("restored" if termios.tcgetattr(0) == before else "changed", "status", int(status))
 """
 BEGIN = "\x1b[?1049h\x1b[?25l"

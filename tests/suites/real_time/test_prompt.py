@@ -22,7 +22,9 @@ from raftudp_shell.reading.prompt.history import (
 from raftudp_shell.reading.prompt.keyboard import Keyboard
 from raftudp_shell.reading.prompt.suggestions import Suggestions
 from raftudp_shell.reading.prompt.terminal import PromptTerminal
-from tests.shell.fakes import FakeCluster, context_for
+from tests.in_memory_blocking_client import connect
+from tests.shell.clusters import with_keys
+from tests.shell.running import context_for
 
 # What a terminal sends for each key.
 UP = "\x1b[A"
@@ -64,9 +66,10 @@ def file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path / "lines"
 
 
-def suggestions() -> Suggestions:
-    cluster = FakeCluster(values={b"alpha": (b"1", 1)})
-    return Suggestions(command_tree(with_start=True), context_for(cluster).lookups)
+@contextmanager
+def suggesting() -> Iterator[Suggestions]:
+    with connect(with_keys({b"alpha": b"1"})) as client:
+        yield Suggestions(command_tree(with_start=True), context_for(client).lookups)
 
 
 def saved() -> list[str]:
@@ -77,11 +80,16 @@ def saved() -> list[str]:
 def editing() -> Iterator[Editing]:
     """An editor, and the other side of its terminal."""
     ours, theirs = os.openpty()
-    with os.fdopen(ours), os.fdopen(theirs) as stream, pytest.MonkeyPatch.context() as patch:
+    with (
+        os.fdopen(ours),
+        os.fdopen(theirs) as stream,
+        pytest.MonkeyPatch.context() as patch,
+        suggesting() as suggestions,
+    ):
         patch.setattr(sys, "stdin", stream)
         patch.setattr(sys, "stdout", stream)
         terminal = PromptTerminal()
-        editor = LineEditor(terminal, Keyboard(theirs), SharedHistory(pytest.fail), suggestions())
+        editor = LineEditor(terminal, Keyboard(theirs), SharedHistory(pytest.fail), suggestions)
         with terminal.taken(), closing(editor):
             yield editor, ours
 
@@ -205,7 +213,8 @@ def test_typing_does_not_wait_for_a_completion(monkeypatch: pytest.MonkeyPatch) 
 )
 def test_hints(line: str, hint: str) -> None:
     """They name only what is still missing or possible."""
-    assert suggestions().hint(line) == hint
+    with suggesting() as suggestions:
+        assert suggestions.hint(line) == hint
 
 
 @pytest.mark.parametrize(

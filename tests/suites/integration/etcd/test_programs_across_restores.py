@@ -8,7 +8,7 @@ from raftudp import AsyncClient, ChangesLost, Held, LocalCluster, NotDone, Resto
 from raftudp.gateways.shared.access import management
 from raftudp.gateways.shared.access.tokens import hash_of
 from raftudp_shell.running.commands.del_prefix import delete_prefix
-from tests.shell.fakes import context_for
+from tests.shell.running import context_for
 from tests.suites.integration.etcd.administrator import Administrator
 from tests.suites.integration.http_gateway.callers import TIMEOUT_S
 
