@@ -40,7 +40,7 @@ class InMemoryLink(Link):
         wake: Callable[[], None],
         servers: Sequence[str] = (),
     ) -> None:
-        self._node_names = {node.address: node.name for node in replicas.nodes.values()}
+        self._node_names = {node.address: name for name, node in replicas.nodes.items()}
         super().__init__(servers or list(self._node_names), None, places, wake, lambda _: None)
         self._replicas = replicas
         self._wake = wake

@@ -12,27 +12,19 @@ from raftudp.cli import administration
 from raftudp.cli import init as init_module
 from raftudp.cli import recover as recover_module
 from raftudp.system.marker.content import MarkerState
-from tests.operations.administration.recovery_operator import CLUSTER_ID, Operator
+from tests.in_memory_cluster import CLUSTER
+from tests.operations.administration.administrator import Administrator, administrator_of
 
-ID = CLUSTER_ID.hex()
+ID = CLUSTER.cluster_id.hex()
 
 
 class Command:
     """`raftudp recover` on servers of which two have lost their memory."""
 
-    def __init__(self, operator: Operator) -> None:
-        self.operator = operator
-        servers = operator.servers.values()
-        self.options = [
-            *("--servers", ",".join(f"{server.name}={server.address}" for server in servers)),
-            *("--marker", str(operator.path)),
-        ]
-
-    def __enter__(self) -> Operator:
-        return self.operator
-
-    def __exit__(self, *_: object) -> None:
-        """As a client that is closed."""
+    def __init__(self, admin: Administrator) -> None:
+        self.admin = admin
+        servers = ",".join(f"{name}={address}" for name, address in admin.servers.items())
+        self.options = ["--servers", servers, "--marker", str(admin.path)]
 
     def recover(self, *options: str, typed: str | None = None) -> Result:
         arguments = [*self.options, "--from", "ss-0", "--accept-data-loss", *options]
@@ -44,14 +36,9 @@ class Command:
 
 @pytest.fixture
 def command(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Command:
-    operator = Operator(tmp_path / "marker")
-    operator["ss-1"].lose_memory()
-    operator["ss-2"].lose_memory()
-    command = Command(operator)
-    monkeypatch.setattr(administration, "Client", lambda _servers, **_options: command)
-    for module in (init_module, recover_module):
-        monkeypatch.setattr(module, "AdminSteps", lambda client: client)
-    return command
+    admin = administrator_of(tmp_path, empty=["ss-1", "ss-2"])
+    monkeypatch.setattr(administration, "Client", lambda _servers, **_options: admin.connect())
+    return Command(admin)
 
 
 @pytest.fixture
@@ -67,7 +54,7 @@ def test_without_a_terminal_the_id_must_be_given(command: Command) -> None:
     assert "continue with the data of ss-0" in result.stderr
     assert f"\n--yes {ID}\n" in result.stderr
     assert result.stdout == ""
-    assert command.operator.state() is MarkerState.CREATED
+    assert command.admin.state() is MarkerState.CREATED
 
 
 def test_with_the_id_given_it_is_done(command: Command) -> None:
@@ -88,7 +75,7 @@ def test_with_the_id_given_it_is_done(command: Command) -> None:
 def test_another_id_given_is_wrong_usage(command: Command, wrong: str) -> None:
     """Nothing is changed."""
     assert command.recover("--yes", wrong).exit_code == 2
-    assert command.operator.state() is MarkerState.CREATED
+    assert command.admin.state() is MarkerState.CREATED
 
 
 @pytest.mark.usefixtures("terminal")
@@ -97,7 +84,7 @@ def test_the_id_is_typed(command: Command) -> None:
     result = command.recover(typed=f"{ID}\n")
     assert result.exit_code == 0
     assert f"copy this cluster ID: {ID}\ntype the cluster ID to continue" in result.stderr
-    assert command.operator.state() is MarkerState.RECOVERED
+    assert command.admin.state() is MarkerState.RECOVERED
 
 
 @pytest.mark.usefixtures("terminal")
@@ -108,7 +95,7 @@ def test_another_text_typed_changes_nothing(command: Command, typed: str) -> Non
     assert result.exit_code == 1
     told = "that is not the ID" if typed.strip() else "no cluster ID was typed"
     assert f"Error: nothing was changed: {told}" in result.stderr
-    assert command.operator.state() is MarkerState.CREATED
+    assert command.admin.state() is MarkerState.CREATED
 
 
 def test_help_explains_gone_and_the_recovery_epoch() -> None:
@@ -124,13 +111,12 @@ def test_the_loss_of_data_must_be_accepted(command: Command) -> None:
     result = CliRunner().invoke(recover_module.recover, arguments)
     assert result.exit_code == 2
     assert "--accept-data-loss" in result.stderr
-    assert command.operator.state() is MarkerState.CREATED
+    assert command.admin.state() is MarkerState.CREATED
 
 
 def test_a_refusal_is_one_line_and_status_1(command: Command) -> None:
     """With the fields in JSON, null where nothing was reached."""
-    command.operator["ss-1"].is_up = False
-    command.operator["ss-1"].life -= 1
+    command.admin.stop("ss-1")
     result = command.recover("--yes", ID, "--json")
     assert result.exit_code == 1
     told = json.loads(result.stdout)
@@ -140,29 +126,28 @@ def test_a_refusal_is_one_line_and_status_1(command: Command) -> None:
 
 def test_names_that_are_gone_may_be_several(command: Command) -> None:
     """Each is given by itself."""
-    for name in ("ss-1", "ss-2"):
-        command.operator[name].is_up = False
+    command.admin.stop("ss-1", "ss-2")
     assert command.recover("--yes", ID, "--gone", "ss-1").exit_code == 1
     assert command.recover("--yes", ID, "--gone", "ss-1", "--gone", "ss-2").exit_code == 0
 
 
 def test_plain_init_tells_of_a_total_loss(command: Command) -> None:
     """With the command, and status 1."""
-    command.operator["ss-0"].lose_memory()
+    command.admin.wipe("ss-0")
     result = command.init("--key-file", "/k")
     assert result.exit_code == 1
-    assert f"{command.operator.path} --key-file /k --after-total-loss {ID}" in result.stderr
-    assert command.operator.state() is MarkerState.CREATED
+    assert f"{command.admin.path} --key-file /k --after-total-loss {ID}" in result.stderr
+    assert command.admin.state() is MarkerState.CREATED
 
 
 def test_a_new_founding_is_asked_for_in_the_same_way(command: Command) -> None:
     """Without a terminal and without --yes nothing is done."""
-    command.operator["ss-0"].lose_memory()
+    command.admin.wipe("ss-0")
     result = command.init("--after-total-loss", ID)
     assert result.exit_code == 2
     assert f"\n--yes {ID}\n" in result.stderr
     assert command.init("--after-total-loss", ID, "--yes", "11" * 16).exit_code == 2
-    assert command.operator.state() is MarkerState.CREATED
+    assert command.admin.state() is MarkerState.CREATED
 
 
 @pytest.mark.parametrize(
@@ -172,5 +157,5 @@ def test_a_new_founding_is_asked_for_in_the_same_way(command: Command) -> None:
 )
 def test_wrong_options_of_init_are_told(command: Command, options: tuple[str, ...]) -> None:
     """Before anybody is asked anything."""
-    command.operator.steps_left = 0
     assert command.init(*options).exit_code == 2
+    assert not command.admin.cluster.receivers, "no client was opened"

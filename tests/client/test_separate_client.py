@@ -17,7 +17,7 @@ from raftudp.client.requests import TimedQuestions
 from raftudp.core.consensus.vocabulary import Cluster, Membership
 from raftudp.formats.wire.client_messages import Status
 from raftudp.formats.wire.keys import KeyRing
-from tests.operations.administration.fake_servers import Server
+from tests.diagnosis.reported_server import Server
 
 LISTED = "127.0.0.1:1"
 MEMBER = "127.0.0.1:2"

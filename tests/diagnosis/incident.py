@@ -33,7 +33,7 @@ from raftudp.operations.administration import administrative_command
 from raftudp.system.kubernetes.api import KubernetesApi, Object
 from raftudp.system.marker.content import MarkerContent, MarkerState, content_to_json
 from raftudp.system.network.addresses import parse_named_servers
-from tests.operations.administration.fake_servers import Server
+from tests.diagnosis.reported_server import Server
 
 CLUSTER = Cluster(b"c" * 16, 1, b"e" * 16)
 OTHER_CLUSTER = Cluster(b"x" * 16, 1, b"e" * 16)

@@ -34,8 +34,8 @@ from raftudp.operations.administration.restore import Restored, restore
 from raftudp.operations.administration.restore_plan import RestoreOptions
 from raftudp.system.marker.content import MarkerContent, MarkerState
 from raftudp.system.marker.file_marker import FileMarker
+from tests.diagnosis.reported_server import Server
 from tests.operations.administration.backup_source import Clock, stream
-from tests.operations.administration.fake_servers import Server
 
 HERE = Cluster(b"h" * 16, 1, b"e" * 16)
 CREATED = MarkerContent(

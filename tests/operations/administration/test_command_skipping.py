@@ -3,18 +3,18 @@
 tests/suites/integration has the other cases.
 """
 
-from pathlib import Path
 from unittest.mock import Mock, patch
 
 import pytest
 
 from raftudp import Client, NotDone
 from raftudp.client.client_base import state_of
-from raftudp.diagnosis.reports import ServerReport
+from raftudp.client.steps import AdminSteps
+from raftudp.core.store.commands import Put
 from raftudp.diagnosis.stopped_machine import StoppedMachine
-from raftudp.operations.administration import command_skipping
 from raftudp.operations.administration.command_skipping import skip_command
-from tests.operations.administration.recovery_operator import Operator
+from tests.in_memory_blocking_client import TURN, connect
+from tests.in_memory_cluster import one_replica
 
 
 def test_nothing_is_asked_or_skipped_if_no_server_answers() -> None:
@@ -27,25 +27,21 @@ def test_nothing_is_asked_or_skipped_if_no_server_answers() -> None:
     assert not confirm.called and not state_of(client).result_of.called
 
 
-def test_a_command_that_is_applied_during_the_question_is_not_skipped(tmp_path: Path) -> None:
+def test_a_command_that_is_applied_during_the_question_is_not_skipped() -> None:
     """A replica has got more memory, and may have acknowledged this call and later ones."""
-    operator = Operator(tmp_path / "marker")
-    for server in operator.servers.values():
-        server.log = (2, 6)
+    cluster = one_replica()
+    index = cluster.leader().state.last_applied + 1
+    stopped = {"ss-0": Mock(figures=StoppedMachine("Pad", index).figures())}
 
-    def status(**_: float) -> list[ServerReport]:
-        servers = operator.servers.values()
-        return [ServerReport(one.address, one.name, one.status(), None) for one in servers]
+    def apply_command(*_: object) -> None:
+        with TURN:
+            cluster.write(Put(b"a", b"1"))
 
-    def apply_command() -> None:
-        operator["ss-0"].log = (2, 7)
-
-    client = Mock(Client)
-    diagnosis = Mock(figures=StoppedMachine("Pad", 7).figures())
-    client.ask_diagnosis.return_value = {operator["ss-1"].address: diagnosis}
-    steps = Mock(wait_for_answer=status)
-    operator.on_confirm = apply_command
-
-    with patch.object(command_skipping, "AdminSteps", return_value=steps), pytest.raises(NotDone):
-        skip_command(client, 7, operator.confirm, timeout=0, force=False)
-    assert operator.shown and not steps.skip_command.called
+    with (
+        connect(cluster) as client,
+        patch.object(Client, "ask_diagnosis", return_value=stopped),
+        patch.object(AdminSteps, "skip_command") as skip,
+        pytest.raises(NotDone),
+    ):
+        skip_command(client, index, apply_command, timeout=1, force=False)
+    assert cluster.value(b"a") and not skip.called

@@ -30,11 +30,13 @@ from raftudp.limits import (
     TOKEN_RECORD_PREFIX,
 )
 from raftudp.operations.administration.cluster_creation import CreatedCluster
-from raftudp.operations.administration.restore import AfterLoss
+from raftudp.operations.administration.replacement import Replacement
+from raftudp.operations.administration.restore import AfterLoss, restore
 from raftudp.operations.administration.restore_blocks import blocks_of
 from raftudp.system.marker.file_marker import FileMarker
+from tests.in_memory_cluster import InMemoryCluster
+from tests.operations.administration.administrator import Administrator
 from tests.operations.administration.backup_source import CLUSTER, ITEMS, Source, backed_up, stream
-from tests.operations.administration.fake_servers import FakeServers
 from tests.operations.administration.restore_scenarios import cluster_with, save, values
 from tests.operations.administration.restore_target import (
     CREATED,
@@ -248,15 +250,22 @@ def test_a_restore_after_a_total_loss_leaves_a_living_cluster_alone(
 
 def test_a_lost_cluster_is_replaced_only_after_a_confirmation(place: Path) -> None:
     """The administrator may know of another server that still has the data."""
-    empty = FakeServers(place / "marker", [("ss-0", "host:1")])
-    target = Target()
-    target.ask_status = empty.ask_status
-    target.ask_diagnosis = empty.ask_diagnosis
+    admin = Administrator(InMemoryCluster(1), place / "marker")
+    admin.mark(current_members=tuple(admin.servers.items()))
+    before = admin.marked()
     loss = AfterLoss(HERE.cluster_id, gone=(), confirm=Asked(agrees=False))
 
-    with pytest.raises(BackupError, match="not confirmed"):
-        run_restore(place, target, Asked(), loss=loss)
-    assert empty.marked() == CREATED
+    with admin.connect() as client, pytest.raises(BackupError, match="not confirmed"):
+        restore(
+            place / "backup",
+            before.servers,
+            admin.marker,
+            client,
+            admin.settings,
+            replacement=Replacement(Asked(), place / "saved"),
+            loss=loss,
+        )
+    assert admin.marked() == before
 
 
 def test_silent_servers_are_not_written_to(place: Path) -> None:

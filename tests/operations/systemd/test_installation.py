@@ -19,7 +19,7 @@ from raftudp.errors import ConfigurationError
 from raftudp.operations.systemd import installation
 from raftudp.operations.systemd.installation import require_suitable_machine, write_files
 from raftudp.operations.systemd.machine_files import KEY, machine_files
-from tests.operations.administration.fake_servers import Server
+from tests.diagnosis.reported_server import Server
 from tests.system.disk.written_instance import CLUSTER
 
 
