@@ -8,6 +8,7 @@ from raftudp.client.requests import ClientOperation, Get, ListKeys, ReadRange
 from raftudp.client.results import Found, Listing, RangeKeys, Value
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.keys.commands import GetRange
+from raftudp.limits import LOCK_PREFIX
 from raftudp.simulation.checks.current_reads import CurrentReads
 from raftudp.simulation.checks.epoch_record import EpochRecord
 from raftudp.simulation.checks.violations import Violation
@@ -21,7 +22,7 @@ RANGE = GetRange(b"key", b"")
 
 def complete(operation: ClientOperation, value: Value, cluster: Cluster = EPOCH) -> None:
     """Check a read that begins at the revision `APPLIED`, and ends after further writes."""
-    newest = EpochRecord(EPOCH, applied_revision=APPLIED)
+    newest = EpochRecord(EPOCH, applied_revision=APPLIED, leader_revision=APPLIED - 2)
     checks = Mock(newest=newest, epoch_records=(EpochRecord(OLD_EPOCH), newest))
     reads = CurrentReads("client", checks)
 
@@ -53,3 +54,11 @@ def test_a_read_must_see_what_was_applied_when_it_began(read: ClientOperation) -
 )
 def test_a_read_may_ask_for_old_data(read: ClientOperation) -> None:
     complete(read, result_at(read, 1))
+
+
+def test_the_read_of_a_lock_must_see_what_a_leader_had_applied() -> None:
+    read = Get(LOCK_PREFIX + b"name")
+    complete(read, result_at(read, APPLIED - 2))
+
+    with pytest.raises(Violation, match="stale read"):
+        complete(read, result_at(read, APPLIED - 3))

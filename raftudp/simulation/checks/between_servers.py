@@ -619,6 +619,8 @@ class Checks:
         epoch_record = self.epoch_record(self._instances[identity].state.cluster)
         if epoch_record is not None and machine.level >= SERVING_LEVEL:
             epoch_record.applied_revision = max(epoch_record.applied_revision, machine.revision)
+            if self._instances[identity].state.role is Role.LEADER:
+                epoch_record.leader_revision = max(epoch_record.leader_revision, machine.revision)
 
         index = machine.last_applied
         if index % DIGEST_INTERVAL == 0:

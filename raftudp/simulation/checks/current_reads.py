@@ -10,6 +10,7 @@ from raftudp.client.requests import ClientOperation, Get, ListKeys, ReadRange
 from raftudp.client.results import Found, Listing, RangeKeys, Value
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError
+from raftudp.limits import LOCK_PREFIX, RIGHTS_PREFIXES
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.epoch_record import is_before
 from raftudp.simulation.checks.violations import Violation
@@ -20,7 +21,7 @@ class _BegunRead(NamedTuple):
     cluster: Cluster
     """The newest recovery epoch that was open when the read began."""
     revision: int
-    """The highest revision that a replica of that epoch had applied by then."""
+    """The revision of that epoch that the read must see."""
 
 
 class CurrentReads:
@@ -36,8 +37,15 @@ class CurrentReads:
     def begin(self, handle: int, operation: ClientOperation) -> None:
         """Record what an operation must see, if it is a linearizable read of the present keys."""
         newest = self._checks.newest
-        if newest is not None and _reads_present_keys(operation):
-            self._begun[handle] = _BegunRead(operation, newest.cluster, newest.applied_revision)
+        if newest is None or not _reads_present_keys(operation):
+            return
+
+        revision = newest.applied_revision
+        if isinstance(operation, Get) and operation.key.startswith((LOCK_PREFIX, *RIGHTS_PREFIXES)):
+            # The leader answers these while it applies a restore (`SwitchLookahead`). A follower
+            # may be further by then, but only a leader acknowledges writes.
+            revision = newest.leader_revision
+        self._begun[handle] = _BegunRead(operation, newest.cluster, revision)
 
     def complete(self, handle: int, value: Value | ClientError, cluster: Cluster | None) -> None:
         """Raise Violation if a read ends with old data. `cluster` is the epoch that answered."""

@@ -92,6 +92,8 @@ class EpochRecord:
     """For each instance, the index of the first committed membership that includes it."""
     applied_revision: int = 0
     """The highest revision that the store of any replica has had at the serving level."""
+    leader_revision: int = 0
+    """The highest of those that a leader's store has had."""
     digests: dict[Index, bytes] = field(default_factory=dict)
     machine_states: dict[Index, tuple[ServerId, bytes]] = field(default_factory=dict)
     """Maps a log index to `(replica, saved state)`: the state of the user's own state machine at
