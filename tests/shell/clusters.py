@@ -13,14 +13,14 @@ from tests.in_memory_cluster import ELECTION_US, SETTLING_US, InMemoryCluster, o
 
 MEMBERSHIP = InMemoryCluster(3).membership
 ADDRESSES = {member.name: member.address for member in MEMBERSHIP.members}
-FIRST_REVISION = 6
-"""The revision of the first write. The creation and the writer's session come before it."""
 
 
 def with_keys(
     values: Mapping[bytes, bytes], cluster: InMemoryCluster | None = None
 ) -> InMemoryCluster:
-    """Write these keys in their order, to `cluster` or to one new replica."""
+    """Write these keys in their order, to `cluster` or to one new replica. On a new cluster, the
+    first one gets the revision 6.
+    """
     cluster = cluster or one_replica()
     if values:
         cluster.connect().execute(*(Put(key, value) for key, value in values.items()))
@@ -67,20 +67,15 @@ def restart_empty(cluster: InMemoryCluster, *names: str) -> InMemoryCluster:
     return cluster
 
 
-def after_loss(*names: str) -> InMemoryCluster:
-    """Three replicas that have noticed that these have lost their data."""
-    cluster = three_replicas(emptied=names)
+def quorum_lost() -> InMemoryCluster:
+    """Only ss-0 has data."""
+    cluster = three_replicas(emptied={"ss-1", "ss-2"})
     cluster.run(ELECTION_US)
     return cluster
 
 
-def quorum_lost() -> InMemoryCluster:
-    """Only ss-0 has data."""
-    return after_loss("ss-1", "ss-2")
-
-
 def total_loss() -> InMemoryCluster:
-    return after_loss(*ADDRESSES)
+    return restart_empty(InMemoryCluster(3), *ADDRESSES)
 
 
 def without_leader(cluster: InMemoryCluster) -> InMemoryCluster:

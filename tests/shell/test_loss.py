@@ -48,10 +48,10 @@ def test_status_in_json_has_no_advice(capsys: Captured) -> None:
     assert err == ""
 
 
-def test_forget_restarts_one_replica(capsys: Captured) -> None:
+def test_forget_restarts_one_replica(idle: Client, capsys: Captured) -> None:
     """Without a question, if the others are a majority."""
     processes = FakeProcessManager()
-    assert run(three_replicas(), "forget ss-1", processes=processes) is ExitStatus.DONE
+    assert run(idle, "forget ss-1", processes=processes) is ExitStatus.DONE
     assert processes.forgotten == [("ss-1",)]
     assert "ss-1 was wiped (in memory) and restarted empty" in capsys.readouterr().out
 
@@ -113,9 +113,9 @@ def test_forget_of_an_empty_server_loses_nothing() -> None:
     assert run(quorum_lost(), "forget ss-1", processes=processes) is ExitStatus.DONE
 
 
-def test_forget_in_json_has_one_object_for_each_replica(capsys: Captured) -> None:
+def test_forget_in_json_has_one_object_for_each_replica(idle: Client, capsys: Captured) -> None:
     """With the fields of similar commands."""
-    run(three_replicas(), "forget ss-1 ss-2 --yes", processes=FakeProcessManager(), as_json=True)
+    run(idle, "forget ss-1 ss-2 --yes", processes=FakeProcessManager(), as_json=True)
     assert [json.loads(line) for line in capsys.readouterr().out.splitlines()] == [
         {"operation": "forget", "name": "ss-1", "outcome": "done"},
         {"operation": "forget", "name": "ss-2", "outcome": "done"},

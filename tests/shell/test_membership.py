@@ -85,10 +85,12 @@ def test_addresses_of_kubernetes_are_not_folded(
     """)
 
 
-def test_a_narrow_table_says_less(capsys: Captured, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_narrow_table_says_less(
+    idle: Client, capsys: Captured, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Instance IDs and addresses would be cut into pieces. `status NAME` shows them."""
     monkeypatch.setenv("COLUMNS", "40")
-    assert printed(capsys, three_replicas(), "members") == dedent("""\
+    assert printed(capsys, idle, "members") == dedent("""\
         NAME  VOTER  STATE
         ss-0  yes    ready
         ss-1  yes    ready
@@ -210,18 +212,12 @@ def test_adding_a_stopped_server_shows_how_to_start_it(
     removed = Membership(MEMBERSHIP.members[:2], ("ss-2",))
     cluster = three_replicas(membership=removed, stopped={"ss-2"})
     assert "in place of HOST:PORT:\nraftudp serve" in printed(capsys, cluster, "member add ss-2")
-    run(
-        three_replicas(stopped={"ss-2"}),
-        "member add ss-2",
-        processes=FakeProcessManager(ended={"ss-2"}),
-    )
+    ended = three_replicas(stopped={"ss-2"})
+    processes = FakeProcessManager(ended={"ss-2"})
+    run(ended, "member add ss-2", processes=processes)
     assert "To start it:\nstart ss-2\n" in capsys.readouterr().out
     with failing(NotDone("it is a member already"), "add_member"):
-        run(
-            three_replicas(stopped={"ss-2"}),
-            "member add ss-2",
-            processes=FakeProcessManager(ended={"ss-2"}),
-        )
+        run(ended, "member add ss-2", processes=processes)
     assert "it is a member already" in capsys.readouterr().err
     assert "To start it" not in printed(capsys, three_replicas(), "member add ss-2")
     monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "10.96.0.1")
@@ -255,12 +251,9 @@ def test_adding_a_server_does_not_advise_to_delete_a_learner(
 ) -> None:
     """ss-2 does not vote. Either it answers the shell, or only the leader knows it."""
     monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "127.0.0.1")
-    cluster = change_answers(
-        three_replicas(
-            membership=Membership(MEMBERSHIP.members[:1], ("ss-1",)),
-            stopped={"ss-1"} if answers else {"ss-1", "ss-2"},
-        ),
-        "ss-0",
+    cluster = three_replicas(
+        stopped={"ss-1"} if answers else {"ss-1", "ss-2"},
+        membership=Membership(MEMBERSHIP.members[:1], ("ss-1",)),
         followers=[] if answers else [Follower("ss-2", 4, 0, 250, 12_500)],
     )
     assert printed(capsys, cluster, "member add ss-1").endswith("kubectl get pods -o wide\n")

@@ -363,11 +363,11 @@ def test_several_servers_start_at_once(capsys: Captured) -> None:
     assert [line["name"] for line in lines] == ["ss-1", "ss-2"]
 
 
-def test_start_without_a_name_starts_all_stopped_servers(capsys: Captured) -> None:
+def test_start_without_a_name_starts_all_stopped_servers(idle: Client, capsys: Captured) -> None:
     processes = FakeProcessManager(ended={"ss-1", "ss-2"})
-    assert run(three_replicas(), "start", processes=processes) is ExitStatus.DONE
+    assert run(idle, "start", processes=processes) is ExitStatus.DONE
     assert processes.started == ["ss-1", "ss-2"]
-    assert run(three_replicas(), "start", processes=FakeProcessManager()) is ExitStatus.FAILED
+    assert run(idle, "start", processes=FakeProcessManager()) is ExitStatus.FAILED
     assert "no server is stopped" in capsys.readouterr().err
 
 

@@ -7,8 +7,8 @@ import pytest
 from raftudp import Client
 from raftudp.diagnosis.places import Places, Prompt
 from raftudp_shell.printing.command_results import ExitStatus
-from tests.in_memory_blocking_client import connect
-from tests.in_memory_cluster import CLUSTER, ELECTION_US
+from tests.in_memory_blocking_client import connect, stop
+from tests.in_memory_cluster import CLUSTER, ELECTION_US, InMemoryCluster
 from tests.shell.clusters import restart_empty, three_replicas, total_loss
 from tests.shell.fake_processes import FakeProcessManager
 from tests.shell.running import Captured, run
@@ -79,5 +79,5 @@ def test_other_programs_are_known(idle: Client, capsys: Captured, line: str, tol
 def test_if_all_servers_are_stopped_they_must_start(capsys: Captured) -> None:
     """In the shell of `raftudp up`, which can start them."""
     processes = FakeProcessManager(ended={"ss-0", "ss-1", "ss-2"}, has_disks=True)
-    run(three_replicas(stopped=processes.ended), "get a", processes=processes)
+    run(stop(InMemoryCluster(3), *processes.ended), "get a", processes=processes)
     assert capsys.readouterr().err.endswith("are stopped. To start them:\nstart ss-0 ss-1 ss-2\n")

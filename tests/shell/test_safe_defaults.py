@@ -62,7 +62,7 @@ def test_empty_input_is_refused(
 
     status = run_commands(cluster, f"{command} --file {file}")
 
-    assert (status, values_of(cluster)) == (ExitStatus.FAILED, {b"a": b"old"})
+    assert (status, cluster.value(b"a")) == (ExitStatus.FAILED, b"old")
     assert "add --allow-empty" in errors_of(capsys)
 
 

@@ -49,9 +49,9 @@ def test_status_does_not_advise_to_start_a_server_that_others_hear(capsys: Captu
     assert "ss-2: does not answer this client at 127.0.0.1:6002, but" in capsys.readouterr().out
 
 
-def test_for_programs(capsys: Captured) -> None:
+def test_for_programs(idle: Client, capsys: Captured) -> None:
     """One object, which `client.explain()` has too."""
-    run(three_replicas(), "why", as_json=True)
+    run(idle, "why", as_json=True)
     (line,) = capsys.readouterr().out.splitlines()
     answer = json.loads(line)
     assert answer.keys() == {"cause", "text", "servers", "command"}
@@ -117,8 +117,8 @@ def test_a_failed_command_has_the_advice_of_status(
 ) -> None:
     """The shell knows which data ended with its processes. The client only knows who is silent."""
     silent = {"ss-1", "ss-2"}
+    cluster = without_leader(three_replicas(stopped=silent))
     for has_disks, advice in ((False, "\nrecover ss-0\n"), (True, "\nstart ss-1 ss-2\n")):
-        cluster = without_leader(three_replicas(stopped=silent))
         processes = FakeProcessManager(ended=silent, has_disks=has_disks)
         with failing(error, "get", "put"):
             run(cluster, line, processes=processes, places=UP)
