@@ -18,7 +18,7 @@ from raftudp.core.store.commands import (
 )
 from raftudp.core.store.commands import Operation as LoggedOperation
 from raftudp.core.store.keys.commands import (
-    DECLARATIONS,
+    KEYSPACE_DECLARATIONS,
     Compare,
     FieldKind,
     GetRange,
@@ -465,7 +465,7 @@ def _check_keyspace(operation: KeyspaceWrite) -> None:
             _check_transaction_size(operation)
         return
 
-    for field in zip(DECLARATIONS[type(operation)].fields, operation, strict=False):
+    for field in zip(KEYSPACE_DECLARATIONS[type(operation)].fields, operation, strict=False):
         match field:
             case "read key" | "written key" | "deleted key", bytes(key):
                 _check_key(key)

@@ -100,7 +100,7 @@ def is_refused_or_decoded(operation: c.Operation) -> bool:
 
 def test_each_command_of_the_keyspace_has_an_example() -> None:
     of_leaders = set(c.OF_LEADERS)
-    assert set(k.DECLARATIONS) - of_leaders <= set(map(type, VALID))
+    assert set(k.KEYSPACE_DECLARATIONS) - of_leaders <= set(map(type, VALID))
 
 
 @pytest.mark.parametrize("valid", VALID, ids=lambda one: type(one).__name__)

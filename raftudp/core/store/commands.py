@@ -1,25 +1,22 @@
 """Commands of the store, and their results."""
 
 from enum import IntEnum
-from typing import Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from raftudp.core.store.keys.commands import (
-    DECLARATIONS,
-    AdvanceEpoch,
-    ExpireLease,
+    KEYSPACE_DECLARATIONS,
+    Declaration,
     KeyspaceOperation,
-    LogRenewal,
     PlainPut,
-    Tick,
     Txn,
-    declared_fields,
 )
 from raftudp.core.store.restores.commands import (
     NOTHING_KEPT,
-    RESTORE_OPERATIONS,
     BeginRestore,
+    CancelRestore,
     RestoreBlock,
     RestoreOperation,
+    SwitchRestore,
 )
 from raftudp.feature_level import KEPT_LEASES, RESTORES
 
@@ -177,28 +174,46 @@ Operation: TypeAlias = (
 )
 TTL_OPERATIONS: Final = (PutWithTtl, RenewTtl, ExpireKey)
 MACHINE_OPERATIONS: Final = (Call, UseMachine, CompareMachines, RestoreMachine)
-OF_LEADERS: Final = (
-    ExpireKey,
-    UseMachine,
-    CompareMachines,
-    ExpireLease,
-    AdvanceEpoch,
-    LogRenewal,
-    Tick,
-)
-"""Operations that a leader appends by itself. No client can request them."""
-BRANCH_PART_WORK: Final = 3
-_LEVELS: Final[dict[type[Operation], int]] = {
-    **dict.fromkeys(RESTORE_OPERATIONS, RESTORES),
-    **{kind: declaration.level for kind, declaration in DECLARATIONS.items()},
+DECLARATIONS: Final[dict[type[Any], Declaration]] = {
+    OpenSession: Declaration(0, for_applications=True),
+    Put: Declaration(
+        1, ("written key",), for_applications=True, is_put=True, has_plain_result=True
+    ),
+    Delete: Declaration(2, ("deleted key",), for_applications=True, has_plain_result=True),
+    CompareAndSet: Declaration(3, ("written key",), for_applications=True, has_plain_result=True),
+    Transaction: Declaration(
+        4, for_applications=True, may_add_many_keys=True, is_prepared=True, is_always_audited=True
+    ),
+    PutWithTtl: Declaration(
+        5, ("written key",), for_applications=True, may_add_expiry=True, is_prepared=True
+    ),
+    RenewTtl: Declaration(6, for_applications=True, is_renewal=True),
+    ExpireKey: Declaration(7, ("deleted key",), of_leaders=True),
+    Call: Declaration(8, for_applications=True),
+    UseMachine: Declaration(9, of_leaders=True),
+    CompareMachines: Declaration(10, of_leaders=True),
+    RestoreMachine: Declaration(11),
+    PlainPut: Declaration(
+        12, ("written key",), for_applications=True, is_put=True, has_plain_result=True
+    ),
+    BeginRestore: Declaration(24, level=RESTORES, may_add_many_keys=True),
+    RestoreBlock: Declaration(25, level=RESTORES, may_add_many_keys=True, is_slow=True),
+    SwitchRestore: Declaration(
+        26, level=RESTORES, is_prepared=True, is_always_audited=True, is_slow=True
+    ),
+    CancelRestore: Declaration(27, level=RESTORES),
+    **KEYSPACE_DECLARATIONS,
 }
+"""The `Declaration` of each class in `Operation`. A new command belongs in `keys.commands`."""
+OF_LEADERS: Final = tuple(kind for kind, declared in DECLARATIONS.items() if declared.of_leaders)
+BRANCH_PART_WORK: Final = 3
 
 
 def level_of(operation: Operation) -> int:
     """The feature level that the log needs for this operation. 0 if it needs no check."""
     if type(operation) is BeginRestore and operation.keeping != NOTHING_KEPT:
         return KEPT_LEASES
-    return _LEVELS.get(type(operation), 0)
+    return DECLARATIONS[type(operation)].level
 
 
 def changed_keys(operation: Operation) -> list[tuple[bytes, bool]]:
@@ -207,18 +222,16 @@ def changed_keys(operation: Operation) -> list[tuple[bytes, bool]]:
     The result is empty for a Txn. A Txn can't change the keys that raftudp reserves, so callers
     that watch those keys miss nothing.
     """
-    match operation:
-        case Put(key) | PlainPut(key) | CompareAndSet(key) | PutWithTtl(key):
-            return [(key, False)]
-        case Delete(key) | ExpireKey(key):
-            return [(key, True)]
-        case Transaction(_, puts, deletes):
-            return [(key, False) for key, _ in puts] + [(key, True) for key in deletes]
-        case _ if type(operation) in DECLARATIONS:
-            written = [(key, False) for key in declared_fields(operation, "written key")]
-            return written + [(key, True) for key in declared_fields(operation, "deleted key")]
-        case _:
-            return []
+    if type(operation) is Transaction:
+        written = [(key, False) for key, _ in operation.puts]
+        return written + [(key, True) for key in operation.deletes]
+
+    values: tuple[Any, ...] = operation
+    declaration = DECLARATIONS[type(operation)]
+    return [
+        (values[position], declaration.fields[position] == "deleted key")
+        for position in declaration.changed_fields
+    ]
 
 
 def decoding_work(operation: Operation) -> int:

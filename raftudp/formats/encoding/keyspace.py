@@ -174,7 +174,7 @@ _elements_from: Final[Decode[_Elements]] = decoder(
 
 
 def _command_decoder(kind: type[Any]) -> Decode[KeyspaceOperation]:
-    checks = [FIELD_CHECKS[field] for field in commands.DECLARATIONS[kind].fields]
+    checks = [FIELD_CHECKS[field] for field in commands.KEYSPACE_DECLARATIONS[kind].fields]
     if kind is RevokeLease:
         checks.append(_PREFIXES)
     optional_count, _ = _OPTIONAL_FIELDS.get(kind, (0, None))
@@ -182,7 +182,7 @@ def _command_decoder(kind: type[Any]) -> Decode[KeyspaceOperation]:
 
 
 _DECODERS: Final = {
-    kind: _command_decoder(kind) for kind in commands.DECLARATIONS if kind is not Txn
+    kind: _command_decoder(kind) for kind in commands.KEYSPACE_DECLARATIONS if kind is not Txn
 }
 FETCH: Final = exact_record(commands.GetRange, *_FETCH)
 """A `GetRange` outside a transaction."""

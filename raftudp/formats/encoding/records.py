@@ -48,6 +48,7 @@ from raftudp.core.consensus.vocabulary import (
     Skip,
 )
 from raftudp.core.store.commands import (
+    DECLARATIONS,
     OF_LEADERS,
     TTL_OPERATIONS,
     Call,
@@ -116,33 +117,9 @@ from raftudp.limits import (
     VALUE_BYTES_MAXIMUM,
 )
 
-_OPEN_SESSION, _PUT, _DELETE, _COMPARE_AND_SET, _TRANSACTION = range(5)
-_PUT_WITH_TTL, _RENEW_TTL, _EXPIRE_KEY = range(5, 8)
-_CALL, _USE_MACHINE, _COMPARE_MACHINES, _RESTORE_MACHINE = range(8, 12)
-_PLAIN_ASSIGN = 12
-_PUTS: Final[dict[int, type[Any]]] = {_PUT: Put, _PLAIN_ASSIGN: keyspace.PlainPut}
-_KEYSPACE_KINDS: dict[int, type[Operation]] = {
-    declaration.code: kind for kind, declaration in keyspace.DECLARATIONS.items()
-}
-_INCREMENT: Final = keyspace.DECLARATIONS[keyspace.Increment].code
-_RESTORE_KINDS: dict[int, type[Operation]] = dict(enumerate(RESTORE_OPERATIONS, 24))
-_OPERATION_CODES: dict[type[Operation], int] = {
-    OpenSession: _OPEN_SESSION,
-    Put: _PUT,
-    Delete: _DELETE,
-    CompareAndSet: _COMPARE_AND_SET,
-    Transaction: _TRANSACTION,
-    Call: _CALL,
-    UseMachine: _USE_MACHINE,
-    CompareMachines: _COMPARE_MACHINES,
-    PutWithTtl: _PUT_WITH_TTL,
-    RenewTtl: _RENEW_TTL,
-    ExpireKey: _EXPIRE_KEY,
-    RestoreMachine: _RESTORE_MACHINE,
-    keyspace.PlainPut: _PLAIN_ASSIGN,
-    **{kind: code for code, kind in (_KEYSPACE_KINDS | _RESTORE_KINDS).items()},
-}
-_OPERATION_TYPES: Final = {code: kind for kind, code in _OPERATION_CODES.items()}
+_PUTS: Final = {declared.code: kind for kind, declared in DECLARATIONS.items() if declared.is_put}
+_OPERATION_CODES: Final = {kind: declared.code for kind, declared in DECLARATIONS.items()}
+_OPERATION_TYPES: Final = {declared.code: kind for kind, declared in DECLARATIONS.items()}
 _BEGIN_RESTORE: Final = _OPERATION_CODES[BeginRestore]
 """The operation code of BeginRestore, which is valid with or without a session. The command has no
 session if a leader appends it.
@@ -247,7 +224,7 @@ def encode_put(
     frequent commands.
     """
     key, value = put
-    code = _PUT if type(put) is Put else _PLAIN_ASSIGN
+    code = _OPERATION_CODES[type(put)]
     head = _pack_command(client_id, opened_at, sequence, first_incomplete, code, len(key))
     return b"".join((head, key, value))
 
@@ -289,31 +266,31 @@ def decode_command(data: bytes) -> Command:
     if code in _PUTS and len(rest) <= VALUE_BYTES_MAXIMUM:
         operation = make(_PUTS[code], (key, rest))
     else:
-        operation = _decode_other_operation(code, key, rest)
+        operation = _decode_other_operation(_OPERATION_TYPES.get(code), key, rest)
     return make(Command, (client_id, opened_at, sequence, first_incomplete, operation))
 
 
-def _decode_other_operation(code: int, key: bytes, rest: bytes) -> Operation:
-    if code == _INCREMENT:
+def _decode_other_operation(kind: type[Any] | None, key: bytes, rest: bytes) -> Operation:
+    if kind is keyspace.Increment:
         return _increment_from(key, rest)
-    if code in _KEYSPACE_KINDS and not key:
-        return decode_operation(_KEYSPACE_KINDS[code], rest)
-    if code == _DELETE and not rest:
+    if kind in keyspace.KEYSPACE_DECLARATIONS and not key:
+        return decode_operation(kind, rest)
+    if kind is Delete and not rest:
         return make(Delete, (key,))
-    if code == _COMPARE_AND_SET and len(rest) >= _EXPECTED_BYTES:
+    if kind is CompareAndSet and len(rest) >= _EXPECTED_BYTES:
         expected_bytes = int.from_bytes(rest[:_EXPECTED_BYTES])
         end = _EXPECTED_BYTES + max(expected_bytes - 1, 0)
         if end > len(rest):
             raise DecodeError("not a compare-and-set")
         expected = stored_value(rest[_EXPECTED_BYTES:end]) if expected_bytes else None
         return make(CompareAndSet, (key, expected, stored_value(rest[end:])))
-    if code == _OPEN_SESSION and not key and not rest:
+    if kind is OpenSession and not key and not rest:
         return OpenSession()
-    if code == _TRANSACTION and not key:
+    if kind is Transaction and not key:
         return _transaction_from(rest)
-    if code in _TTL_DECODERS:
-        return _ttl_operation_from(code, key, rest)
-    return _machine_or_restore_from(code, key, rest)
+    if kind in _TTL_DECODERS:
+        return _ttl_operation_from(kind, key, rest)
+    return _machine_or_restore_from(kind, key, rest)
 
 
 def _increment_from(key: bytes, rest: bytes) -> keyspace.Increment:
@@ -323,17 +300,17 @@ def _increment_from(key: bytes, rest: bytes) -> keyspace.Increment:
     return make(keyspace.Increment, (key, by, lease, ttl_ms and _ttl_ms(ttl_ms)))
 
 
-def _machine_or_restore_from(code: int, key: bytes, rest: bytes) -> Operation:
-    if code == _CALL and not key and len(rest) <= CALL_BYTES_MAXIMUM:
+def _machine_or_restore_from(kind: type[Any] | None, key: bytes, rest: bytes) -> Operation:
+    if kind is Call and not key and len(rest) <= CALL_BYTES_MAXIMUM:
         return Call(rest)
-    if code == _USE_MACHINE and len(rest) == _MACHINE_VERSION_BYTES:
+    if kind is UseMachine and len(rest) == _MACHINE_VERSION_BYTES:
         return machine_from(_utf8(key), int.from_bytes(rest))
-    if code == _COMPARE_MACHINES and not key and len(rest) >= _COMPARISON.size:
+    if kind is CompareMachines and not key and len(rest) >= _COMPARISON.size:
         return _comparison_from(rest)
-    if code == _RESTORE_MACHINE and len(rest) >= _RESTORE.size:
+    if kind is RestoreMachine and len(rest) >= _RESTORE.size:
         return _restore_from(key, rest)
-    if code in _RESTORE_KINDS and not key:
-        return restores.DECODERS[_RESTORE_KINDS[code]](cbor.decode(rest))
+    if kind in restores.DECODERS and not key:
+        return restores.DECODERS[kind](cbor.decode(rest))
     raise DecodeError("not an operation")
 
 
@@ -376,12 +353,12 @@ def machine_from(machine: object, version: object) -> UseMachine:
     )
 
 
-def _ttl_operation_from(code: int, key: bytes, rest: bytes) -> Operation:
+def _ttl_operation_from(kind: type[Any], key: bytes, rest: bytes) -> Operation:
     fields = cbor.decode(rest)
     if cbor.encode(fields) != rest:
         raise DecodeError("a time to live with a longer encoding than necessary")
 
-    return _TTL_DECODERS[code]((key, *array_up_to(fields, len(PutWithTtl.__match_args__))))
+    return _TTL_DECODERS[kind]((key, *array_up_to(fields, len(PutWithTtl.__match_args__))))
 
 
 def _with_room_for_token(put: PutWithTtl) -> PutWithTtl:
@@ -393,13 +370,13 @@ def _with_room_for_token(put: PutWithTtl) -> PutWithTtl:
 _TTL_MS: Final = in_range(TTL_MS_MINIMUM, TTL_MS_MAXIMUM)
 _EXPECTED: Final = either(INTEGER, VALUE)
 _TOKEN_MINIMUM: Final = or_none(in_range(0, TOKEN_MINIMUM_MAXIMUM))
-_TTL_DECODERS: Final[dict[int, Decode[Operation]]] = {
-    _PUT_WITH_TTL: decoder(
+_TTL_DECODERS: Final[dict[type[Any], Decode[Operation]]] = {
+    PutWithTtl: decoder(
         exact_record(PutWithTtl, KEY, VALUE, _TTL_MS, or_none(_EXPECTED), _TOKEN_MINIMUM),
         _with_room_for_token,
     ),
-    _RENEW_TTL: decoder(exact_record(RenewTtl, KEY, either(in_range(1), VALUE), _TTL_MS)),
-    _EXPIRE_KEY: decoder(exact_record(ExpireKey, KEY, INTEGER)),
+    RenewTtl: decoder(exact_record(RenewTtl, KEY, either(in_range(1), VALUE), _TTL_MS)),
+    ExpireKey: decoder(exact_record(ExpireKey, KEY, INTEGER)),
 }
 
 

@@ -31,6 +31,7 @@ from raftudp.server.replica.expiry.ttl_expiry import TtlExpiry
 from raftudp.server.replica.expiry.unapplied import LatestEntries, UnappliedCommands
 from raftudp.server.replica.guards.availability import Availability
 from raftudp.server.replica.guards.data_limit import DataLimit
+from raftudp.server.replica.guards.token_audit import TokenAudit
 from raftudp.server.replica.received import Observer, Origin, ReceivedRequest, Transport
 from raftudp.server.replica.requests.confirmed_reads import ConfirmedReads
 from raftudp.server.replica.requests.history_release import HistoryRelease
@@ -39,6 +40,9 @@ from raftudp.server.replica.requests.lock_queues import LockQueues
 from raftudp.server.replica.requests.read_requests import Reads
 from raftudp.server.replica.requests.switch_renewals import SwitchRenewals
 from raftudp.server.replica.requests.watch_requests import Watches
+from raftudp.server.replica.requests.write_admission import WriteAdmission
+from raftudp.server.replica.requests.write_answers import WriteAnswers
+from raftudp.server.replica.requests.write_preparation import WritePreparation
 from raftudp.server.replica.requests.write_requests import PROPOSAL, WriteRequests
 from raftudp.server.replica.scheduling.alarms import Schedule, Work
 from raftudp.server.replica.scheduling.budget import WorkBudget
@@ -147,20 +151,31 @@ class ClientService:
 
         self.lock_queues = LockQueues(state_machine, sender.responses, budget)
         self.ttl_expiry = TtlExpiry(state_machine, self.log_work)
-        self.writes = WriteRequests(
-            process,
+        admission = WriteAdmission(
             state_machine,
-            sender.responses,
-            sender.reports,
             data_limit,
-            lock_queues=self.lock_queues,
             keyspace=self._keyspace,
             ttl_expiry=self.ttl_expiry,
             log_work=self.log_work,
-            turns=self.reading,
             budget=budget,
-            time_of_day_us=time_of_day_us,
         )
+        answers = WriteAnswers(
+            state_machine,
+            sender.responses,
+            sender.reports,
+            keyspace=self._keyspace,
+            lock_queues=self.lock_queues,
+            turns=self.reading,
+        )
+        self.writes = WriteRequests(
+            process,
+            state_machine,
+            admission=admission,
+            preparation=WritePreparation(self.lock_queues, time_of_day_us),
+            answers=answers,
+            audit=TokenAudit(state_machine, sender.reports),
+        )
+
         self.lease_expiry = self._keyspace.expiry
         self.ticks = Ticks(state_machine, (self.ttl_expiry, self.lease_expiry))
 

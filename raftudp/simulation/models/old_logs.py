@@ -11,7 +11,11 @@ from raftudp.core.store.commands import (
     RenewTtl,
     Transaction,
 )
-from raftudp.core.store.keys.commands import DECLARATIONS, KEYSPACE_OPERATIONS, AdvanceEpoch
+from raftudp.core.store.keys.commands import (
+    KEYSPACE_DECLARATIONS,
+    KEYSPACE_OPERATIONS,
+    AdvanceEpoch,
+)
 from raftudp.core.store.restores.commands import RESTORE_OPERATIONS
 
 PART_BYTES: Final = 768
@@ -39,7 +43,7 @@ _LEVELS: Final[dict[type, int]] = {
     **dict.fromkeys((PutWithTtl, RenewTtl, ExpireKey), 2),
     **dict.fromkeys(KEYSPACE_OPERATIONS, 5),
     **dict.fromkeys(RESTORE_OPERATIONS, 7),
-    **{kind: one.level for kind, one in DECLARATIONS.items() if one.level},
+    **{kind: one.level for kind, one in KEYSPACE_DECLARATIONS.items() if one.level},
 }
 
 

@@ -1,11 +1,12 @@
 """Each command is declared completely, and its guards follow from the declaration."""
 
+from dataclasses import astuple, replace
 from typing import Any, NamedTuple, get_args
 
 import pytest
 
 from raftudp.client.requests import check_limits
-from raftudp.core.store.commands import Operation
+from raftudp.core.store.commands import DECLARATIONS, Operation
 from raftudp.core.store.during_restore import is_executed
 from raftudp.core.store.keys import commands as k
 from raftudp.core.store.keys.visibility import RESTORE_LOCK
@@ -16,7 +17,6 @@ from raftudp.formats.encoding import records
 from raftudp.formats.encoding.keyspace import FIELD_CHECKS
 from raftudp.limits import KEY_BYTES_MAXIMUM, TOKEN_RECORD_PREFIX, VALUE_BYTES_MAXIMUM
 from raftudp.server.replica.expiry import unapplied
-from raftudp.server.replica.guards import application_rights
 from raftudp.server.replica.guards.application_rights import may_run
 from raftudp.server.replica.guards.token_audit import TokenAudit
 from raftudp.simulation.models.keyspace_model import KeyspaceModel
@@ -25,13 +25,15 @@ TOKEN = TOKEN_RECORD_PREFIX + b"ci"
 LAST_CODE_WITHOUT_LEVEL = 23
 
 
-@pytest.mark.parametrize("kind", dict.fromkeys([*get_args(k.WithReceipt), *k.DECLARATIONS]))
+@pytest.mark.parametrize(
+    "kind", dict.fromkeys([*get_args(k.WithReceipt), *k.KEYSPACE_DECLARATIONS])
+)
 def test_a_command_is_declared_completely(kind: Any) -> None:
     """Each message says what a new command lacks."""
-    assert kind in k.DECLARATIONS, "add a row to DECLARATIONS"
+    assert kind in k.KEYSPACE_DECLARATIONS, "add a row to KEYSPACE_DECLARATIONS"
     assert kind in get_args(k.WithReceipt), "add it to _OfClients"
-    code, level, fields, _ = k.DECLARATIONS[kind]
-    codes = [records._OPERATION_CODES.get(one) for one in get_args(Operation) if one is not kind]
+    code, fields, level, *_ = astuple(DECLARATIONS[kind])
+    codes = [DECLARATIONS[one].code for one in get_args(Operation) if one is not kind]
     assert code not in codes and code < 256, "choose a free code"
     assert code <= LAST_CODE_WITHOUT_LEVEL or level > RESTORES, "give it a new feature level"
     assert level <= LEVEL_SUPPORTED, "raise LEVEL_SUPPORTED"
@@ -57,8 +59,9 @@ class New(NamedTuple):
 
 @pytest.fixture
 def new(monkeypatch: pytest.MonkeyPatch) -> Any:
-    declaration = k.Declaration(255, 0, ("read key", "written key", "deleted key", "value"))
-    monkeypatch.setitem(k.DECLARATIONS, New, declaration)
+    declaration = k.Declaration(255, ("read key", "written key", "deleted key", "value"))
+    monkeypatch.setitem(DECLARATIONS, New, declaration)
+    monkeypatch.setitem(k.KEYSPACE_DECLARATIONS, New, declaration)
     monkeypatch.setattr(k, "KEYSPACE_OPERATIONS", k.KEYSPACE_OPERATIONS | {New})
     return New
 
@@ -71,7 +74,7 @@ def state() -> ReplicatedState:
 def test_applications_need_a_right_for_it(new: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     """With that right, each of its keys is still checked."""
     assert not may_run(new())
-    monkeypatch.setattr(application_rights, "_FOR_APPLICATIONS", {new})
+    monkeypatch.setitem(DECLARATIONS, new, replace(DECLARATIONS[new], for_applications=True))
     assert may_run(new()) and may_run(new(read=RESTORE_LOCK))
     assert not may_run(new(read=TOKEN))
     for key in (TOKEN, RESTORE_LOCK):

@@ -10,7 +10,7 @@ from raftudp.core.store.commands import Put, PutWithTtl, RenewTtl, Transaction
 from raftudp.errors import NoAnswer, NotDone, OutcomeUnknown
 from raftudp.feature_level import FIXED_EXPIRY, SHORT_MARGIN
 from raftudp.gateways.shared.gateway_log import URGENT_BYTES_MAXIMUM
-from raftudp.server.replica.requests.write_requests import WriteRequests
+from raftudp.server.replica.requests.write_answers import WriteAnswers
 from tests.gateways.http.world import GatewayWorld, Served
 from tests.in_memory_async_client import Pause, failing
 from tests.in_memory_cluster import InMemoryCluster
@@ -65,7 +65,7 @@ def test_a_lost_answer_is_unknown(
     world: GatewayWorld, fault: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The release in the background may never arrive. An older leader sends no token."""
-    monkeypatch.setattr(WriteRequests, "_lock_receipt", lambda *_: None)
+    monkeypatch.setattr(WriteAnswers, "_lock_receipt", lambda *_: None)
     http = world.gateway(timeout_s=0.5)
     http.client.before = failing(LOST, lambda operation: isinstance(operation, Release))
     http.client.after = fault

@@ -23,7 +23,7 @@ from raftudp.formats.wire import client_messages as w
 from raftudp.limits import REPEATED_WITHIN_US, UNAPPLIED_SHARES_MAXIMUM
 from raftudp.server.replica.applier import Applier
 from raftudp.server.replica.received import ReceivedRequest
-from raftudp.server.replica.requests import intake, range_requests, write_requests
+from raftudp.server.replica.requests import intake, range_requests, write_admission
 from raftudp.server.replica.scheduling.alarms import NOW
 from raftudp.server.replica.scheduling.budget import WorkBudget
 from raftudp.server.replica.snapshots.compaction import Compaction
@@ -534,7 +534,7 @@ def test_a_full_queue_drops_a_write_without_a_refusal(monkeypatch: pytest.Monkey
 
 def test_renewals_have_a_reserve_in_the_log(monkeypatch: pytest.MonkeyPatch) -> None:
     """Other writes are refused when too many are pending."""
-    monkeypatch.setattr(write_requests, "PENDING_WRITES_MAXIMUM", 1)
+    monkeypatch.setattr(write_admission, "PENDING_WRITES_MAXIMUM", 1)
     cluster = InMemoryCluster(3).create_cluster()
     client = cluster.connect()
     client.command(cluster.leader(), admin_wire.RaiseLevel(KEYSPACE))

@@ -29,7 +29,7 @@ def earlier_writes(monkeypatch: pytest.MonkeyPatch) -> None:
 
     def begin_without_floor(writes: WriteRequests, *, leads: bool) -> None:
         begin_iteration(writes, leads=leads)
-        if writes._keyspace.epoch == FIRST_EPOCH:
+        if writes._admission.keyspace.epoch == FIRST_EPOCH:
             writes._refusal_of_new = None
 
     monkeypatch.setattr(WriteRequests, "begin_iteration", begin_without_floor)

@@ -44,9 +44,8 @@ from raftudp.formats.wire.parts import ACKNOWLEDGEMENT_DELAY_US, FIRST_TRANSFER,
 from raftudp.limits import CHALLENGES_MAXIMUM, VALUE_BYTES_MAXIMUM
 from raftudp.server.replica.admin.admin_requests import CHALLENGE_VALID_US
 from raftudp.server.replica.received import AnswerTo, Origin
-from raftudp.server.replica.requests import large_messages
+from raftudp.server.replica.requests import large_messages, write_admission
 from raftudp.server.replica.requests import read_requests as reads
-from raftudp.server.replica.requests import write_requests as writes
 from raftudp.server.replica.response_batcher import ResponseBatcher
 from raftudp.server.replica.scheduling.budget import WorkBudget
 from tests.in_memory_cluster import (
@@ -211,7 +210,7 @@ def test_pending_writes_are_limited(
     client: InMemoryClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """At the limit they are accepted. One more is refused as overload."""
-    monkeypatch.setattr(writes, "PENDING_WRITES_MAXIMUM", 2)
+    monkeypatch.setattr(write_admission, "PENDING_WRITES_MAXIMUM", 2)
     answers = client.execute(*[Put(b"a", b"1")] * 3)
     refused = [answer for answer in answers if isinstance(answer, WriteRefused)]
     assert [(one.reason, one.sequences) for one in refused] == [(RefusalReason.OVERLOADED, (3,))]

@@ -5,12 +5,11 @@ from unittest.mock import Mock
 import pytest
 
 from raftudp.core.consensus.outputs import Refusal
-from raftudp.core.store.commands import Command, Delete, OpenSession, Put, RestoreMachine
+from raftudp.core.store.commands import Delete, Put, RestoreMachine
 from raftudp.core.store.keys.commands import PlainPut
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.core.store.user_machine.runner import MachineRunner
-from raftudp.feature_level import FLOOR
-from raftudp.formats.encoding.records import decode_command, encode_command
+from raftudp.formats.encoding.records import decode_command
 from raftudp.formats.wire.client_messages import (
     NO_PROCESS,
     RefusalReason,
@@ -18,16 +17,14 @@ from raftudp.formats.wire.client_messages import (
     WriteAnswer,
     WriteRefused,
 )
-from raftudp.server.replica.received import Origin, ReceivedRequest
-from raftudp.server.replica.requests import write_requests
+from raftudp.server.replica.received import ReceivedRequest
+from raftudp.server.replica.requests import write_admission
 from raftudp.server.replica.requests.group_commit import WAIT_US_MAXIMUM
-from raftudp.server.replica.requests.write_requests import WriteRequests
+from raftudp.server.replica.requests.write_admission import WriteAdmission
 from tests.client.world import Counter
 from tests.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
 from tests.server.replica.client_requests import parts_of
 
-CLIENT = b"c" * 16
-PROCESS = b"p" * 16
 RECENT = "STRA\N{LATIN CAPITAL LETTER SHARP S}E"
 
 
@@ -38,27 +35,11 @@ RECENT = "STRA\N{LATIN CAPITAL LETTER SHARP S}E"
 def test_the_class_name_of_a_restore(running: str, restored: str, is_proposed: bool) -> None:
     """A recent letter is accepted only in the name of the class that the replicas have loaded."""
     store = ReplicatedState(decode_command, machine=MachineRunner(type(running, (Counter,), {})()))
-    store.apply_command(1, 1, encode_command(Command(CLIENT, 0, 0, 0, OpenSession())))
-    store.apply_level(2, FLOOR)
-    responses = Mock()
-    writes = WriteRequests(
-        PROCESS,
-        store,
-        responses,
-        [],
-        Mock(),
-        lock_queues=Mock(),
-        keyspace=Mock(epoch=1),
-        ttl_expiry=Mock(),
-        log_work=Mock(),
-        turns=Mock(),
-        budget=Mock(),
-        time_of_day_us=lambda: 0,
+    admission = WriteAdmission(
+        store, Mock(), keyspace=Mock(), ttl_expiry=Mock(), log_work=Mock(), budget=Mock()
     )
-    command = encode_command(Command(CLIENT, 1, 1, 1, RestoreMachine(restored, 0, 0, b"", b"x")))
-    writes.receive(Origin(("10.0.0.9", 50_000), CLIENT), Write(PROCESS, 1, (command,)), 0)
-    assert bool(writes.core_inputs()) is is_proposed
-    assert responses.add_write_refused.called is not is_proposed
+    refusal = admission.refusal_of((b"c" * 16, 1, 1), RestoreMachine(restored, 0, 0, b"", b"x"), 0)
+    assert refusal is (None if is_proposed else RefusalReason.INVALID)
 
 
 @pytest.mark.parametrize("put", [Put(b"k", b"v"), PlainPut(b"k", b"v")])
@@ -89,7 +70,7 @@ def test_later_puts_do_not_take_the_last_room(
     """Otherwise an overloaded leader would accept only puts."""
     first = cluster.connect()
     second = cluster.connect()
-    monkeypatch.setattr(write_requests, "PENDING_WRITES_MAXIMUM", 1)
+    monkeypatch.setattr(write_admission, "PENDING_WRITES_MAXIMUM", 1)
     _arrive_together(
         cluster,
         (first, first.write(leader, {1: Delete(b"k")})),

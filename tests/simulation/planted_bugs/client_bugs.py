@@ -127,7 +127,7 @@ def _answer_on_proposal(
             for write in self.writes._proposed:
                 for key in write.keys:
                     if self.writes.pending.pop(key, None) is not None:
-                        self.writes._answer(write.origin, key, result, now_us)
+                        self.writes.answers.answer(write.origin, key, result, now_us, Put(b"", b""))
     _handle_core_answers(self, proposals, grants, now_us)
 
 

@@ -21,7 +21,7 @@ from raftudp.server.replica.expiry.ttl_expiry import LeaseExpiry, TtlExpiry
 from raftudp.server.replica.expiry.unapplied import UnappliedCommands
 from raftudp.server.replica.received import Origin
 from raftudp.server.replica.requests.read_requests import Reads
-from raftudp.server.replica.requests.write_requests import WriteRequests
+from raftudp.server.replica.requests.write_preparation import WritePreparation
 from raftudp.simulation.planted_bugs.planting import SHORT, Patch, also, bug, replaces
 from tests.simulation.schedules.renewal_schedules import renewals_behind_a_long_command
 
@@ -76,8 +76,8 @@ def _count_from_answer(
     ["token"],
     settings=SHORT._replace(seconds=20, faults=("disaster",)),
 )
-@replaces(WriteRequests, "_with_time")
-def _without_time(self: WriteRequests, data: bytes, operation: Operation) -> bytes:
+@replaces(WritePreparation, "_with_time")
+def _without_time(self: WritePreparation, data: bytes, operation: Operation) -> bytes:
     """Fencing tokens are only counted, so a cluster that lost data gives out old ones again."""
     return data
 

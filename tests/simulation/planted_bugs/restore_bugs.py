@@ -31,7 +31,7 @@ from raftudp.operations.administration.restore_steps import RestoreSteps, SavePr
 from raftudp.server.replica.expiry.ttl_expiry import TtlExpiry
 from raftudp.server.replica.guards.availability import Availability
 from raftudp.server.replica.requests import read_requests
-from raftudp.server.replica.requests.write_requests import WriteRequests
+from raftudp.server.replica.requests.write_admission import WriteAdmission
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.planted_bugs.planting import (
     STUCK,
@@ -133,7 +133,7 @@ def _refuse_nothing(*_: object) -> bool:
 @bug(
     "batch-during-restore", ["lost write", "watch", *WRONG_DATA], script=schedules.cancelled_restore
 )
-@also(Patch(WriteRequests, "_refusal_of", do_nothing))
+@also(Patch(WriteAdmission, "refusal_of", do_nothing))
 @replaces(ReplicatedState, "apply_puts")
 def _apply_puts_anyway(self: ReplicatedState, *arguments: Any) -> tuple[int, int]:
     """A batch applies its puts although a restore is pending. The leader's own refusal is disabled,

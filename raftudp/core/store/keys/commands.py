@@ -5,7 +5,9 @@ New commands belong here too: see raftudp/README.md#add-a-command-to-the-store.
 """
 
 from collections.abc import Callable, Iterator
+from dataclasses import KW_ONLY, dataclass
 from enum import IntEnum
+from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, TypeAlias, get_args
 
 from raftudp.feature_level import COUNTERS, LASTING_TIMES
@@ -375,36 +377,66 @@ FieldKind: TypeAlias = Literal[
 """The kinds of a command's fields. `formats.encoding.keyspace` has the limits of each kind."""
 
 
-class Declaration(NamedTuple):
-    """What the encoding, the client and a replica's guards need to know about a command."""
+@dataclass(frozen=True)
+class Declaration:
+    """What the encoding, the client and the leader need to know about a class of commands."""
 
     code: int
     """The command's number in the log and on the wire. It never changes."""
-    level: int
-    """The feature level that the command needs. 0 if it needs no check."""
-    fields: tuple[FieldKind, ...]
-    """The kind of each field of the command, in order. The checks of sizes, rights and the data
-    limit use the kinds, and so does the audit log.
+    fields: tuple[FieldKind, ...] = ()
+    """The kinds of the command's fields, in order. The checks of sizes, rights and the data limit
+    use them, and so does the audit log. Later fields need their own encoding and checks.
     """
+    _: KW_ONLY
+    level: int = 0
+    """The feature level that the command needs. 0 if it needs no check."""
     for_applications: bool = False
     """Whether a client that authenticates with the application key may send the command, for the
     store's keys that it may use.
     """
+    of_leaders: bool = False
+    """Whether a leader appends the command by itself. No client can request it."""
+    is_put: bool = False
+    """Whether the command only sets a value, which makes it cheap to decode."""
+    is_renewal: bool = False
+    """Whether the command keeps a lock or lease alive. An overloaded leader still accepts it."""
+    may_add_expiry: bool = False
+    """Whether the command can create a key or lease that must expire."""
+    may_add_many_keys: bool = False
+    """Whether the leader checks the data limit even while the data is far below it."""
+    is_prepared: bool = False
+    """Whether the leader's `WritePreparation` must see the command before it is proposed."""
+    is_always_audited: bool = False
+    """Whether the command can change gateway tokens that its `changed_fields` don't name."""
+    is_slow: bool = False
+    """Whether a long duration is normal, and so is not logged."""
+    has_plain_result: bool = False
+    """Whether the answer is always a `WriteResult`, with no receipt or other data."""
+
+    @cached_property
+    def changed_fields(self) -> list[int]:
+        """The positions of the fields that hold a written or deleted key."""
+        changing = ("written key", "deleted key")
+        return [position for position, kind in enumerate(self.fields) if kind in changing]
 
 
-DECLARATIONS: Final[dict[type[Any], Declaration]] = {
-    Txn: Declaration(13, 0, (), for_applications=True),  # its parts have their own encoding
-    DeletePrefix: Declaration(14, 0, ("deleted prefix",), for_applications=True),
-    GrantLease: Declaration(15, 0, ("lease", "ttl of lease"), for_applications=True),
-    KeepLease: Declaration(16, 0, ("signed",), for_applications=True),
-    RevokeLease: Declaration(17, 0, ("signed",), for_applications=True),  # `within` may follow
-    ExpireLease: Declaration(18, 0, ("lease", "unsigned")),
-    Compact: Declaration(19, 0, ("unsigned",), for_applications=True),
-    AdvanceRevision: Declaration(20, 0, ("revision",)),
-    AdvanceEpoch: Declaration(21, 0, ("revision", "unsigned", "unsigned")),
+KEYSPACE_DECLARATIONS: Final[dict[type[Any], Declaration]] = {
+    # The parts of a `Txn` have their own encoding, and the store hides raftudp's keys from them.
+    Txn: Declaration(13, for_applications=True, may_add_many_keys=True),
+    DeletePrefix: Declaration(
+        14, ("deleted prefix",), for_applications=True, is_always_audited=True
+    ),
+    GrantLease: Declaration(
+        15, ("lease", "ttl of lease"), for_applications=True, may_add_expiry=True
+    ),
+    KeepLease: Declaration(16, ("signed",), for_applications=True, is_renewal=True),
+    RevokeLease: Declaration(17, ("signed",), for_applications=True),  # `within` may follow
+    ExpireLease: Declaration(18, ("lease", "unsigned"), of_leaders=True),
+    Compact: Declaration(19, ("unsigned",), for_applications=True),
+    AdvanceRevision: Declaration(20, ("revision",), is_prepared=True),
+    AdvanceEpoch: Declaration(21, ("revision", "unsigned", "unsigned"), of_leaders=True),
     RestoreKey: Declaration(
         22,
-        0,
         (
             "written key",
             "value or None",
@@ -416,21 +448,25 @@ DECLARATIONS: Final[dict[type[Any], Declaration]] = {
             "revision",
         ),
     ),
-    FinishRestore: Declaration(23, 0, ("positive", "unsigned")),
+    FinishRestore: Declaration(23, ("positive", "unsigned")),
     # The commands of `core.store.restores` have the codes 24 to 27.
     Increment: Declaration(
-        28, COUNTERS, ("written key", "signed", "signed", "ttl of key"), for_applications=True
+        28,
+        ("written key", "signed", "signed", "ttl of key"),
+        level=COUNTERS,
+        for_applications=True,
+        may_add_expiry=True,
     ),
-    Tick: Declaration(29, LASTING_TIMES, ("unsigned",)),
-    LogRenewal: Declaration(30, LASTING_TIMES, ("lease",)),
+    Tick: Declaration(29, ("unsigned",), level=LASTING_TIMES, of_leaders=True),
+    LogRenewal: Declaration(30, ("lease",), level=LASTING_TIMES, of_leaders=True),
 }
-"""The `Declaration` of each command class in `WithReceipt`."""
+"""The `Declaration` of each class in `WithReceipt`. `core.store.commands` adds all others."""
 
 
-def declared_fields(operation: tuple[Any, ...], *kinds: FieldKind) -> list[Any]:
-    """Return the values of the command's fields whose kind in `DECLARATIONS` is one of `kinds`."""
-    fields = zip(DECLARATIONS[type(operation)].fields, operation, strict=False)
-    return [value for kind, value in fields if kind in kinds]
+def declared_fields(operation: WithReceipt, kind: FieldKind) -> list[Any]:
+    """Return the values of the command's fields of this kind."""
+    fields = zip(KEYSPACE_DECLARATIONS[type(operation)].fields, operation, strict=False)
+    return [value for declared, value in fields if declared == kind]
 
 
 class Receipt(NamedTuple):

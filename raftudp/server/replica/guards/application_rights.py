@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from raftudp.core.congestion.runs import Run
 from raftudp.core.store import commands
-from raftudp.core.store.commands import Operation
+from raftudp.core.store.commands import DECLARATIONS, Operation
 from raftudp.core.store.keys import commands as keyspace
 from raftudp.core.store.keys.visibility import (
     APPLICATION_KEYS,
@@ -24,9 +24,6 @@ from raftudp.server.replica.received import Origin, RequestReport
 from raftudp.server.replica.response_batcher import ResponseBatcher
 
 _is_visible: Final = APPLICATION_KEYS.shows
-_FOR_APPLICATIONS: Final = frozenset(
-    kind for kind, declaration in keyspace.DECLARATIONS.items() if declaration.for_applications
-)
 _MAY_USE: Final[dict[keyspace.FieldKind, Callable[[Any], bool]]] = {
     "read key": _is_visible,
     "written key": application_may_change,
@@ -109,35 +106,25 @@ def _may_ask(request: Request | Run) -> bool:
 
 def may_run(operation: Operation) -> bool:
     """Whether applications may send this command."""
+    declaration = DECLARATIONS[type(operation)]
+    if not declaration.for_applications:
+        return False
+
     match operation:
-        case (
-            commands.Put()
-            | commands.Delete()
-            | commands.CompareAndSet()
-            | commands.PutWithTtl()
-            | commands.RenewTtl()
-            | keyspace.PlainPut()
-        ):
-            return application_may_change(operation.key)
+        case commands.RenewTtl(key):
+            return application_may_change(key)
         case commands.Transaction(expected, puts, deletes):
             changed = (*(key for key, _ in puts), *deletes)
             return all(_is_visible(key) for key, _ in expected) and all(
                 map(application_may_change, changed)
             )
-        case commands.OpenSession() | commands.Call():
-            return True
-        case _ if type(operation) not in _FOR_APPLICATIONS:
-            return False
-        case keyspace.Txn():
-            return True  # the store hides the keys of raftudp from it
         case keyspace.DeletePrefix(prefix):
             has_lock = any(
                 start <= RESTORE_LOCK < end for start, end in deletable_intervals(prefix)
             )
             return _is_visible(prefix) and not has_lock
         case _:
-            kinds = keyspace.DECLARATIONS[type(operation)].fields
-            for kind, field in zip(kinds, operation, strict=False):
+            for kind, field in zip(declaration.fields, operation, strict=False):
                 if kind in _MAY_USE and not _MAY_USE[kind](field):
                     return False
             return True

@@ -83,7 +83,8 @@ from raftudp.server.replica.requests import range_requests
 from raftudp.server.replica.requests.history_release import HistoryRelease
 from raftudp.server.replica.requests.keyspace_requests import CHECK_WORK, KeyspaceRequests
 from raftudp.server.replica.requests.large_messages import LargeMessages
-from raftudp.server.replica.requests.write_requests import RENEWALS_RESERVE, SLOW_US
+from raftudp.server.replica.requests.write_admission import RENEWALS_RESERVE
+from raftudp.server.replica.requests.write_requests import SLOW_US
 from raftudp.server.replica.response_batcher import ResponseBatcher, encoding_work
 from raftudp.server.replica.scheduling.alarms import NOW, Alarm
 from raftudp.server.replica.scheduling.budget import WorkBudget
