@@ -262,7 +262,6 @@ def test_a_refusal_counts_at_both_addresses_of_a_server() -> None:
 
 
 def test_a_longer_form_of_a_given_name_is_the_same_server() -> None:
-    """The other replicas are asked for its address in their own form."""
     roster = Roster(("ss-0.ss-service:6000",))
     long = "ss-0.ss-service.raft.svc:6000"
     server = roster.locate(LeaderHint("ss-0", long))

@@ -4,10 +4,9 @@
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable
 from pathlib import Path
 from typing import Any
-from unittest import mock
 
 import pytest
 
@@ -197,29 +196,7 @@ def test_a_replica_that_announces_its_end_answers_no_server(cluster: InMemoryClu
     assert not other.replica.status(cluster.now_us).may_stop
 
 
-def test_a_client_that_ignores_the_announcement_waits_no_longer_than_after_a_crash() -> None:
-    """Clients up to 0.11.2 do that."""
-
-    def delay_ms(end: Callable[[InMemoryCluster], None]) -> float:
-        async def run() -> float:
-            following = asyncio.create_task(follow(InMemoryAsyncClient(cluster), "a"))
-            await asyncio.sleep(0.6)
-            end(cluster)
-            await asyncio.sleep(0.3)
-            return await time_ms(
-                asyncio.gather(following, InMemoryAsyncClient(cluster).put("a", "last"))
-            )
-
-        with mock.patch("raftudp.client.session.client_session.ALL_WATCHES", -1):
-            cluster = InMemoryCluster(3).create_cluster()
-            return cluster.run_async(run())
-
-    after_crash_ms = delay_ms(lambda one: one.paused.add(one.leader().name))
-    assert delay_ms(lambda one: stop(one, one.leader())) <= after_crash_ms + 1
-
-
-@timed
-async def test_the_next_process_of_a_replica_can_announce_its_end_too(
+def test_the_next_process_of_a_replica_can_announce_its_end_too(
     cluster: InMemoryCluster,
 ) -> None:
     client = InMemoryAsyncClient(cluster)

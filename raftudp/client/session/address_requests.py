@@ -73,8 +73,7 @@ class AddressRequests:
         ]
         answering.sort(key=lambda known: known.answered_us or 0, reverse=True)
 
-        # Replicas up to 0.11.2 know a member only by the exact form of its address.
-        message = partial(AddressRequest, server=wanted.member_address if wanted else server)
+        message = partial(AddressRequest, server=server)
         for known in answering[:ASKED_AT_A_TIME]:
             number = self._requests.send_once(known.address, message, now_us)
             _remember(self._asked, number, server)

@@ -78,8 +78,7 @@ TEXTS: Final = {
     RefusalReason.LAST_MEMBER: "it is the only member, and can't be removed",
     RefusalReason.UNSAFE: (
         "too few of the other members are running and caught up, so the removal could stop the"
-        " cluster. 'status' shows them. Bring back those that are down, or remove them first."
-        " A leader before 0.11.7 needs all other members"
+        " cluster. 'status' shows them. Bring back those that are down, or remove them first"
     ),
     RefusalReason.OTHER_EPOCH: (
         "the recovery epoch is not higher than the present one, or belongs to another cluster"

@@ -112,7 +112,7 @@ def _slow_disks(evidence: Evidence) -> Finding | None:
     pauses = evidence.figure("pause_us")
 
     # A pause of the process can make a write look slow. A replica subtracts its pauses from the
-    # write time, but it misses short ones, and replicas up to version 0.11.3 subtract none.
+    # write time, but it misses short ones.
     if all(pauses.get(name, 0) > LONG_PAUSE_US for name in slow):
         pause_s = max(pauses[name] for name in slow) / 1e6
         return advice.DISK_OR_PAUSE.found(servers=slow, seconds=seconds, pause=pause_s)

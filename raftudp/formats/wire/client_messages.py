@@ -170,8 +170,7 @@ NO_PROCESS: Final = bytes(16)
 replica executes.
 
 The replica answers with the results if it knows them, with PENDING_LOST for commands that it lacks
-and would accept, and otherwise not at all. Replicas up to 0.11.1 answer OTHER_PROCESS for all
-commands that are not in the log, which does not prove that they were lost.
+and would accept, and otherwise not at all.
 """
 
 
@@ -693,10 +692,7 @@ class RequestRefused(NamedTuple):
 
 ALL_WATCHES: Final = 0
 """The request number that stands for all watches of a client; no real request has it. A replica
-that shuts down refuses this number with NOT_READY.
-
-It does not refuse each watch separately, because clients up to 0.11.2 would then retry at the
-stopped leader and lose a second. Those clients ignore the refusal of this number.
+that shuts down refuses this number with NOT_READY, so that the client avoids it from then on.
 """
 
 

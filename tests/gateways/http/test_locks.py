@@ -64,7 +64,7 @@ def test_a_late_renewal_does_not_shorten_a_lock(
 def test_a_lost_answer_is_unknown(
     world: GatewayWorld, fault: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The release in the background may never arrive. An older leader sends no token."""
+    """The release in the background may never arrive. The answer has no token here."""
     monkeypatch.setattr(WriteAnswers, "_lock_receipt", lambda *_: None)
     http = world.gateway(timeout_s=0.5)
     http.client.before = failing(LOST, lambda operation: isinstance(operation, Release))

@@ -32,7 +32,6 @@ from tests.suites.integration.replicas import (
 from tests.suites.integration.writers import Told, Writers
 from tests.suites.released.sources import (
     COMMITS,
-    COMPATIBLE,
     LAST_AT_FLOOR,
     PREVIOUS,
     TOO_OLD,
@@ -44,7 +43,6 @@ from tests.suites.released.sources import (
 NEW = "new"
 """Stands for this checkout in place of a release."""
 LEVELS = {
-    COMPATIBLE[0]: (COUNTERS, LASTING_TIMES),
     LAST_AT_FLOOR: (COUNTERS, LASTING_TIMES),
     PREVIOUS: (LASTING_TIMES, FIXED_EXPIRY),
 }

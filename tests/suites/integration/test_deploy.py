@@ -98,7 +98,7 @@ def client(deployment: Deployment) -> Iterator[Client]:
         yield client
 
 
-@pytest.mark.parametrize("release", in_tiers([COMPATIBLE[0], PREVIOUS], PREVIOUS))
+@pytest.mark.parametrize("release", in_tiers(COMPATIBLE, PREVIOUS))
 def test_no_job_overlaps_or_fails_and_no_field_is_lost(
     release: str, deployment: Deployment, client: Client, tmp_path: Path
 ) -> None:

@@ -135,5 +135,5 @@ def test_an_old_client_changes_nothing_and_is_named(tmp_path: Path) -> None:
 
         wait_until(lambda: cluster.lines("ss-0", "client_too_old"))
         line = cluster.lines("ss-0", "client_too_old")[0]
-        assert line["address"] == "127.0.0.1" and "0.11.0 or later" in line["what_to_do"]
+        assert line["address"] == "127.0.0.1" and "0.11.13 or later" in line["what_to_do"]
         assert client.get("a") is None

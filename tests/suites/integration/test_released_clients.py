@@ -22,10 +22,9 @@ from tests.suites.integration.replicas import (
     RealCluster,
     wait_until,
 )
-from tests.suites.released.sources import COMPATIBLE, LAST_AT_FLOOR, PREVIOUS
+from tests.suites.released.sources import COMPATIBLE, PREVIOUS
 
 pytestmark = pytest.mark.timeout(300)
-TESTED = (COMPATIBLE[0], LAST_AT_FLOOR, PREVIOUS)
 
 SMALL_STORE = (
     "--data-bytes-maximum",
@@ -66,7 +65,7 @@ def use_servers(release: str, cluster: RealCluster) -> None:
         assert http("GET /v1/status")["servers"] and etcd("Status").leader
 
 
-@pytest.mark.parametrize("release", in_tiers(TESTED, PREVIOUS))
+@pytest.mark.parametrize("release", in_tiers(COMPATIBLE, PREVIOUS))
 def test_clients_and_gateways_can_be_upgraded_last(release: str, tmp_path: Path) -> None:
     """They use all that their release offers."""
     with cluster_of(NEW, "memory", tmp_path, options=[*SMALL_STORE, *STABLE_LEADER]) as cluster:
@@ -75,7 +74,7 @@ def test_clients_and_gateways_can_be_upgraded_last(release: str, tmp_path: Path)
         check_all_understood(cluster)
 
 
-@pytest.mark.parametrize(("release", "level"), with_levels(TESTED, PREVIOUS))
+@pytest.mark.parametrize(("release", "level"), with_levels(COMPATIBLE, PREVIOUS))
 def test_clients_and_gateways_can_be_upgraded_first(
     release: str, level: int, tmp_path: Path
 ) -> None:

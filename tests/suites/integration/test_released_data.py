@@ -97,7 +97,7 @@ def test_a_stopped_cluster_starts(release: str, real: RealCluster, tmp_path: Pat
 
 
 @pytest.mark.release
-@pytest.mark.parametrize("release", [COMPATIBLE[0], PREVIOUS])
+@pytest.mark.parametrize("release", COMPATIBLE)
 def test_released_clients_keep_long_times(release: str, real: RealCluster, tmp_path: Path) -> None:
     """After a tick, the leader does not confirm a renewal at once. The release's commands
     back up and restore the times.

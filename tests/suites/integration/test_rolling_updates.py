@@ -90,13 +90,7 @@ def level_of(client: Client) -> int:
 
 
 @pytest.mark.parametrize("durability", ["disk", "memory"])
-@pytest.mark.parametrize(
-    ("old", "level"),
-    [
-        *with_levels([LAST_AT_FLOOR, PREVIOUS], PREVIOUS),
-        pytest.param(COMPATIBLE[0], COUNTERS, marks=pytest.mark.release),
-    ],
-)
+@pytest.mark.parametrize(("old", "level"), with_levels(COMPATIBLE, PREVIOUS))
 def test_update_and_back(old: str, level: int, durability: str, tmp_path: Path) -> None:
     """Clients of both versions write meanwhile. Datagrams are lost, doubled and reordered. Each
     version leads as a minority and as a majority, and a leader of each is killed. The level rises
@@ -155,7 +149,7 @@ def exchange_large_values(old: str, cluster: RealCluster, client: Client) -> Non
 
 
 @pytest.mark.parametrize("durability", ["disk", "memory"])
-@pytest.mark.parametrize("old", in_tiers([LAST_AT_FLOOR, PREVIOUS], PREVIOUS))
+@pytest.mark.parametrize("old", in_tiers(COMPATIBLE, PREVIOUS))
 def test_update_with_large_values(old: str, durability: str, tmp_path: Path) -> None:
     """Datagrams are small, as between machines, so the values travel in runs of pieces. 0.11.13
     cuts and joins them in its C module, if this machine can build that. Each version leads each

@@ -11,14 +11,12 @@ import pytest
 import yaml
 
 from tests.suites.kubernetes.cluster import (
-    REGISTRY,
-    TAG,
     THREE,
     TIMEOUT_S,
     Cluster,
     with_own_images,
 )
-from tests.suites.kubernetes.conftest import deployed, image_of, namespace
+from tests.suites.kubernetes.conftest import deployed, namespace
 from tests.suites.kubernetes.load import Load
 from tests.suites.kubernetes.nodes import lost, nodes_of, ready_nodes
 from tests.suites.kubernetes.release import WAIT, Release, needs_helm
@@ -306,47 +304,6 @@ def test_a_scale_down_ends_during_a_drain(own_cluster: Cluster, tell: Tell) -> N
 
         members = {member["name"] for member in cluster.leader_status()["membership"]}
         assert members == set(THREE)
-        cluster.shell("put during yes")
-
-    check_three_tolerate_a_crash(cluster)
-
-
-@pytest.mark.parametrize("leader", ["ss-1", "ss-2"], ids=["old leader", "new leader"])
-def test_a_scale_down_during_a_drain_and_an_upgrade(
-    own_cluster: Cluster, leader: str, tmp_path: Path
-) -> None:
-    """ss-0 and ss-1 still run a release whose leader removes a member only if all others answer.
-
-    Under that leader, the leaving replicas wait beyond their stop timeout, which is short here.
-    """
-    cluster = own_cluster
-    image = f"servidor={REGISTRY}/servidor:{TAG}"
-    rollout = ("rollout", "status", "statefulset/ss", f"--timeout={TIMEOUT_S:.0f}s")
-    partition = {"spec": {"updateStrategy": {"rollingUpdate": {"partition": 2}}}}
-
-    with image_of("0.11.6", tmp_path):
-        cluster.kubectl("set", "image", "statefulset/ss", f"{image}-0.11.6")
-        cluster.kubectl(*rollout)
-
-    cluster.kubectl("patch", "statefulset/ss", "-p", json.dumps(partition))
-    cluster.kubectl("set", "image", "statefulset/ss", image)
-    cluster.kubectl("set", "env", "statefulset/ss", "RAFTUDP_STOP_TIMEOUT=10")
-    cluster.kubectl(*rollout)
-    grow_to_five(cluster)
-
-    with pending_after_drain(cluster, "ss-0"):
-        transfer_leadership(cluster, leader)
-        is_old = cluster.leader_status()["version"].startswith("0.11.6")
-        assert is_old == (leader == "ss-1")
-
-        if is_old:
-            cluster.kubectl("scale", "statefulset", "ss", "--replicas=3")
-            for pod in ("ss-3", "ss-4"):
-                cluster.wait_for_output('"stop_delayed", "level": "warning"', "logs", pod)
-            why = why_with(cluster, "ss-3 and ss-4 were told to stop, and wait for ss-0")
-            assert "uncordon" in why
-        else:
-            cluster.scale(3)
         cluster.shell("put during yes")
 
     check_three_tolerate_a_crash(cluster)

@@ -43,7 +43,8 @@ LAST_AT_FLOOR = "0.11.13"
 """The last release whose highest feature level is the floor."""
 TOO_OLD = "0.10.0"
 """The last release whose replicas and clients don't work with this version."""
-COMPATIBLE = RELEASES[RELEASES.index(TOO_OLD) + 1 :]
+COMPATIBLE = RELEASES[RELEASES.index("0.11.13") :]
+"""The releases whose clients and members are supported beside this version."""
 COMPILER = ("cc", "-std=c11", "-fPIC", "-shared", "-fvisibility=hidden")
 FILES = Path(__file__).parent / "files"
 

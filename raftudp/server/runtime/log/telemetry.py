@@ -518,7 +518,7 @@ class Telemetry:
                 " a version before 0.11.0.",
                 client=sender.process[:IDENTIFIER_BYTES].hex(),
                 address=host,
-                what_to_do="install raftudp 0.11.0 or later for that program",
+                what_to_do="install raftudp 0.11.13 or later for that program",
             )
 
     def handle_duplicate_process(self, identity: ServerId) -> None:
