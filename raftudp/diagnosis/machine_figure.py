@@ -20,7 +20,7 @@ def machine_figure(machine: UseMachine | None) -> dict[str, int]:
 
 
 def runs_other_machine(answer: DiagnosisAnswer, machine: UseMachine) -> bool:
-    """Whether a server reports that it does not run `machine`. Earlier versions report nothing."""
+    """Whether a server reports that it does not run `machine`. Only an empty one tells."""
     told = {name: value for name, value in answer.figures if name.startswith(_PREFIX)}
     return bool(told) and told != machine_figure(machine)
 
