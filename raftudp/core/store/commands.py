@@ -205,7 +205,9 @@ DECLARATIONS: Final[dict[type[Any], Declaration]] = {
     **KEYSPACE_DECLARATIONS,
 }
 """The `Declaration` of each class in `Operation`. A new command belongs in `keys.commands`."""
-OF_LEADERS: Final = tuple(kind for kind, declared in DECLARATIONS.items() if declared.of_leaders)
+OF_LEADERS: Final[tuple[type[Operation], ...]] = tuple(
+    kind for kind, declared in DECLARATIONS.items() if declared.of_leaders
+)
 BRANCH_PART_WORK: Final = 3
 
 
