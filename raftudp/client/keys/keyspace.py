@@ -461,9 +461,7 @@ class Keyspace:
                     results[lease] = _renewed(lease, ttl_ms, renewal.revision)
         return results
 
-    async def check_lease(
-        self, lease: int, within: Prefixes, *, is_urgent: bool = False, timeout: float | None = None
-    ) -> None:
+    async def check_lease(self, lease: int, within: Prefixes, *, is_urgent: bool = False) -> None:
         """Raise LeaseForbidden if the lease has a key outside the prefixes `within`, or
         LeaseNotFound if it does not exist. At most one short page of keys is read per prefix.
 
@@ -473,7 +471,7 @@ class Keyspace:
         first = b""
         while first != ABOVE_ALL_KEYS:
             kind = wire.LeaseCheck if is_urgent or first else wire.LeaseRequest
-            page, more = await self._lease_page(kind(0, lease, first), timeout)
+            page, more = await self._lease_page(kind(0, lease, first), timeout=None)
             if not all(key.startswith(within) for key in page.keys):
                 raise error_of(Failure.LEASE_FORBIDDEN)
             if not more:

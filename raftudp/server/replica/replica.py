@@ -531,11 +531,6 @@ class Replica:
         return self._state_machine.keys_count
 
     @property
-    def data_bytes(self) -> int:
-        """The size of all keys and values in the store."""
-        return self._state_machine.size_bytes
-
-    @property
     def machine_differs_at(self) -> Index:
         """The log index at which the user's own state machine differed from that of the leader; 0
         if it did not.

@@ -253,7 +253,7 @@ def test_a_follower_applies_what_its_own_limit_would_refuse() -> None:
             node.replica.service.writes.data_limit.bytes_maximum = 1
     assert writer.write(Put(b"k", VALUE)) is Outcome.DONE
     writer.replicas.run(1_000_000)
-    assert [node.replica.data_bytes for node in nodes] == [1 + len(VALUE)] * 3
+    assert [node.replica.state_machine.size_bytes for node in nodes] == [1 + len(VALUE)] * 3
 
 
 def test_only_a_leader_says_that_the_store_is_full() -> None:

@@ -9,12 +9,7 @@ from selectors import EVENT_READ, DefaultSelector
 import pytest
 
 from raftudp.common.histogram import BOUNDS_US, Histogram
-from raftudp.server.runtime.status.health import (
-    DESCRIPTIONS,
-    LIVE_WITHIN_US,
-    HealthState,
-    StatusSnapshot,
-)
+from raftudp.server.runtime.status.health import GAUGES, LIVE_WITHIN_US, HealthState, StatusSnapshot
 from raftudp.server.runtime.status.health_server import REQUESTS_AT_A_TIME_MAXIMUM, serve_health
 from raftudp.system.network.addresses import HostPort
 from raftudp.version import __version__
@@ -139,7 +134,7 @@ def test_metrics_have_all_published_values(served: Served) -> None:
         'raftudp_request_duration_seconds_sum{kind="write"} 0.0015',
     ):
         assert line in body.splitlines()
-    assert DESCRIPTIONS["term"] in body
+    assert GAUGES["term"] in body
     assert "process_resident_memory_bytes" in body
 
 

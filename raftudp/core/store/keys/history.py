@@ -39,11 +39,6 @@ smaller blocks, so that dropping one loses only a small part.
 """
 
 
-def is_deletion(record: bytes) -> bool:
-    """Whether this record of the history says that its key was deleted."""
-    return bool(record[0] & 0x80)
-
-
 def range_overlaps(record: bytes, start: bytes, end: bytes) -> bool:
     """Whether the deleted range that the history's `record` describes overlaps [start, end)."""
     end_at = _RANGE_HEAD.size + _RANGE_HEAD.unpack_from(record)[2]

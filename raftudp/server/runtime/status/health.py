@@ -94,9 +94,6 @@ COUNTERS: Final = {
     "reads_served": "gets and lists answered",
     "writes_refused_store_full": "writes refused because the data has reached its limit",
 }
-DESCRIPTIONS: Final = GAUGES | PEER_GAUGES | COUNTERS
-"""The help texts, by metric name without prefix."""
-
 
 IN_SECONDS: Final = {
     "event_loop_iteration_longest_seconds": "longest_turn_us",
