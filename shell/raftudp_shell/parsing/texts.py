@@ -60,12 +60,7 @@ def read_command(key: bytes, typed: Sequence[str] = ("submit",)) -> str:
     user's command words `typed` include `submit`, and `get` otherwise.
     """
     read = "submit read" if "submit" in typed else "get"
-    return f"{read} {typed_key(key)}"
-
-
-def typed_key(key: bytes) -> str:
-    """Format a key as a command's argument, quoted or escaped if necessary."""
-    return typed_keys(key)
+    return f"{read} {typed_keys(key)}"
 
 
 def typed_keys(*keys: bytes) -> str:

@@ -3,7 +3,7 @@
 from contextlib import suppress
 
 from raftudp.errors import ClientError
-from raftudp_shell.parsing.texts import text_of, typed_key, visible
+from raftudp_shell.parsing.texts import text_of, typed_keys, visible
 from raftudp_shell.printing.reserved_keys import is_protected
 from raftudp_shell.running.context import CommandContext
 
@@ -32,7 +32,7 @@ def prefix_hint(context: CommandContext, absent: bytes, purpose: str, command: s
         return None
     star = "* is no wildcard here. " if absent.endswith(b"*") else ""
     which = f"all keys that begin with {visible(text_of(prefix))}" if prefix else "all keys"
-    to_run = context.to_copy(f"{command} {typed_key(prefix)}")
+    to_run = context.to_copy(f"{command} {typed_keys(prefix)}")
     return f"{star}To {purpose} {which}, run:\n{to_run}"
 
 

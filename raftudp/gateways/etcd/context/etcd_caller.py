@@ -21,7 +21,7 @@ from raftudp.gateways.shared.access_log import denial_fields
 from raftudp.gateways.shared.authentication import CallerNames, ValidToken
 from raftudp.gateways.shared.connections import Connection
 from raftudp.gateways.shared.gateway import Gateway
-from raftudp.gateways.shared.known_caller import AuditedWrite, KnownCaller
+from raftudp.gateways.shared.known_caller import KnownCaller
 from raftudp.gateways.shared.quota import Memory, Reservation
 from raftudp.gateways.shared.responses import HttpError
 from raftudp.gateways.shared.tls_refusals import WITHOUT_CERTIFICATE
@@ -249,19 +249,6 @@ class EtcdCaller:
                 if not is_unchecked(error):
                     raise
             await asyncio.sleep(RETRY_S)
-
-    def audited(
-        self,
-        operation: str,
-        *keys: bytes,
-        size_bytes: int = 0,
-        leases: tuple[int, ...] = (),
-        has_waited: bool = False,
-    ) -> AuditedWrite:
-        """A context manager around one write, which logs an audit line when it exits."""
-        return self.known.audited(
-            operation, *keys, size_bytes=size_bytes, leases=leases, has_waited=has_waited
-        )
 
     def may_read(self, key: bytes, end: bytes) -> None:
         """Refuse the call unless the token may read the whole range."""

@@ -218,7 +218,7 @@ async def _transact_in_steps(caller: EtcdCaller, request: Proto, step_work: int)
     if kubernetes_compactor.needs_key(txn):
         await kubernetes_compactor.create_key_if_absent(caller)
     operation, keys, size_bytes, leases = change
-    async with caller.audited(operation, *keys, size_bytes=size_bytes, leases=leases):
+    async with caller.known.audited(operation, *keys, size_bytes=size_bytes, leases=leases):
         return await execute(caller, txn, request, within)
 
 
@@ -240,7 +240,7 @@ async def compact(caller: EtcdCaller, request: Proto) -> Proto:
     token must be able to write all keys.
     """
     caller.may_write(b"", NO_END)
-    async with caller.audited("compact"):
+    async with caller.known.audited("compact"):
         revision = await caller.space.compact(max(request.revision, 0))
     return caller.response(pb.CompactionResponse, revision)
 

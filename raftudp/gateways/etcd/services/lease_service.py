@@ -42,7 +42,7 @@ async def grant(caller: EtcdCaller, request: Proto) -> Proto:
     caller.lease_prefixes()  # refuses a token that may write no keys
     if request.TTL > TTL_S_MAXIMUM:
         raise EtcdError(*failures.LEASE_TOO_LONG)
-    async with caller.audited("grant", leases=(request.ID,)) as write:
+    async with caller.known.audited("grant", leases=(request.ID,)) as write:
         lease = await caller.space.grant(max(request.TTL, TTL_S_MINIMUM), request.ID)
         write.leases = (lease.id,)
     response = caller.response(pb.LeaseGrantResponse, lease.revision)
@@ -55,7 +55,7 @@ async def revoke(caller: EtcdCaller, request: Proto) -> Proto:
     """Lease.LeaseRevoke: end a lease, and delete its keys."""
     within = caller.lease_prefixes()
     space = caller.shared.writes.keyspace_of(caller.share)
-    async with caller.audited("revoke", b"%x" % request.ID, leases=(request.ID,)):
+    async with caller.known.audited("revoke", b"%x" % request.ID, leases=(request.ID,)):
         revision = await space.revoke(request.ID, within=within)
     return caller.response(pb.LeaseRevokeResponse, revision)
 

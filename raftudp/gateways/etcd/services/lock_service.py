@@ -71,7 +71,7 @@ async def unlock(caller: EtcdCaller, request: Proto) -> Proto:
     """Lock.Unlock: release a lock by deleting its holder's key."""
     _check_key(caller, request.key)
     space = caller.shared.writes.keyspace_of(caller.share)
-    async with caller.audited("release", request.key):
+    async with caller.known.audited("release", request.key):
         deleted = await space.delete(DeleteRange(request.key))
     return caller.response(pb.UnlockResponse, deleted.revision)
 
@@ -113,7 +113,7 @@ async def resign(caller: EtcdCaller, request: Proto) -> Proto:
     txn = Txn((is_leader,), (DeleteRange(is_leader.key),))
     space = caller.shared.writes.keyspace_of(caller.share)
     leases = (request.leader.lease,)
-    async with caller.audited("resign", is_leader.key, leases=leases):
+    async with caller.known.audited("resign", is_leader.key, leases=leases):
         result = await space.txn(txn)
         deleted = (is_leader.key,) if result.outcomes[0] else ()
         caller.known.note_executed(deleted, 0, leases)
@@ -347,7 +347,7 @@ def _leader_test(caller: EtcdCaller, request: Proto) -> Compare:
 
 
 async def _grant(caller: EtcdCaller, lease: int) -> int:
-    async with caller.audited("grant", leases=(lease,)):
+    async with caller.known.audited("grant", leases=(lease,)):
         return (await caller.space.grant(DEFAULT_TTL_S, lease)).id
 
 
@@ -358,7 +358,7 @@ async def _write(caller: EtcdCaller, operation: str, put: PutKey, txn: Txn) -> T
     size_bytes = len(put.key) + len(put.value)
     space = caller.shared.writes.keyspace_of(caller.share)
     try:
-        async with caller.audited(
+        async with caller.known.audited(
             operation, put.key, size_bytes=size_bytes, leases=(put.lease,), has_waited=True
         ):
             result = await space.txn(txn, within=caller.lease_prefixes())

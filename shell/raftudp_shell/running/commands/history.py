@@ -9,7 +9,7 @@ from raftudp.client.results import Change, Listing, Swapped, Transacted
 from raftudp.core.store.keys.items import Item
 from raftudp.errors import ChangesLost, NotDone
 from raftudp_shell.parsing.arguments import CommandCall, WrongUsage
-from raftudp_shell.parsing.texts import beginning_of, bytes_of, read_command, typed_key, visible
+from raftudp_shell.parsing.texts import beginning_of, bytes_of, read_command, typed_keys, visible
 from raftudp_shell.printing.command_results import (
     DONE,
     CommandResult,
@@ -102,7 +102,7 @@ def revert(
     name = bytes_of(key)
     history = _read(context.client, name)
     values = {change.revision: change.value for change in history.changes}
-    to_see = "To see the revisions, run:\n" + context.to_copy(f"history {typed_key(name)}")
+    to_see = "To see the revisions, run:\n" + context.to_copy(f"history {typed_keys(name)}")
     if int(revision) not in values:
         reach = f" {history.reach}" if history.begins_after >= max(int(revision), 1) else ""
         raise NotDone(

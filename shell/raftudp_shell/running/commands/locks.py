@@ -8,7 +8,7 @@ from raftudp.client.inspection.json_fields import JsonObject, lock_fields, text_
 from raftudp.client.locks.lock_progress import LOCK_PREFIX, Holder, holder_of, key_of
 from raftudp.errors import NotDone
 from raftudp_shell.parsing.arguments import CommandCall
-from raftudp_shell.parsing.texts import bytes_of, text_of, typed_key, visible
+from raftudp_shell.parsing.texts import bytes_of, text_of, typed_keys, visible
 from raftudp_shell.printing.command_results import (
     DONE,
     CommandResult,
@@ -89,7 +89,7 @@ def unlock(context: CommandContext, name: str, *, yes: bool = False) -> CommandR
 
     if not yes:
         (lock,) = _with_times(context, iter([(item.key, holder)]))
-        context.confirm(_warning(lock), f"unlock {typed_key(lock.name)}", is_given=False)
+        context.confirm(_warning(lock), f"unlock {typed_keys(lock.name)}", is_given=False)
 
     # The value has the fencing token. So the lock of a later holder is not deleted.
     if not context.client.transact({item.key: item.value}, {}, [item.key]).done:

@@ -12,7 +12,7 @@ from raftudp_shell.parsing.texts import (
     bytes_of,
     read_command,
     shown_value,
-    typed_key,
+    typed_keys,
     visible,
 )
 from raftudp_shell.printing.command_results import (
@@ -256,7 +256,7 @@ def increment(
     try:
         number = context.client.increment(name, int(by), ttl=ttl_s)
     except InvalidValue:
-        command = context.to_copy(f"get {typed_key(name)}")
+        command = context.to_copy(f"get {typed_keys(name)}")
         raise NotDone(
             f"not done: {visible(key)} is not a whole number. To see its value, run: {command}"
         ) from None
@@ -329,7 +329,7 @@ def command_to_check(call: CommandCall) -> str:
     """Return the command with which the user can check whether an interrupted change was made."""
     key = bytes_of(call.values[0])
     if "prefix" in call.options:
-        return f"ls {typed_key(key)}"
+        return f"ls {typed_keys(key)}"
     return read_command(key, call.command.words)
 
 
