@@ -42,7 +42,6 @@ from raftudp.core.consensus.vocabulary import (
     ANY_INSTANCE,
     Cluster,
     Entry,
-    EntryKind,
     HardState,
     Index,
     Member,
@@ -61,6 +60,7 @@ from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.models.witness import Model
 from raftudp.simulation.servers.process import WatchedStateMachine
 from raftudp.simulation.servers.watched_server import WatchedServer
+from raftudp.system.disk.replay import apply_entry
 
 CLUSTER = Cluster(b"the-one-cluster!", 1, b"the-first-epoch!")
 BODY_BYTES = 944
@@ -135,15 +135,8 @@ class Machine:
         assert not outputs.entries or outputs.first_index == len(self.log) + 1, "the log has a gap"
         self.log += outputs.entries
 
-        for index, (term, kind, data) in enumerate(outputs.committed, outputs.first_committed):
-            if kind is EntryKind.COMMAND and isinstance(data, bytes):
-                self.store.apply_command(index, term, data)
-            elif kind is EntryKind.COMMAND_PART and isinstance(data, bytes):
-                self.store.apply_part(index, term, data)
-            elif kind is EntryKind.LEVEL and isinstance(data, int):
-                self.store.apply_level(index, data)
-            else:
-                self.store.apply_other(index, term)
+        for index, entry in enumerate(outputs.committed, outputs.first_committed):
+            apply_entry(self.store, index, entry)
 
         self.proposals.update((proposal.token, proposal) for proposal in outputs.proposals)
         self.reads.update((grant.token, grant) for grant in outputs.reads)

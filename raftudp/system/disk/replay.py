@@ -60,13 +60,18 @@ class Replay:
     def _apply(self, log: Log, last: Index) -> None:
         state = self.state
         for index in range(state.last_applied + 1, last + 1):
-            term, kind, data = log.entry_at(index)
-            if kind is EntryKind.COMMAND and isinstance(data, bytes):
-                state.apply_command(index, term, data)
-            elif kind is EntryKind.COMMAND_PART and isinstance(data, bytes):
-                state.apply_part(index, term, data)
-            elif kind is EntryKind.LEVEL and isinstance(data, int):
-                state.apply_level(index, data)
-            else:
-                state.apply_other(index, term)
+            apply_entry(state, index, log.entry_at(index))
             state.dropped.parts.clear()
+
+
+def apply_entry(state: ReplicatedState, index: Index, entry: Entry) -> None:
+    """Apply the log entry at `index` to the state, in one step."""
+    term, kind, data = entry
+    if kind is EntryKind.COMMAND and isinstance(data, bytes):
+        state.apply_command(index, term, data)
+    elif kind is EntryKind.COMMAND_PART and isinstance(data, bytes):
+        state.apply_part(index, term, data)
+    elif kind is EntryKind.LEVEL and isinstance(data, int):
+        state.apply_level(index, data)
+    else:
+        state.apply_other(index, term)
