@@ -1,10 +1,9 @@
 """Reads and checks the parts of a request: path, query and body."""
 
-import asyncio
 import json
 import re
 from collections.abc import Coroutine, Iterable
-from typing import Any, Final
+from typing import Any, Final, Never
 from urllib.parse import parse_qsl, unquote_to_bytes
 
 from starlette.requests import ClientDisconnect, Request
@@ -13,6 +12,7 @@ from raftudp.client.inspection.json_fields import parse_lease
 from raftudp.common.durations import parse_duration
 from raftudp.gateways.http.responses import quoted
 from raftudp.gateways.shared.connections import CONNECTION
+from raftudp.gateways.shared.racing import until_first_ends
 from raftudp.gateways.shared.requests import read_body
 from raftudp.gateways.shared.responses import HttpError
 from raftudp.gateways.shared.turns import JSON_BYTES_PER_WORK
@@ -165,23 +165,13 @@ def _unique(pairs: Iterable[tuple[str, Any]]) -> dict[str, Any]:
 
 
 async def while_connected[ResultT](
-    request: Request, work: Coroutine[Any, Any, ResultT], *ends: Coroutine[Any, Any, None]
+    request: Request, work: Coroutine[Any, Any, ResultT], *ends: Coroutine[Any, Any, Never]
 ) -> ResultT:
     """Run `work`. Cancel it if the caller disconnects, or if one of `ends` raises an error."""
 
-    async def disconnected() -> None:
+    async def disconnected() -> Never:
         while (await request.receive())["type"] != "http.disconnect":
             pass
         raise ClientDisconnect
 
-    task = asyncio.create_task(work)
-    tasks: list[asyncio.Task[Any]] = [task, *map(asyncio.create_task, (disconnected(), *ends))]
-    try:
-        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-    finally:
-        for each in tasks:
-            each.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
-    if task not in done:
-        done.pop().result()
-    return task.result()
+    return await until_first_ends(work, disconnected(), *ends)

@@ -1,7 +1,7 @@
 """Represents an authenticated caller: rechecks its token, and writes audit lines for its writes."""
 
 import asyncio
-from typing import Final, Self
+from typing import Final, Never, Self
 
 from starlette.requests import ClientDisconnect
 
@@ -48,7 +48,7 @@ class KnownCaller:
         """
         gateway.access_log.note_use(identity, address)
 
-    async def wait_for_end(self) -> None:
+    async def wait_for_end(self) -> Never:
         """Check periodically whether the request's token has become invalid or the gateway is
         stopping, and then raise HttpError. Never returns normally.
         """

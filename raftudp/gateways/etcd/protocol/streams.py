@@ -1,9 +1,8 @@
 """A call as the services see it, whether it came by gRPC or as JSON."""
 
-import asyncio
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from raftudp.gateways.etcd.protocol.messages import Proto
 
@@ -77,15 +76,3 @@ class UnaryStream(MessageStream, Protocol):
         """End the call with `error`, or with success if that is None. A cancelled call passes
         ClientDisconnect.
         """
-
-
-async def until_first_ends(*works: Coroutine[Any, Any, None]) -> None:
-    """Run the coroutines until one returns or raises an error. Then cancel the others."""
-    tasks = list(map(asyncio.create_task, works))
-    try:
-        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-    finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
-    next(task for task in tasks if task in done).result()

@@ -4,7 +4,8 @@ from raftudp.gateways.etcd.context.etcd_caller import EtcdCaller
 from raftudp.gateways.etcd.protocol import failures
 from raftudp.gateways.etcd.protocol.failures import Code, EtcdError
 from raftudp.gateways.etcd.protocol.messages import Proto, pb
-from raftudp.gateways.etcd.protocol.streams import MessageStream, until_first_ends
+from raftudp.gateways.etcd.protocol.streams import MessageStream
+from raftudp.gateways.shared.racing import until_first_ends
 
 
 async def check(caller: EtcdCaller, request: Proto) -> Proto:

@@ -22,9 +22,10 @@ from raftudp.gateways.etcd.protocol.json_messages import (
     message_from,
 )
 from raftudp.gateways.etcd.protocol.messages import Proto, pb
-from raftudp.gateways.etcd.protocol.streams import Arrival, Encoded, JsonParts, until_first_ends
+from raftudp.gateways.etcd.protocol.streams import Arrival, Encoded, JsonParts
 from raftudp.gateways.etcd.transport.deadlines import INVALID_TIMEOUT, TOO_LATE, seconds_of
 from raftudp.gateways.shared.connections import CONNECTION
+from raftudp.gateways.shared.racing import until_first_ends
 from raftudp.gateways.shared.requests import read_body, release_body
 from raftudp.gateways.shared.responses import JSON, BytesResponse, json_response
 from raftudp.gateways.shared.turns import MESSAGE_WORK, Share, pieces, work_of
