@@ -486,7 +486,7 @@ def test_the_leader_reports_the_remaining_time_to_live() -> None:
 
 @pytest.mark.parametrize("has_history", [True, False])
 def test_a_waiter_leaves_a_follower_and_keeps_its_place(has_history: bool) -> None:
-    """A follower that knows no leader answers as to a watch, and so does each one of 0.11.0."""
+    """A follower of 0.12.0 that knows no leader answers as to a watch."""
     world = SessionWorld()
     held(world)
     lock = progress()

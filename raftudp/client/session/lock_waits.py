@@ -1,8 +1,8 @@
 """Waits at the leader until this client may try to take a lock.
 
-The leader is found as for a read, and keeps a queue of the waiting clients. A replica that knows no
-leader, such as a former leader that is cut off, answers with the changes of the lock's key, as for
-a watch. Each follower of 0.11.0 does so too.
+The leader is found as for a read, and keeps a queue of the waiting clients. Other replicas refuse
+the wait. But one of 0.11.13 or 0.12.0 that knows no leader answers with the changes of the lock's
+key, as for a watch.
 
 Acting on those changes would cost the client its position in the queue. So an answer with changes
 is used only after its sender has confirmed that it is the leader.

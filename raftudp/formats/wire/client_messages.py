@@ -443,8 +443,7 @@ class WatchPage(NamedTuple):
 
 class LockWait(NamedTuple):
     """A request to wait for a lock. The leader answers with `LockTurn`, or with an empty
-    `WatchPage` after `wait_ms`. Other replicas answer with `LockTurn` at once, so that the client
-    tries to take the lock and is redirected to the leader.
+    `WatchPage` after `wait_ms`. Other replicas refuse it.
     """
 
     request: int

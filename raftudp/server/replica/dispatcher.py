@@ -5,7 +5,6 @@ from typing import assert_never
 from raftudp.core.congestion.runs import Run
 from raftudp.core.consensus.inputs import Input
 from raftudp.core.consensus.vocabulary import Cluster, Role
-from raftudp.core.store.keys.changes import Place
 from raftudp.core.store.work import CHANGE_WORK
 from raftudp.errors import DecodeError
 from raftudp.formats.wire import admin_messages as admin_wire
@@ -212,14 +211,8 @@ class Dispatcher:
             self._watches.receive(origin, request, now_us)
         elif self._availability.leads:
             self._lock_queues.receive(origin, request, now_us)
-        elif self._availability.leader.name:
-            # The client's attempt finds the leader, and it keeps its place. After a refusal,
-            # a client of 0.11.0 would ask here again and again. Without a leader it watches,
-            # because its attempt would end with an unknown outcome.
-            self._responses.add(origin, wire.LockTurn(request.request))
         else:
-            number, key, after, wait_ms = request
-            self._watches.receive(origin, wire.watch_of(number, key, Place(after), wait_ms), now_us)
+            self._responses.add_refused(origin, RefusalReason.NOT_LEADER, request.request)
 
     def _refuse(
         self,

@@ -162,7 +162,7 @@ def test_a_leader_has_room_for_a_limited_number_of_clients() -> None:
 
 
 def test_only_the_leader_has_queues(cluster: InMemoryCluster, client: InMemoryClient) -> None:
-    """Another replica lets the client try. A leader that is cut off sends its clients away."""
+    """Another replica names the leader. A leader that is cut off sends its clients away."""
     leader = cluster.leader()
     follower = cluster.follower()
     client.execute(TAKEN)
@@ -170,7 +170,7 @@ def test_only_the_leader_has_queues(cluster: InMemoryCluster, client: InMemoryCl
     after = leader.replica.last_applied
     waits = LockWait(1, KEY, after, 10_000)
     assert client.send(leader, waits) == []
-    assert client.send(follower, waits) == [LockTurn(1)]
+    assert client.ask(follower, waits, RequestRefused).leader.name == leader.name
     answers = client.execute(FREE)
     assert LockTurn(1) in answers and len(answers) == 2
     cluster.run(SECOND)
