@@ -196,7 +196,8 @@ def test_a_replica_that_announces_its_end_answers_no_server(cluster: InMemoryClu
     assert not other.replica.status(cluster.now_us).may_stop
 
 
-def test_the_next_process_of_a_replica_can_announce_its_end_too(
+@timed
+async def test_the_next_process_of_a_replica_can_announce_its_end_too(
     cluster: InMemoryCluster,
 ) -> None:
     client = InMemoryAsyncClient(cluster)
