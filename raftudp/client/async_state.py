@@ -13,7 +13,6 @@ from raftudp.client.change_scope import CURRENT_SCOPE
 from raftudp.client.client_base import ClientState
 from raftudp.client.connection.link import Link
 from raftudp.client.keys import Keyspace
-from raftudp.client.keys.keyspace import ResultReceiver
 from raftudp.client.locks.keeper_job import KeeperJob
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.locks.task_keeper import TaskKeeper
@@ -48,6 +47,8 @@ NO_LOOP: Final = (
     "an AsyncClient needs a running event loop of asyncio. In a forked process, start a new one"
     " with `asyncio.run`"
 )
+
+type ResultReceiver = Callable[[Value | ClientError], None]
 
 
 class AsyncState(ClientState):
@@ -238,14 +239,12 @@ class AsyncState(ClientState):
 
     @cached_property
     def keyspace(self) -> Keyspace:
-        long_comparisons = Slots(LONG_CALLS_AT_A_TIME)
         return Keyspace(
             self.result_of,
             self.timeout_s,
             self.cluster,
-            long_comparisons,
-            self.results_of,
-            begin=self.begin_for,
+            results_of=self.results_of,
+            long_comparisons=Slots(LONG_CALLS_AT_A_TIME),
         )
 
     async def sleep(self, seconds: float) -> None:
@@ -308,8 +307,10 @@ class AsyncState(ClientState):
     def begin_for(
         self, operation: ClientOperation, timeout_s: float, receive: ResultReceiver
     ) -> Callable[[], None]:
-        """Start an operation whose outcome goes to the callback `receive`. Returns a function that
-        cancels the operation. See `Keyspace.begin`.
+        """Start an operation without creating an asyncio task. Returns a function that cancels it.
+
+        The callback `receive` gets the outcome. It is called from within the session's loop, so it
+        must not raise an exception or use the client.
         """
         return partial(self._withdraw, self.begin(operation, timeout_s, receive), receive)
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Protocol
 
 from raftudp.client import calls
 from raftudp.client.change_scope import call_outside
-from raftudp.client.contention import CallLines
+from raftudp.client.contention import CallQueues
 from raftudp.client.inspection.directory import Directory
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.not_copied import NotCopied
@@ -22,6 +22,7 @@ from raftudp.core.store.keys.items import Item
 from raftudp.diagnosis.environment import places_of
 from raftudp.diagnosis.places import Places
 from raftudp.errors import ClientError
+from raftudp.formats.wire.forks import fork_count
 
 if TYPE_CHECKING:
     from raftudp.client.connection.followed_up import FollowedUp
@@ -66,18 +67,18 @@ class ClientState:
         """
 
         self.own_locks = OwnLocks()
+        self._queues_by_process: dict[int, CallQueues] = {}
         self.work: set[Any] = set()
         """The running calls of a queue's `work`, which `close` must end first."""
         self.directory = Directory(self._start().servers)
 
     @property
-    def lines(self) -> CallLines:
+    def call_queues(self) -> CallQueues:
         """The queues in which this client's read-modify-write calls, such as `update`, wait for
-        earlier calls on the same key.
+        earlier calls on the same key. A forked child gets its own, because its parent's calls would
+        never end there, and their lock may stay locked.
         """
-        # They are created on first use, so that a short command need not import their module.
-        lines: CallLines = vars(self).setdefault("_lines", CallLines())
-        return lines
+        return self._queues_by_process.setdefault(fork_count(), CallQueues())
 
     def is_unrelated_up(self, up: ConnectionSettings) -> bool:
         """Whether the client uses the cluster of a `raftudp up`, and `up` describes neither that

@@ -13,12 +13,11 @@ import threading
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable
 from enum import Enum
-from typing import Any, Final, Literal, Protocol
+from typing import Final, Literal, Protocol
 
 from raftudp.client.change_scope import ChangeScope
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.errors import NotDone, OutcomeUnknown
-from raftudp.formats.wire.forks import fork_count
 
 RESERVE_S: Final = 1.0
 """Seconds that must be left before the deadline for a call such as `update` to try again after a
@@ -29,7 +28,7 @@ RESERVED_ATTEMPTS: Final = 3
 """A call such as `update` retries after a conflict only if there is time left for this number of
 attempts, and at least `RESERVE_S`. The required time is capped at half of the timeout.
 """
-PAUSED_ATTEMPTS: Final = 8
+PAUSE_FACTOR: Final = 8
 """The longest pause after the first conflict, as a multiple of the duration of an attempt."""
 PAUSE_S_MAXIMUM: Final = 0.5
 PATIENCE_S: Final = 2.0
@@ -48,13 +47,24 @@ CONFLICT: Final = _Conflict.CONFLICT
 between the read and the write.
 """
 type Conflict = Literal[_Conflict.CONFLICT]
+type Attempt[T] = Callable[[ContendedCall], Awaitable[T | Conflict]]
+
+
+class Event(Protocol):
+    """A `threading.Event` or an `asyncio.Event`."""
+
+    def is_set(self) -> bool: ...
+
+    def set(self) -> None: ...
+
+    def clear(self) -> None: ...
 
 
 class WaitingClient(Protocol):
     """The part of a `ClientState` that the retry loop uses."""
 
     @property
-    def lines(self) -> CallLines: ...
+    def call_queues(self) -> CallQueues: ...
 
     def cluster(self) -> Cluster | None: ...
 
@@ -64,12 +74,12 @@ class WaitingClient(Protocol):
 
     async def sleep(self, seconds: float) -> None: ...
 
-    def new_event(self) -> Any: ...
+    def new_event(self) -> Event: ...
 
-    async def wait(self, event: Any, seconds: float) -> None: ...
+    async def wait(self, event: Event, seconds: float) -> None: ...
 
 
-class CallLine:
+class CallQueue:
     """The queue of one client's read-modify-write calls for one key. Normally only the first call
     makes attempts: it "has the turn".
     """
@@ -82,40 +92,32 @@ class CallLine:
         """
 
 
-class CallLines:
-    """One client's `CallLine` for each key. A `CallLine` exists only while it contains a call."""
+class CallQueues:
+    """One client's `CallQueue` for each key that has a call, in one process."""
 
     def __init__(self) -> None:
-        self._by_process: dict[int, tuple[threading.RLock, dict[str, CallLine]]] = {}
-        """The queues of calls, by key, and the thread lock that guards them, for each process by
-        `fork_count`. A forked child needs its own, because its parent's calls would never end
-        there, and the lock may stay locked.
-        """
+        self._lock = threading.RLock()
+        self._by_key: dict[str, CallQueue] = {}
 
-    def _own(self) -> tuple[threading.RLock, dict[str, CallLine]]:
-        return self._by_process.setdefault(fork_count(), (threading.RLock(), {}))
-
-    def join(self, call: ContendedCall, waiter: WaitingClient) -> CallLine:
+    def join(self, call: ContendedCall, waiter: WaitingClient) -> CallQueue:
         """Append `call` to the queue of its key, and return that queue. If other calls are ahead,
         `call.turn` becomes the event that wakes the call.
         """
-        lock, lines = self._own()
-        with lock:
-            line = lines.setdefault(call.key, CallLine(waiter.now_s()))
-            if line.calls:
+        with self._lock:
+            queue = self._by_key.setdefault(call.key, CallQueue(waiter.now_s()))
+            if queue.calls:
                 call.turn = waiter.new_event()
-            line.calls[call] = None
-            return line
+            queue.calls[call] = None
+            return queue
 
     def leave(self, call: ContendedCall) -> None:
         """Remove `call` from its key's queue, if present, and wake the call that is then first."""
-        lock, lines = self._own()
-        with lock:
-            if (line := lines.get(call.key)) is None:
+        with self._lock:
+            if (queue := self._by_key.get(call.key)) is None:
                 return
-            line.calls.pop(call, None)
-            if (first := next(iter(line.calls), None)) is None:
-                del lines[call.key]
+            queue.calls.pop(call, None)
+            if (first := next(iter(queue.calls), None)) is None:
+                del self._by_key[call.key]
             elif first.turn is not None:
                 first.turn.set()
 
@@ -123,9 +125,8 @@ class CallLines:
         """If `call` is first in its queue, wake the waiting calls for an attempt out of turn. Each
         call gets at most one such early attempt.
         """
-        lock, lines = self._own()
-        with lock:
-            calls = lines[call.key].calls if call.key in lines else ()
+        with self._lock:
+            calls = self._by_key[call.key].calls if call.key in self._by_key else ()
             if next(iter(calls), None) is not call:
                 return
             for other in calls:
@@ -133,26 +134,25 @@ class CallLines:
                     other.had_early_attempt = True
                     other.turn.set()
 
-    def wait_again(self, line: CallLine, call: ContendedCall) -> None:
+    def wait_again(self, queue: CallQueue, call: ContendedCall) -> None:
         """Make a call wait for its turn again, after its early attempt had a conflict."""
-        lock, _ = self._own()
-        with lock:
-            if call in line.calls and next(iter(line.calls)) is not call:
+        with self._lock:
+            if call in queue.calls and next(iter(queue.calls)) is not call:
+                assert call.turn is not None, "it has joined behind another call"
                 call.turn.clear()
 
-    def pass_first(self, line: CallLine, call: ContendedCall) -> None:
-        """Remove the first call from `line`, unless that is `call` itself. The removed call
+    def remove_first(self, queue: CallQueue, call: ContendedCall) -> None:
+        """Remove the first call from `queue`, unless that is `call` itself. The removed call
         continues its attempts outside the queue.
         """
-        lock, _ = self._own()
-        with lock:
-            if (first := next(iter(line.calls), call)) is not call:
+        with self._lock:
+            if (first := next(iter(queue.calls), call)) is not call:
                 self.leave(first)
 
 
 class ContendedCall:
     """One read-modify-write call with its retries. Each attempt gets the timeouts of its requests
-    from `seconds`. After a conflict, the session keeps its writes in that recovery epoch.
+    from `begin_request`. After a conflict, the session keeps its writes in that recovery epoch.
     """
 
     def __init__(
@@ -163,7 +163,7 @@ class ContendedCall:
         """The key as text, which selects the call's queue and appears in errors. It is not
         validated here: the client's `get` does that, and a subclass may change the key.
         """
-        self.turn: Any = None
+        self.turn: Event | None = None
         """The event that wakes this call when it becomes first in its key's queue, or may make an
         attempt out of order. None if the call was first from the start.
         """
@@ -180,9 +180,10 @@ class ContendedCall:
         """The recovery epoch that the client knew before the latest request."""
         self._scope = scope or ChangeScope(waiter)
 
-    def seconds(self) -> float:
-        """The timeout for the next request. Raises NotDone if too little time is left, and
-        OutcomeUnknown if the cluster was recovered after a conflict.
+    def begin_request(self) -> float:
+        """Record the recovery epoch in which the next request is sent, and return its timeout in
+        seconds. Raises NotDone if too little time is left, and OutcomeUnknown if the cluster was
+        recovered after a conflict.
         """
         self._asked_in = self._waiter.cluster()
         self._scope.check_conflict_holds(repr(self.key))
@@ -198,7 +199,7 @@ class ContendedCall:
         """Report that this attempt does not write, so that the calls queued for the same key may
         try at once. Calls that don't write can't conflict, and need not wait for each other.
         """
-        self._waiter.lines.let_all_try(self)
+        self._waiter.call_queues.let_all_try(self)
 
     def _spare_s(self) -> float:
         """How long this call may still wait before an attempt."""
@@ -211,33 +212,11 @@ class ContendedCall:
             " spread the data over more keys"
         )
 
-    async def run[T](self, attempt: Callable[[ContendedCall], Awaitable[T | Conflict]]) -> T:
+    async def run[T](self, attempt: Attempt[T]) -> T:
         """Repeat `attempt` until it has no conflict. Raises NotDone if the time is over first."""
-        waiter = self._waiter
         try:
-            line = waiter.lines.join(self, waiter)
-            conflicts = 0
-            while True:
-                has_turn = await self._wait_for_turn(line)
-                began_s = waiter.now_s()
-                result = await self._scope.run(attempt, self)
-                ended_s = waiter.now_s()
-
-                if not has_turn and ended_s >= line.moved_s + self._patience_s:
-                    # The cluster answers, so the function of the first call blocks. If that call
-                    # stayed first, each later one would wait for it again.
-                    waiter.lines.pass_first(line, self)
-                line.moved_s = ended_s
-
-                self._scope.check_conflict_holds(repr(self.key))
-                if result is not CONFLICT:
-                    return result
-
-                # The session has done this, unless an override has sent the write in another way.
-                self._scope.binding.note_conflict(self._asked_in)
-                conflicts += 1
-                waiter.lines.wait_again(line, self)
-                await self._pause(conflicts, ended_s - began_s)
+            queue = self._waiter.call_queues.join(self, self._waiter)
+            return await self._repeat(attempt, queue)
         except OutcomeUnknown:
             raise
         except Exception:
@@ -245,24 +224,50 @@ class ContendedCall:
             self._scope.check_conflict_holds(repr(self.key))
             raise
         finally:
-            waiter.lines.leave(self)
+            self._waiter.call_queues.leave(self)
 
-    async def _wait_for_turn(self, line: CallLine) -> bool:
-        """Wait until this call is first in its line. Returns False if the call must try without its
-        turn.
+    async def _repeat[T](self, attempt: Attempt[T], queue: CallQueue) -> T:
+        waiter = self._waiter
+        conflicts = 0
+        while True:
+            was_stalled = await self._wait_in(queue)
+            began_s = waiter.now_s()
+            result = await self._scope.run(attempt, self)
+            ended_s = waiter.now_s()
+
+            if was_stalled and ended_s >= queue.moved_s + self._patience_s:
+                # The cluster answers, so the function of the first call blocks. If that call
+                # stayed first, each later one would wait for it again.
+                waiter.call_queues.remove_first(queue, self)
+            queue.moved_s = ended_s
+
+            self._scope.check_conflict_holds(repr(self.key))
+            if result is not CONFLICT:
+                return result
+
+            # The session records the conflicts of this client's own writes. But a subclass's method
+            # may have sent the write through another client or thread, so record it here too.
+            self._scope.binding.note_conflict(self._asked_in)
+            conflicts += 1
+            waiter.call_queues.wait_again(queue, self)
+            await self._pause(conflicts, ended_s - began_s)
+
+    async def _wait_in(self, queue: CallQueue) -> bool:
+        """Wait until this call is first in its queue, or is woken for an early attempt, or the
+        queue has stalled (see `PATIENCE_S`). Returns whether it has stalled.
         """
         waiter = self._waiter
         while self.turn is not None and not self.turn.is_set():
-            patience_s = line.moved_s + self._patience_s - waiter.now_s()
+            patience_s = queue.moved_s + self._patience_s - waiter.now_s()
             if patience_s <= 0:
                 # This is no contention: the cluster does not answer, or the function of the first
                 # call blocks. It may even wait for this call.
-                return False
+                return True
             if (spare_s := self._spare_s()) <= 0:
                 raise self._contention()
             self._has_competed = True
             await waiter.wait(self.turn, min(patience_s, spare_s))
-        return True
+        return False
 
     async def _pause(self, conflicts: int, attempt_s: float) -> None:
         """Wait after a conflict."""
@@ -271,5 +276,5 @@ class ContendedCall:
         self._reserve_s = max(self._reserve_s, needed_s)
         if (spare_s := self._spare_s()) <= 0:
             raise self._contention()
-        longest_s = min(PAUSED_ATTEMPTS * attempt_s, PAUSE_S_MAXIMUM) / conflicts
+        longest_s = min(PAUSE_FACTOR * attempt_s, PAUSE_S_MAXIMUM) / conflicts
         await self._waiter.sleep(self._waiter.random() * min(longest_s, spare_s))

@@ -112,18 +112,18 @@ async def _by_command(state: ClientState, command: Increment, timeout_s: float) 
 
 
 async def _attempt(
-    client: ClientBase, key: str | bytes, by: int, ttl_ms: int, left: ContendedCall
+    client: ClientBase, key: str | bytes, by: int, ttl_ms: int, call: ContendedCall
 ) -> int | Conflict:
     """Read the counter, and write it unless it has changed."""
     state = state_of(client)
-    item = await awaited(client.get(key, timeout=left.seconds()))
+    item = await awaited(client.get(key, timeout=call.begin_request()))
     before = None if item is None else item.value
     if before is not None and not _INTEGER.fullmatch(before):
         text = f"not done: the value of {key!r} is not an integer. Write one, or delete the key"
         raise InvalidValue(text, calls.in_bytes(key))
 
     number = int(before or 0) + by
-    lease_ms = await _new_lease_ms(state, item, ttl_ms, left)
+    lease_ms = await _new_lease_ms(state, item, ttl_ms, call)
 
     # A write of the same value may bring another expiry, which the new lease must not replace. An
     # override gets the value all the same, because it may not expect a revision.
@@ -133,24 +133,25 @@ async def _attempt(
 
     write = partial(client.compare_and_set, key, expected, b"%d" % number)
     if not lease_ms:
-        return number if await awaited(write(keep_lease=True, timeout=left.seconds())) else CONFLICT
+        swapped = await awaited(write(keep_lease=True, timeout=call.begin_request()))
+        return number if swapped else CONFLICT
 
     lease = new_lease_id()
-    await state.keyspace.execute(GrantLease(lease, lease_ms), left.seconds())
+    await state.keyspace.execute(GrantLease(lease, lease_ms), call.begin_request())
     try:
-        if await awaited(write(lease=lease, timeout=left.seconds())):
+        if await awaited(write(lease=lease, timeout=call.begin_request())):
             return number
     except LeaseNotFound:  # it has expired already
         return CONFLICT
     except NotDone:  # in a full store, unused leases would take the reserve of workers
-        await _revoke(state, lease, left)
+        await _revoke(state, lease, call)
         raise
-    await _revoke(state, lease, left)
+    await _revoke(state, lease, call)
     return CONFLICT
 
 
 async def _new_lease_ms(
-    state: ClientState, item: Item | None, ttl_ms: int, left: ContendedCall
+    state: ClientState, item: Item | None, ttl_ms: int, call: ContendedCall
 ) -> int:
     """Return the time to live, in milliseconds, of the lease that the key needs to expire as it
     would after the `Increment` command. Returns 0 if a write with `keep_lease` achieves that.
@@ -163,7 +164,7 @@ async def _new_lease_ms(
     if item.lease:
         return 0
 
-    found = await calls.run(state, calls.lifetime(item.key), LifetimeAnswer, left.seconds())
+    found = await calls.run(state, calls.lifetime(item.key), LifetimeAnswer, call.begin_request())
     if found.left_us is None:
         return ttl_ms
     if not ttl_ms and found.level >= EXPLICIT_TTL:
@@ -183,6 +184,6 @@ def _ttl_needed(key: bytes) -> TtlNeeded:
     )
 
 
-async def _revoke(state: ClientState, lease: int, left: ContendedCall) -> None:
+async def _revoke(state: ClientState, lease: int, call: ContendedCall) -> None:
     with suppress(ClientError):  # then it expires
-        await state.keyspace.execute(RevokeLease(lease), left.seconds())
+        await state.keyspace.execute(RevokeLease(lease), call.begin_request())

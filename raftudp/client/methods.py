@@ -262,9 +262,9 @@ class AsyncMethods(ClientBase):
         latest: tuple[bytes | None, str | bytes | Deletion | None] | None = None
         """The argument and the result of the latest call of `function`."""
 
-        async def attempt(left: ContendedCall) -> Item | Conflict | None:
+        async def attempt(call: ContendedCall) -> Item | Conflict | None:
             nonlocal expires, has_lease, latest
-            item = await awaited(self.get(key, timeout=left.seconds()))
+            item = await awaited(self.get(key, timeout=call.begin_request()))
             if keep_lease and item is None:
                 raise KeyNotFound(
                     f"{calls.absent(key)}. To create it, pass ttl in place of keep_lease"
@@ -275,7 +275,7 @@ class AsyncMethods(ClientBase):
                 if compares_revision and item.expires is False:
                     expires = False
                 else:
-                    expires = await _expires(self, key, item, left)
+                    expires = await _expires(self, key, item, call)
                 has_lease = bool(item.lease)
 
             before = None if item is None else item.value
@@ -292,11 +292,11 @@ class AsyncMethods(ClientBase):
             value = None if wanted is None or wanted is DELETE else in_bytes(wanted)
 
             if value == before:
-                left.changes_nothing()
+                call.changes_nothing()
                 return item
             if value is None:
-                deleted = await awaited(self.delete(key, expected=before, timeout=left.seconds()))
-                return None if deleted else CONFLICT
+                deletion = self.delete(key, expected=before, timeout=call.begin_request())
+                return None if await awaited(deletion) else CONFLICT
 
             if expires:
                 raise _needs_expiry_option(key, has_lease=has_lease)
@@ -306,7 +306,7 @@ class AsyncMethods(ClientBase):
                 expected = item.revision
 
             swapped = await awaited(
-                self.compare_and_set(key, expected, value, timeout=left.seconds(), **options)
+                self.compare_and_set(key, expected, value, timeout=call.begin_request(), **options)
             )
             if not swapped:
                 return CONFLICT
@@ -594,14 +594,14 @@ async def _replace_for(
     conflict.
     """
     check_limits(calls.put(key, value, ttl))
-    call = state.keyspace.call
+    run = state.keyspace.call
 
-    async def attempt(left: ContendedCall) -> Written | Conflict:
-        item = (await call(Get(in_bytes(key)), Found, left.seconds())).item
+    async def attempt(call: ContendedCall) -> Written | Conflict:
+        item = (await run(Get(in_bytes(key)), Found, call.begin_request())).item
         if item is None:
             raise calls.absent(key)
         write = calls.compare_and_set(key, item.value, value, ttl)
-        swapped = await call(write, Swapped, left.seconds())
+        swapped = await run(write, Swapped, call.begin_request())
         return Written(*swapped[1:]) if swapped else CONFLICT
 
     timeout_s = calls.call_timeout(timeout, state.timeout_s)
@@ -641,7 +641,7 @@ def _expiry_options(ttl: float | timedelta | None, keep_lease: bool | None) -> d
     return {"ttl": ttl}
 
 
-async def _expires(client: ClientBase, key: str | bytes, item: Item, left: ContendedCall) -> bool:
+async def _expires(client: ClientBase, key: str | bytes, item: Item, call: ContendedCall) -> bool:
     """Whether `key`, which was read as `item`, expires. Unless the item shows an expiry, the
     leader is asked.
     """
@@ -650,7 +650,7 @@ async def _expires(client: ClientBase, key: str | bytes, item: Item, left: Conte
 
     # A subclass may change keys. Its own `lifetime` changes them too, and ours needs the result.
     asked = key if overrides_any(client, frozenset({"lifetime"})) else item.key
-    return await awaited(client.lifetime(asked, timeout=left.seconds())) is not None
+    return await awaited(client.lifetime(asked, timeout=call.begin_request())) is not None
 
 
 def _needs_expiry_option(key: str | bytes, *, has_lease: bool) -> InvalidRequest:

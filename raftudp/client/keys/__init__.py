@@ -18,8 +18,9 @@ from raftudp.errors import (
 )
 
 if TYPE_CHECKING:
+    from raftudp.client.keys.batch_watches import RangeWatch
     from raftudp.client.keys.failures import LeaseForbidden, ReservedKey
-    from raftudp.client.keys.keyspace import Keyspace, RangeWatch
+    from raftudp.client.keys.keyspace import Keyspace
     from raftudp.client.keys.types import (
         LeaseInfo,
         LeaseList,

@@ -18,8 +18,9 @@ from raftudp.client.calls import (
     value_or_raise,
 )
 from raftudp.client.keys import ranges, transactions
+from raftudp.client.keys.batch_watches import PrefixWatch, RangeWatch
 from raftudp.client.keys.failures import error_of
-from raftudp.client.keys.transactions import RangeReads
+from raftudp.client.keys.transactions import Execution, RangeReads
 from raftudp.client.keys.types import (
     LeaseInfo,
     LeaseList,
@@ -35,13 +36,11 @@ from raftudp.client.requests import (
     Get,
     PageSink,
     Question,
-    ReadChanges,
     ReadRange,
     WatchedRange,
     is_long,
 )
 from raftudp.client.results import (
-    Changes,
     Executed,
     Found,
     RangeKeys,
@@ -71,7 +70,6 @@ from raftudp.core.store.keys.leases import lease_name
 from raftudp.core.store.keys.records import KeyValue
 from raftudp.core.store.keys.visibility import USER_KEYS
 from raftudp.errors import (
-    ChangesLost,
     ClientError,
     Compacted,
     FutureRevision,
@@ -90,9 +88,9 @@ from raftudp.limits import (
 )
 
 type Outcomes = Sequence[Value | ClientError]
-type ResultReceiver = Callable[[Value | ClientError], None]
 type RunOperation = Callable[[ClientOperation, float], Awaitable[Value | ClientError]]
 """A function that runs an operation of a session, with a timeout in seconds."""
+type RunOperations = Callable[[Sequence[ClientOperation], float], Awaitable[Outcomes]]
 
 
 def new_lease_id() -> int:
@@ -112,22 +110,20 @@ class Keyspace:
         result_of: RunOperation,
         timeout_s: float,
         cluster: Callable[[], Cluster | None],
-        long_comparisons: AbstractAsyncContextManager[None] | None = None,
-        results_of: Callable[[Sequence[ClientOperation], float], Awaitable[Outcomes]] | None = None,
         *,
-        begin: Callable[[ClientOperation, float, ResultReceiver], Callable[[], None]] | None = None,
+        results_of: RunOperations | None = None,
+        long_comparisons: AbstractAsyncContextManager[None] | None = None,
     ) -> None:
         """Wrap the functions of a client. `result_of` runs an operation of a session. `timeout_s`
         is the default timeout of calls. `cluster` returns the cluster that answered last.
+
+        `results_of` runs several operations at the same time; without it, they run one by one.
         `long_comparisons` limits how many long transactions that only read run at a time.
-        `results_of` runs several operations at the same time. `begin` starts an operation whose
-        outcome goes to a callback.
         """
         self.results_of: Final = results_of or self._one_by_one
-        self._begin = begin
         self.result_of = result_of
         self.timeout_s = timeout_s
-        self._cluster = cluster
+        self.cluster = cluster
         self._long_comparisons = long_comparisons or nullcontext()
 
     def wrapped(
@@ -135,7 +131,7 @@ class Keyspace:
         wrapper: Callable[[RunOperation, ClientOperation, float], Awaitable[Value | ClientError]],
     ) -> Keyspace:
         """Return a keyspace that calls `wrapper(run, operation, timeout_s)` in place of
-        `run(operation, timeout_s)`. `begin` and `results_of` bypass the wrapper.
+        `run(operation, timeout_s)`. `results_of` bypasses the wrapper.
         """
         other = copy(self)
         other.result_of = partial(wrapper, self.result_of)
@@ -178,9 +174,11 @@ class Keyspace:
         """Build the operation that reads the range `wanted`: a `Get` if that suffices, otherwise a
         `ReadRange`.
         """
-        if not stale and _is_plain_key(wanted):
+        key = wanted.key
+        is_plain = not stale and wanted == Range(key, limit=wanted.limit)  # one key fits any limit
+        if is_plain and 0 < len(key) <= KEY_BYTES_MAXIMUM and USER_KEYS.shows(key):
             # A get tells the same. Gets share datagrams, and cost much less.
-            return Get(wanted.key, False)
+            return Get(key, False)
         return ReadRange(ranges.fetch_of(wanted), max(wanted.revision, 0), stale=stale)
 
     def range_result(self, wanted: Range, outcome: Value | ClientError) -> RangeResult:
@@ -204,7 +202,7 @@ class Keyspace:
         sink = ranges.Pages()
         found = await self._read_range(read._replace(size_bytes=0, sink=sink), None)
         page = sink.pages[0] if sink.pages else Page(found.total, (), ())
-        return ranges.FirstPage(found, page, self._cluster())
+        return ranges.FirstPage(found, page, self.cluster())
 
     async def finish_range(
         self, sink: PageSink, read: ReadRange, first: ranges.FirstPage
@@ -219,7 +217,7 @@ class Keyspace:
             with suppress(Compacted, FutureRevision):
                 rest_read = ReadRange(rest, found.revision, 0)
                 await self.read_into(ranges.AfterFirstPage(sink, page), rest_read)
-                if self._cluster() == cluster:
+                if self.cluster() == cluster:
                     return found
         sink.begin()
         return await self.read_into(sink, read)
@@ -236,12 +234,16 @@ class Keyspace:
         """Write a key. `within` is as for `txn`."""
         key, value, lease, keeps_value, keeps_lease = wanted
         if lease or keeps_value or keeps_lease or not USER_KEYS.shows(key):
-            return (await self.txn(Txn((), (wanted,)), within=within, timeout=timeout)).steps[0]
+            result = await self.txn(Txn(success=(wanted,)), within=within, timeout=timeout)
+            return result.steps[0]
+
         timeout_s = call_timeout(timeout, self.timeout_s)
         written = await self.result_of(commands.PlainPut(key, value), timeout_s)
-        if isinstance(written, Written):
-            return StepResult(written.revision, items=(), total=0)
-        raise written if isinstance(written, ClientError) else error_of(Failure.FORGOTTEN)
+        if isinstance(written, ClientError):
+            raise written
+        if not isinstance(written, Written):
+            raise error_of(Failure.FORGOTTEN)
+        return StepResult(written.revision, items=(), total=0)
 
     async def put_with_lease(
         self,
@@ -319,24 +321,22 @@ class Keyspace:
         within: Prefixes | None = None,
         stale: bool = False,
         timeout: float | None = None,
-        executed: list[Value] | None = None,
+        executed: Execution | None = None,
     ) -> T:
         """Execute a transaction as `txn` does, and return the result of the callback `finish`.
 
         `finish` gets the transaction's result, its range reads, and a list with the first page of
-        each range. `finish` may empty that list. It reads the keys with `read_rest`, and runs again
-        if the transaction is retried.
+        each range. It reads the keys with `read_rest`, and runs again if the transaction is
+        retried. The pages are kept only in that list, so `finish` can free them by emptying it.
 
-        A caller that has already executed the operation from `transactions.request_of` passes its
-        outcome in the list `executed`. That list is emptied, so that the pages can be freed.
+        A caller that has already executed the transaction once passes that as `executed`.
         """
         may_write = txn.may_write
         for start in range(STARTS_MAXIMUM):
-            receipt, first_pages = transactions.receipt_of(
-                executed.pop()
-                if executed
-                else await self._execute(txn, within, stale and not start, timeout)
-            )
+            is_retry = start > 0
+            if is_retry or executed is None:
+                executed = await self._execute(txn, within, stale and not is_retry, timeout)
+            receipt, first_pages = executed
             try:
                 return await finish(*transactions.result_of(txn, receipt), first_pages)
             except (NoAnswer, NotDone) as error:
@@ -348,13 +348,13 @@ class Keyspace:
 
     async def _execute(
         self, txn: Txn, within: Prefixes | None, stale: bool, timeout: float | None
-    ) -> Value | ClientError:
+    ) -> Execution:
         request = transactions.request_of(txn, within, stale=stale)
         timeout_s = call_timeout(timeout, self.timeout_s)
         if isinstance(request, Question) and is_long(txn):
             async with self._long_comparisons:
-                return await self.result_of(request, timeout_s)
-        return await self.result_of(request, timeout_s)
+                return transactions.receipt_of(await self.result_of(request, timeout_s))
+        return transactions.receipt_of(await self.result_of(request, timeout_s))
 
     async def read_rest(
         self, sink: PageSink, read: ReadRange, first: Page | None, timeout: float | None = None
@@ -448,10 +448,12 @@ class Keyspace:
         """
         timeout_s = call_timeout(timeout, self.timeout_s)
         batches = list(batched(leases, wire.RENEWALS_MAXIMUM, strict=False))
-        questions = [Question(wire.renewal_of(b"".join(map(lease_name, one)))) for one in batches]
+        names = [b"".join(map(lease_name, batch)) for batch in batches]
+        questions = [Question(wire.renewal_of(joined)) for joined in names]
+        answers = await self.results_of(questions, timeout_s)
 
         results: dict[int, LeaseInfo | ClientError] = {}
-        for batch, answer in zip(batches, await self.results_of(questions, timeout_s), strict=True):
+        for batch, answer in zip(batches, answers, strict=True):
             if isinstance(answer, ClientError):
                 results |= dict.fromkeys(batch, answer)
                 continue
@@ -470,13 +472,18 @@ class Keyspace:
         """
         first = b""
         while first != ABOVE_ALL_KEYS:
+            # A `LeaseRequest` waits for a command that is being applied, which only the first page
+            # needs to do. For a later page it would also list many keys, where a few suffice.
             kind = wire.LeaseCheck if is_urgent or first else wire.LeaseRequest
             page, more = await self._lease_page(kind(0, lease, first), timeout=None)
             if not all(key.startswith(within) for key in page.keys):
                 raise error_of(Failure.LEASE_FORBIDDEN)
             if not more:
                 return
-            first = prefix_end(min(filter(page.keys[-1].startswith, within)))
+
+            # All keys with an allowed prefix pass, so skip them. The shortest prefix covers most.
+            allowed = [prefix for prefix in within if page.keys[-1].startswith(prefix)]
+            first = prefix_end(min(allowed, key=len))
 
     async def time_to_live(
         self, lease: int, *, with_keys: bool = False, timeout: float | None = None
@@ -535,15 +542,6 @@ class Keyspace:
 
     call = calls.run
 
-    def begin(self, operation: ClientOperation, receive: ResultReceiver) -> Callable[[], None]:
-        """Start an operation without creating an asyncio task. Returns a function that cancels it.
-
-        The callback `receive` gets the outcome. It is called from within the session's loop, so it
-        must not raise an exception or use the client.
-        """
-        assert self._begin is not None, "only the gateways use it, with an `AsyncClient`"
-        return self._begin(operation, self.timeout_s, receive)
-
     async def _one_by_one(
         self, operations: Sequence[ClientOperation], timeout_s: float
     ) -> Outcomes:
@@ -555,70 +553,6 @@ class Keyspace:
         if receipt.failure:
             raise error_of(receipt.failure)
         return receipt
-
-
-class PrefixWatch:
-    """A watch of a prefix. It needs no closing."""
-
-    def __init__(self, keyspace: Keyspace, progress: WatchProgress) -> None:
-        self._keyspace = keyspace
-        self._progress = progress
-
-    async def read(self, *, wait: bool = True, prefers_leader: bool = False) -> Changes:
-        """Return the next batch of changes. The batch is empty if nothing changes while the replica
-        waits, which is normally about a second at most.
-
-        Raises ChangesLost. After other errors it can be called again.
-        """
-        request = self._progress.next_request(self._keyspace.timeout_s if wait else 0)
-        if prefers_leader and isinstance(request, ReadChanges):
-            request = request._replace(prefers_leader=True)
-        changes = await self._keyspace.call(request, Changes, None)
-        self._progress.advance(changes)
-        return changes
-
-
-class RangeWatch:
-    """A watch of a key range, for etcd's API. It is not tied to one cluster or recovery epoch: it
-    continues from its revision in whichever cluster answers.
-    """
-
-    def __init__(self, keyspace: Keyspace, watched: WatchedRange, after: int) -> None:
-        self._keyspace = keyspace
-        self._progress = WatchProgress(watched, max(after, 0))
-
-    async def read(self, *, wait: bool = True, timeout: float | None = None) -> Changes:
-        """As `PrefixWatch.read`, but it raises Compacted if changes are missing."""
-        keyspace = self._keyspace
-        progress = self._progress
-        timeout_s = call_timeout(timeout, keyspace.timeout_s)
-
-        while True:
-            cluster = progress.cluster = keyspace._cluster()
-            if cluster is None:
-                await keyspace.revision(timeout=timeout)
-                continue
-
-            request = progress.next_request(timeout_s if wait else 0)
-            answer = await keyspace.result_of(request, timeout_s)
-            if isinstance(answer, ChangesLost):
-                if answer.begins_after is not None:
-                    raise error_of(Failure.COMPACTED, answer.begins_after + 1) from answer
-                if keyspace._cluster() == cluster:
-                    raise NoAnswer(f"no answer: {answer}", "other-cluster") from answer
-                # After a recovery, the replicas say from where a watch can start.
-            elif not isinstance(answer, wire.EventsAnswer):
-                changes = value_or_raise(answer, Changes)
-                progress.advance(changes)
-                return changes
-            else:
-                raise error_of(answer.failure, answer.revision)
-
-
-def _is_plain_key(wanted: Range) -> bool:
-    """Whether a range reads one key's present value, without filters. A limit is ignored."""
-    key, end, _limit, *options = wanted
-    return not (end or any(options)) and 0 < len(key) <= KEY_BYTES_MAXIMUM and USER_KEYS.shows(key)
 
 
 def _key_value(item: Item) -> KeyValue:

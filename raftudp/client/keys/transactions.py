@@ -32,6 +32,8 @@ from raftudp.formats.encoding.keyspace import encode_operation
 from raftudp.formats.wire.client_messages import TxnRequest
 from raftudp.limits import RESERVED_PREFIX
 
+type Execution = tuple[Receipt, list[Page | None]]
+"""An executed transaction's receipt, and the first page of each range that it has read."""
 type RangeReads = dict[int, ReadRange]
 """The requests that fetch the keys for a transaction's range reads, by the index of each read in
 `TxnResult.steps`.
@@ -116,10 +118,8 @@ def request_of(txn: Txn, within: Prefixes | None, *, stale: bool = False) -> Txn
     return Question(TxnRequest(0, stale, encode_operation(txn)))
 
 
-def receipt_of(outcome: Value | ClientError) -> tuple[Receipt, list[Page | None]]:
-    """Return the receipt in a transaction's outcome, and the first page of each range that the
-    transaction has read. Raises ClientError.
-    """
+def receipt_of(outcome: Value | ClientError) -> Execution:
+    """Return the receipt and the pages in a transaction's outcome. Raises ClientError."""
     receipt, pages, _, _ = value_or_raise(outcome, Executed)
     if receipt.failure:
         raise error_of(receipt.failure)

@@ -38,6 +38,8 @@ from raftudp.limits import KEY_BYTES_MAXIMUM, TTL_MS_MAXIMUM, TTL_MS_MINIMUM
 DROPPED_AT_ONCE: Final = 64
 _DELAY: Final = b"delay"
 _UNFIT: Final = b" unfit"
+_RUNNING: Final = b"/running/"
+_CLAIMS: Final = b"/claims/"
 _OWN_NAMES: Final = (b"waiting", b"running", b"failed", b"claims", b"idle", b"why-failed")
 
 
@@ -153,9 +155,9 @@ class QueueKeys[T]:
         self.values: Final[TypedKeys[T]] = TypedKeys(self.prefix, kind)
 
         self.waiting: Final = self.prefix + b"waiting/"
-        self.running: Final = self.prefix + b"running/"
+        self.running: Final = name + _RUNNING
         self.failed: Final = self.prefix + b"failed/"
-        self._claims = self.prefix + b"claims/"
+        self._claims = name + _CLAIMS
         self._idle = self.prefix + b"idle/"
         self._records = self.prefix + b"why-failed/"
         self.surroundings: Final = surroundings
@@ -429,6 +431,13 @@ class QueueKeys[T]:
 
     async def _succeeds(self, txn: Txn, timeout: float | None = None) -> bool:
         return all((await self.state.keyspace.execute(txn, timeout)).succeeded)
+
+
+def job_claimed_by(key: bytes) -> bytes | None:
+    """Return the key of the running job that `key` would claim. None if `key` can't be a claim."""
+    queue, _, job_id = key.partition(_CLAIMS)
+    job_key = queue + _RUNNING + job_id
+    return job_key if job_id and len(job_key) <= KEY_BYTES_MAXIMUM else None
 
 
 def _claim_of(offer: JobOffer, receipt: Receipt) -> JobClaim | None:

@@ -155,7 +155,8 @@ class FastPathSession(Session):
         elif command := self._small_command(path.writes, operation):
             number = path.writes.next_sequence
             attempt = next(self._writes.attempt_numbers)
-            message = make(messages.Write, (path.sender[1], attempt, (command,)))
+            _, process, _ = path.sender
+            message = make(messages.Write, (process, attempt, (command,)))
         else:
             return None
 
@@ -241,7 +242,7 @@ class FastPathSession(Session):
         self._due_us = min(early_us, now_us + timers.soonest_us, request.deadline_us)
 
         number = request.number
-        cluster = path.sender[2]
+        _, _, cluster = path.sender
         if type(message) is not Read:
             assert number == path.writes.next_sequence, "no other write has begun"
             path.writes.next_sequence += 1

@@ -137,10 +137,8 @@ class QuorumLossState:
     once there is a new leader.
     """
 
-    replaced_members: dict[str, tuple[ServerId, int]] = field(default_factory=dict)
-    """The members that have lost their data, by name. Each value is the other instance that now
-    uses the name, and the time when it was last heard.
-    """
+    replacement_heard_us: dict[str, int] = field(default_factory=dict)
+    """For each member that has lost its data, by name: when another instance last used its name."""
     reported_us: int = -NEVER
     """When a member last reported that the quorum is lost."""
     is_lost: bool = False

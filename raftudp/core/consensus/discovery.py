@@ -7,6 +7,8 @@ answers, an empty server learns that a cluster exists, and a removed server that
 Surviving members learn which members lost their data.
 """
 
+from typing import NamedTuple
+
 from raftudp.core.consensus import rollback_detection
 from raftudp.core.consensus.messages import DiscoveryMessage, DiscoveryResponse, Removed
 from raftudp.core.consensus.quorum import quorum_size
@@ -15,9 +17,11 @@ from raftudp.core.consensus.trace import Action
 from raftudp.core.consensus.vocabulary import (
     ANY_INSTANCE,
     Cluster,
+    Index,
     MembershipPosition,
     Role,
     ServerId,
+    Term,
 )
 from raftudp.limits import MEMBERS_MAXIMUM
 
@@ -25,14 +29,23 @@ FRESH_INTERVALS = 12
 """The number of discovery intervals for which news about another server stays valid."""
 
 
-def is_due(state: State, now_us: int) -> bool:
-    """Whether to send discovery messages now."""
+class _LogPosition(NamedTuple):
+    """The position of an entry. Positions compare by term, and then by index."""
+
+    term: Term
+    log_index: Index
+
+
+def handle_timer(state: State, now_us: int) -> bool:
+    """End the rollback check if it is complete, and return whether to send discovery messages.
+    Before their deadline, do nothing.
+    """
     if now_us < state.discovery.deadline_us:
         return False
-    # Call `may_take_part` first, because it can end the check. Others accept this server's new
-    # address only after that.
-    is_asking = not rollback_detection.may_take_part(state, now_us)
-    return is_asking or state.leader is None or state.discovery.has_wrong_address
+    # `may_take_part` ends the rollback check, so it must run in every case. The others ignore this
+    # server's new address as long as its messages carry the nonce of that check.
+    is_checking = not rollback_detection.may_take_part(state, now_us)
+    return is_checking or state.leader is None or state.discovery.has_wrong_address
 
 
 def messages(state: State, now_us: int) -> list[tuple[ServerId, DiscoveryMessage]]:
@@ -44,14 +57,11 @@ def messages(state: State, now_us: int) -> list[tuple[ServerId, DiscoveryMessage
     this server was configured, or while it was stopped.
     """
     state.discovery.deadline_us = now_us + state.configuration.discovery_interval_us
-    discovery_message = message_of(state)
-    names = dict.fromkeys(name for name, _address in state.configuration.peers)
-    names.update(dict.fromkeys(member.name for member in state.membership.members))
+    names = _peers_and_members(state)
     if state.discovery.leader_seen is not None:
-        names[state.discovery.leader_seen[0]] = None
-    names.update(dict.fromkeys(state.discovery.members_heard_us))
-    names.pop(state.identity.name, None)
-    return [(ServerId(name, ANY_INSTANCE), discovery_message) for name in names]
+        leader_name, _address = state.discovery.leader_seen
+        names.append(leader_name)
+    return _messages_to(state, [*names, *state.discovery.members_heard_us])
 
 
 def messages_of_leader(state: State, now_us: int) -> list[tuple[ServerId, DiscoveryMessage]]:
@@ -72,17 +82,20 @@ def messages_of_leader(state: State, now_us: int) -> list[tuple[ServerId, Discov
         for identity, progress in leadership.progress.items()
         if state.is_answering(progress, now_us)
     }
+    heard.update(leadership.newcomers)
+    return _messages_to(state, [name for name in _peers_and_members(state) if name not in heard])
 
-    names = dict.fromkeys(name for name, _address in state.configuration.peers)
-    names.update(dict.fromkeys(member.name for member in state.membership.members))
-    names.pop(state.identity.name, None)
 
-    discovery_message = message_of(state)
-    return [
-        (ServerId(name, ANY_INSTANCE), discovery_message)
-        for name in names
-        if name not in heard and name not in leadership.newcomers
-    ]
+def _peers_and_members(state: State) -> list[str]:
+    peers = [name for name, _address in state.configuration.peers]
+    return peers + [member.name for member in state.membership.members]
+
+
+def _messages_to(state: State, names: list[str]) -> list[tuple[ServerId, DiscoveryMessage]]:
+    """Address one discovery message to each of the names, except this server's own."""
+    message = message_of(state)
+    others = [name for name in dict.fromkeys(names) if name != state.identity.name]
+    return [(ServerId(name, ANY_INSTANCE), message) for name in others]
 
 
 def message_of(state: State) -> DiscoveryMessage:
@@ -113,26 +126,31 @@ def handle_discovery_message(
     # With a nonce, the sender may be an old copy of a data directory that runs at another address.
     if not discovery_message.nonce:
         _record_address(state, sender, discovery_message.address)
+    _record_data_loss(state, sender, discovery_message.membership_position, now_us)
 
-    if discovery_message.membership_position.was_member:
+    return DiscoveryResponse(
+        leader=state.leader,
+        leader_address="" if state.leader is None else state.address_of(state.leader),
+        is_dismissed=sender.name in state.membership.dismissed,
+        is_quorum_lost=is_quorum_lost(state, now_us),
+        nonce=discovery_message.nonce,
+        seen=rollback_detection.observed_state(state, sender),
+    )
+
+
+def _record_data_loss(
+    state: State, sender: ServerId, reported: MembershipPosition, now_us: int
+) -> None:
+    """Record whether the member with the sender's name has lost its data."""
+    if reported.was_member:
         # The member has its data, so an empty server under its name was no loss.
-        state.quorum_loss.replaced_members.pop(sender.name, None)
+        state.quorum_loss.replacement_heard_us.pop(sender.name, None)
     elif (
         state.leader is None
         and state.membership.member(sender.name) is not None
         and not state.membership.is_filled_by(sender)
     ):
-        state.quorum_loss.replaced_members[sender.name] = (sender, now_us)
-
-    leader = state.leader
-    return DiscoveryResponse(
-        leader,
-        "" if leader is None else state.address_of(leader),
-        sender.name in state.membership.dismissed,
-        is_quorum_lost(state, now_us),
-        discovery_message.nonce,
-        rollback_detection.observed_state(state, sender),
-    )
+        state.quorum_loss.replacement_heard_us[sender.name] = now_us
 
 
 def _record_sender_state(state: State, name: str, cluster: Cluster | None, now_us: int) -> None:
@@ -167,9 +185,7 @@ def _record_address(state: State, sender: ServerId, address: str) -> None:
         state.note(Action.MOVED, sender, address)
 
 
-def removal_of(
-    state: State, sender: ServerId, membership_position: MembershipPosition
-) -> Removed | None:
+def removal_of(state: State, sender: ServerId, reported: MembershipPosition) -> Removed | None:
     """Return the `Removed` message for `sender` if it is no longer a member; otherwise None.
 
     The message also goes to a server that may have been removed without ever knowing that it was a
@@ -178,37 +194,37 @@ def removal_of(
     committed.
     """
     log = state.log
-    place = Removed(log.term_at(state.commit_index), state.commit_index)
-    sender_place = (membership_position.membership_term, membership_position.membership_index)
+    commit = _LogPosition(log.term_at(state.commit_index), state.commit_index)
+    senders_latest = _LogPosition(reported.membership_term, reported.membership_index)
     _, _, committed = log.committed_membership(state.commit_index)
-    if (
-        committed.is_filled_by(sender)
-        or state.membership.is_filled_by(sender)
-        # This server is behind the sender, which may have become a member in the meantime.
-        or place < sender_place
-    ):
+    if committed.is_filled_by(sender) or state.membership.is_filled_by(sender):
         return None
+    if commit < senders_latest:
+        return None  # this server is behind the sender, which may have become a member meanwhile
 
     member = committed.member(sender.name)
     was_vacated = member is not None and member.vacated == sender.instance_id
-    if membership_position.was_member or was_vacated or log.names(sender):
-        return place
+    if reported.was_member or was_vacated or log.names(sender):
+        return Removed(*commit)
+    if not 0 < reported.membership_index < log.base.membership_index:
+        return None
 
-    base = log.base
-    if 0 < membership_position.membership_index < base.membership_index:
-        # The discovery message may be old. Only a server that still lacks that membership can't
-        # know.
-        before = Removed(base.membership_term, base.membership_index - 1)
-        return before if before >= sender_place else place
-    return None
+    # The sender lacks memberships that this log has compacted, and it may have been in one. But its
+    # message may be old: if it has received the base's membership since, it must keep running. By
+    # `is_removed_by`, it then ignores a position just before that membership.
+    before_base = _LogPosition(log.base.membership_term, log.base.membership_index - 1)
+    if before_base >= senders_latest:
+        return Removed(*before_base)
+    # The sender's membership has a later term than the base's, so it would ignore `before_base`.
+    return Removed(*commit)
 
 
 def is_removed_by(state: State, message: Removed) -> bool:
     """Whether this server must obey a `Removed` message. It must if the sender's committed log
     reaches at least to this server's latest membership.
     """
-    own = (state.log.membership_term, state.log.membership_index)
-    return state.cluster is not None and message >= own
+    own_latest = _LogPosition(state.log.membership_term, state.log.membership_index)
+    return state.cluster is not None and _LogPosition(message.term, message.index) >= own_latest
 
 
 def handle_response(
@@ -261,9 +277,8 @@ def is_quorum_lost(state: State, now_us: int) -> bool:
 
     left = 0
     for member in membership.members:
-        replacement = state.quorum_loss.replaced_members.get(member.name)
-        is_gone = replacement is not None and replacement[1] >= horizon_us
-        if member.instance_id is not None and not is_gone:
+        replacement_heard_us = state.quorum_loss.replacement_heard_us.get(member.name, -NEVER)
+        if member.instance_id is not None and replacement_heard_us < horizon_us:
             left += 1
     return left < quorum_size(membership)
 

@@ -59,8 +59,9 @@ class ReorderBuffer:
         found = self._messages.pop(last_index, None)
         if found is None:
             return None
-        self.size_bytes -= found[1]
-        return found[0]
+        message, size_bytes = found
+        self.size_bytes -= size_bytes
+        return message
 
     def drop_before(self, last_index: Index) -> None:
         """Drop messages that begin before `last_index`: another message brought the same

@@ -966,7 +966,7 @@ class Server:
 
     def _fire_timers(self, now_us: int) -> None:
         state = self._state
-        if discovery.is_due(state, now_us):
+        if discovery.handle_timer(state, now_us):
             self._send_discovery_messages(now_us)
         if now_us >= state.shutdown.leave_deadline_us:
             self._request_own_removal(now_us)

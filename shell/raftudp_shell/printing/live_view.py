@@ -108,10 +108,10 @@ class LiveView:
         if not counts:
             return  # the server has not counted yet
         served = sum(counts)
-        before = self._served.get(name)
+        served_before, before_s = self._served.get(name, (served, self._now_s))
         self._served[name] = served, self._now_s
-        if before is not None and served >= before[0] and self._now_s > before[1]:
-            self._rates[name] = (served - before[0]) / (self._now_s - before[1])
+        if served >= served_before and self._now_s > before_s:
+            self._rates[name] = (served - served_before) / (self._now_s - before_s)
 
     def _learn(self, name: str, events: Iterable[PastEvent]) -> None:
         """Record the events that a server reports. Several servers may report the same event."""

@@ -8,18 +8,12 @@ a running job is never overwritten.
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from raftudp.client import many_keys
+from raftudp.client.queues.queue_keys import job_claimed_by
 from raftudp.core.store.keys.items import Item
-from raftudp.limits import (
-    KEY_BYTES_MAXIMUM,
-    KEY_MEMORY_BYTES,
-    KIB,
-    LOCK_PREFIX,
-    LONG_PAGE_BYTES,
-    LONG_PAGE_ITEMS,
-)
+from raftudp.limits import KEY_MEMORY_BYTES, KIB, LOCK_PREFIX, LONG_PAGE_BYTES, LONG_PAGE_ITEMS
 from raftudp.operations.administration.change_counts import ChangeCount
 from raftudp_shell.parsing.texts import counted, text_of
 from raftudp_shell.printing.reserved_keys import is_protected
@@ -30,10 +24,28 @@ if TYPE_CHECKING:
     from raftudp_shell.running.staged_keys import StagedKeys
 
 _BATCH_BYTES: Final = 512 * KIB
-type _Batch = list[tuple[bytes, bytes, int, Item | None]]
-"""A batch of keys to import. Each tuple has the key, its value in the file, its row number in
-`StagedKeys`, and its current item in the cluster or None.
-"""
+
+
+class _FileKey(NamedTuple):
+    """A key of the imported file, with its state in the cluster."""
+
+    key: bytes
+    value: bytes
+    row: int
+    """The key's row number in `StagedKeys`."""
+    present: Item | None
+    """The key's current item in the cluster. None if the key is new."""
+
+    @property
+    def present_value(self) -> bytes | None:
+        return None if self.present is None else self.present.value
+
+    @property
+    def growth_bytes(self) -> int:
+        """The bytes by which writing this key makes the store grow. Negative if it shrinks."""
+        if self.present is None:
+            return len(self.key) + len(self.value) + KEY_MEMORY_BYTES
+        return len(self.value) - len(self.present.value)
 
 
 @dataclass(slots=True)
@@ -63,6 +75,7 @@ class ImportPlan:
         only with --system.
         """
         self.left_out = 0
+        """The number of locks and system keys in the file that are skipped without --system."""
         self.added = ChangeCount("add")
         self.changed = ChangeCount("change")
         self.expiring = SomeKeys()
@@ -72,6 +85,7 @@ class ImportPlan:
         """The count, with an example, of the lock keys that the import writes. They won't expire.
         """
         self.emptied = SomeKeys()
+        """The count, with an example, of the keys whose value the import makes empty."""
         self.added_bytes = self.freed_bytes = 0
         """The bytes that the import adds and frees, as the leader counts them for its data limit.
         """
@@ -82,26 +96,22 @@ class ImportPlan:
         agreed to remove expiries.
         """
         for batch in self._batches(has_system=has_system):
-            # A key that changes is written anyway. Its time to live matters only to a user who has
-            # yet to agree to its removal.
-            asked = [
-                key
-                for key, value, _, item in batch
-                if item is not None
-                and not item.lease
-                and (dry_run or not is_confirmed or item.value == value)
-                and not is_protected(key, b"")
-            ]
-            changes = self._changes_in(batch, many_keys.keys_with_ttl(self._client, asked))
-            if dry_run:
-                self._staged.add_states(_states_in(batch, {row for row, _, _ in changes}))
-            else:
-                self._staged.add_changes(changes)
+            self.keys += len(batch)
+            expiring = self._expiring_in(batch, has_agreed=is_confirmed and not dry_run)
+            written = [one for one in batch if self._must_write(one, expiring)]
+            for one in written:
+                self._count_write(one, expiring)
 
-    def _batches(self, *, has_system: bool) -> Iterator[_Batch]:
+            if dry_run:
+                self._staged.add_states(_states_in(batch, {one.row for one in written}))
+            else:
+                rows = [(one.row, one.growth_bytes, one.present_value) for one in written]
+                self._staged.add_changes(rows)
+
+    def _batches(self, *, has_system: bool) -> Iterator[list[_FileKey]]:
         present = _PresentItems(self._client)
         size_bytes = 0
-        batch: _Batch = []
+        batch: list[_FileKey] = []
         for key, value, row in self._staged.wanted():
             if not has_system and is_protected(key, b""):
                 self.left_out += 1
@@ -109,7 +119,7 @@ class ImportPlan:
 
             if (item := present.get(key)) is not None:
                 size_bytes += len(item.value)
-            batch.append((key, value, row, item))
+            batch.append(_FileKey(key, value, row, item))
             size_bytes += len(key) + len(value) + KEY_MEMORY_BYTES
 
             if size_bytes >= _BATCH_BYTES:
@@ -118,57 +128,61 @@ class ImportPlan:
                 size_bytes = 0
         yield batch
 
-    def _changes_in(
-        self, batch: _Batch, with_ttl: set[bytes]
-    ) -> list[tuple[int, int, bytes | None]]:
-        self.keys += len(batch)
-        changes = []
-        for key, value, row, item in batch:
-            if item is None:
-                self.added.add(key)
-                present = None
-                growth = len(key) + len(value) + KEY_MEMORY_BYTES
-            elif self._is_held_claim(item):
-                continue  # without its lease, a second worker would get the job
-            else:
-                present = item.value
-                growth = len(value) - len(item.value)
-                if item.lease or key in with_ttl:
-                    self.expiring.add(key)
-                elif present == value:
-                    continue
-                self.changed.add(key)
-                if present and not value:
-                    self.emptied.add(key)
+    def _expiring_in(self, batch: list[_FileKey], *, has_agreed: bool) -> set[bytes]:
+        """Find the keys whose lease or time to live must be removed. A time to live costs a
+        request, so it is looked up only where it matters.
+        """
+        leased = set()
+        asked = []
+        for key, value, _, present in batch:
+            if present is None:
+                continue
+            # A key that changes is written anyway. Its time to live matters only to a user who has
+            # yet to agree to its removal.
+            ttl_matters = present.value == value or not has_agreed
+            if present.lease:
+                leased.add(key)
+            elif ttl_matters and not is_protected(key, b""):
+                asked.append(key)
+        return leased | many_keys.keys_with_ttl(self._client, asked)
 
-            if key.startswith(LOCK_PREFIX):
-                self.locks.add(key)
-            if growth > 0:
-                self.added_bytes += growth
-            else:
-                self.freed_bytes -= growth
-            changes.append((row, growth, present))
-        return changes
+    def _must_write(self, one: _FileKey, expiring: set[bytes]) -> bool:
+        if one.present is not None and self._is_held_claim(one.present):
+            return False  # without its lease, a second worker would get the job
+        return one.present_value != one.value or one.key in expiring
 
     def _is_held_claim(self, item: Item) -> bool:
-        """Whether `item` is the leased key with which a worker has claimed a running job of a
-        queue.
-        """
-        queue, _, job_id = item.key.partition(b"/claims/")
-        if not (item.lease and job_id) or len(item.key) == KEY_BYTES_MAXIMUM:
-            return False
-        return self._client.get(queue + b"/running/" + job_id) is not None
+        """Whether `item` is the leased key with which a worker has claimed a running job."""
+        job_key = job_claimed_by(item.key) if item.lease else None
+        return job_key is not None and self._client.get(job_key) is not None
 
-
-def _states_in(batch: _Batch, written_rows: set[int]) -> list[tuple[bytes, str]]:
-    states = []
-    for key, _, row, item in batch:
-        if item is None:
-            states.append((key, "new"))
-        elif row in written_rows:
-            states.append((key, "changed"))
+    def _count_write(self, one: _FileKey, expiring: set[bytes]) -> None:
+        if one.present is None:
+            self.added.add(one.key)
         else:
-            states.append((key, "same"))
+            self.changed.add(one.key)
+        if one.key in expiring:
+            self.expiring.add(one.key)
+        if one.present_value and not one.value:
+            self.emptied.add(one.key)
+        if one.key.startswith(LOCK_PREFIX):
+            self.locks.add(one.key)
+
+        if (growth_bytes := one.growth_bytes) > 0:
+            self.added_bytes += growth_bytes
+        else:
+            self.freed_bytes -= growth_bytes
+
+
+def _states_in(batch: list[_FileKey], written_rows: set[int]) -> list[tuple[bytes, str]]:
+    states = []
+    for one in batch:
+        if one.present is None:
+            states.append((one.key, "new"))
+        elif one.row in written_rows:
+            states.append((one.key, "changed"))
+        else:
+            states.append((one.key, "same"))
     return states
 
 
@@ -187,10 +201,14 @@ class _PresentItems:
     def get(self, key: bytes) -> Item | None:
         while self._has_more and (key > self._last or not self._items):
             # If most keys of a page were wanted, those after it probably are too.
-            size_bytes = LONG_PAGE_BYTES if 2 * self._wanted_count > len(self._items) > 0 else 0
-            after = max(self._last, key[:-1]) or None
+            is_dense = 2 * self._wanted_count > len(self._items) > 0
+            size_bytes = LONG_PAGE_BYTES if is_dense else 0  # 0 asks for a single answer
+            # A page begins after a key, and `key` without its last byte sorts shortly before `key`.
+            before_key = key[:-1]
+            after = max(self._last, before_key) or None
+
             self._wanted_count = 0
-            self._items.clear()
+            self._items.clear()  # so that only one page is in memory
             page = self._client.read_page(b"", after, limit=LONG_PAGE_ITEMS, size_bytes=size_bytes)
             self._items = {item.key: item for item in page.items}
             self._last = max(self._items, default=self._last)

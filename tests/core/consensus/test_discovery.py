@@ -118,7 +118,7 @@ def test_a_quorum_is_only_lost_without_a_leader() -> None:
     one = follower_of("b")
     one.greet(second("c"))
     one.greet(second("b"))
-    assert one.state.quorum_loss.replaced_members == {}
+    assert one.state.quorum_loss.replacement_heard_us == {}
     one = without_quorum()
     assert one.status().is_quorum_lost
     one.receive("c", AppendEntries(3, 1, 1, 1, 1, ()))

@@ -6,6 +6,7 @@ from typing import Protocol
 
 from starlette.requests import ClientDisconnect
 
+from raftudp.client.client_base import state_of
 from raftudp.client.requests import ClientOperation
 from raftudp.client.results import Value
 from raftudp.gateways.etcd.services.plans import Plan
@@ -53,7 +54,7 @@ class Submissions:
     """
 
     def __init__(self, gateway: Gateway) -> None:
-        self._space = gateway.keyspace
+        self._state = state_of(gateway.client)
         self._log = gateway.log
         self._loop = asyncio.get_running_loop()
         self._reads: dict[ClientOperation, SharedRequest] = {}
@@ -110,7 +111,8 @@ class Submissions:
     def _begin(self, operation: ClientOperation, submission: SharedRequest) -> None:
         if submission.waiters:
             try:
-                submission.cancel = self._space.begin(operation, submission.receive)
+                state = self._state
+                submission.cancel = state.begin_for(operation, state.timeout_s, submission.receive)
             except Exception as error:
                 _complete(submission, error)
 

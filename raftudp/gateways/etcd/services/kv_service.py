@@ -188,9 +188,9 @@ def _executed(caller: EtcdCaller, txn: Txn, request: Proto, outcome: Value) -> P
     receipt, pages = transactions.receipt_of(outcome)
     note_outcomes(caller, txn, receipt.succeeded)
     response = small_response(caller, request, receipt, pages)
-    return (
-        Later(execute, caller, txn, request, executed=[outcome]) if response is None else response
-    )
+    if response is None:
+        return Later(execute, caller, txn, request, executed=(receipt, pages))
+    return response
 
 
 async def _transact_large(caller: EtcdCaller, request: Proto, step_work: int) -> Proto:

@@ -170,11 +170,12 @@ async def _send_leader(
     """Send an election's leader to an observer, unless it was sent already or its key is gone.
     `sent` and the return value are the key and the modification revision of the last leader sent.
     """
+    sent_key, sent_revision = sent
     unsent = caller.shared.unsent_events.part_of(caller.share)
     while True:
         async with unsent.turn_to_read() as has_room:
             item, revision = await _read_with_patience(caller, first, revision)
-        if item is None or (item.key == sent[0] and item.mod_revision <= sent[1]):
+        if item is None or (item.key == sent_key and item.mod_revision <= sent_revision):
             return sent
         if has_room or unsent.has_room():
             break

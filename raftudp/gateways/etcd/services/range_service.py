@@ -4,9 +4,8 @@ from collections.abc import Awaitable, Callable
 from typing import Final
 
 from raftudp.client.keys import Range, RangeResult, TxnResult, ranges
-from raftudp.client.keys.transactions import RangeReads
+from raftudp.client.keys.transactions import Execution, RangeReads
 from raftudp.client.requests import ReadRange
-from raftudp.client.results import Value
 from raftudp.core.store.keys.commands import Page, Prefixes, Target, Txn
 from raftudp.core.store.keys.records import record_of
 from raftudp.gateways.etcd.context.etcd_caller import EtcdCaller
@@ -137,11 +136,10 @@ async def execute(
     txn: Txn,
     request: Proto,
     within: Prefixes | None = None,
-    executed: list[Value] | None = None,
+    executed: Execution | None = None,
 ) -> Response:
     """Execute the transaction for a put, a delete or a TxnRequest, and build the response. If the
-    transaction was already executed, pass its outcome in the list `executed`, which is emptied to
-    free memory.
+    transaction was already executed, pass that as `executed`.
     """
     kind, parts_of = _RESPONSES[type(request)]
 

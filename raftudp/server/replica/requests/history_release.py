@@ -104,8 +104,9 @@ class HistoryRelease:
         any. Returns the units of work used.
         """
         store = self._state_machine.store
-        if now_us >= self._recent[1]:
-            self._settled = min(self._recent[0], self.given_up)
+        recent_revision, grace_end_us = self._recent
+        if now_us >= grace_end_us:
+            self._settled = min(recent_revision, self.given_up)
             self._recent = self.given_up, now_us + LATEST_KEPT_US
 
         held = [after for after, until_us, _ in self._readers.values() if until_us > now_us]

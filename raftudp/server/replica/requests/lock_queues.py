@@ -285,7 +285,8 @@ class LockQueues:
         while next(iter(queue.turns.values())).told_us + KEPT_US <= now_us:
             queue.turns.popitem(last=False)
 
-        self.early.send(first.origin, first.request, LockTurn(place[1]), now_us, has_news=True)
+        turn = LockTurn(first.request.request)
+        self.early.send(first.origin, first.request, turn, now_us, has_news=True)
         self._count -= 1
         queue.next_us = now_us + ATTEMPT_US
         self._look_at(key, queue.next_us)
