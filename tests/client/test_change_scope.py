@@ -14,17 +14,11 @@ from tests.in_memory_cluster import one_replica
 
 
 @pytest.fixture
-def run() -> Iterator[Any]:
-    with asyncio.Runner() as runner:
-        yield runner.run
-
-
-@pytest.fixture
-def client(run: Any) -> Iterator[InMemoryAsyncClient]:
+def client(done: Any) -> Iterator[InMemoryAsyncClient]:
     client = InMemoryAsyncClient(one_replica(), 60)
-    run(client.put("n", "5"))
+    done(client.put("n", "5"))
     yield client
-    run(client.close())
+    done(client.close())
 
 
 def add_100(old: bytes | None) -> bytes:
@@ -56,18 +50,18 @@ def recover_before_the_retry(client: InMemoryAsyncClient) -> None:
         lambda client: client.increment("n", 10**30),
     ],
 )
-def test_a_retry_ends_at_a_recovery(client: Any, run: Any, change: Any) -> None:
+def test_a_retry_ends_at_a_recovery(client: Any, done: Any, change: Any) -> None:
     recover_before_the_retry(client)
 
     with pytest.raises(OutcomeUnknown, match="an earlier attempt"):
-        run(change(client))
+        done(change(client))
 
     assert client.replicas.value(b"n") == b"6"
-    assert run(client.update("n", add_100)).value == b"106"
+    assert done(client.update("n", add_100)).value == b"106"
 
 
 @pytest.mark.parametrize("way", ["task", "update"])
-def test_the_write_of_an_override_is_bound(client: Any, run: Any, way: str) -> None:
+def test_the_write_of_an_override_is_bound(client: Any, done: Any, way: str) -> None:
     original = client.compare_and_set
 
     async def override(key: str, expected: bytes, value: bytes, timeout: float) -> Any:
@@ -75,18 +69,18 @@ def test_the_write_of_an_override_is_bound(client: Any, run: Any, way: str) -> N
             return await asyncio.create_task(original(key, expected, value))
         return await client.put("other", value, ttl=60, must_exist=True)  # a loop of its own
 
-    run(client.put("other", "0"))
+    done(client.put("other", "0"))
     client.compare_and_set = override
     recover_before_the_retry(client)
 
     with pytest.raises(OutcomeUnknown, match="an earlier attempt"):
-        run(client.update("n", add_100, keep_lease=False))
+        done(client.update("n", add_100, keep_lease=False))
 
     assert client.replicas.value(b"n") == b"6"
     assert client.replicas.value(b"other") == b"0"
 
 
-def test_a_task_of_an_override_is_free_after_the_attempt(client: Any, run: Any) -> None:
+def test_a_task_of_an_override_is_free_after_the_attempt(client: Any, done: Any) -> None:
     original = client.compare_and_set
     has_ended = asyncio.Event()
     tasks = []
@@ -108,12 +102,12 @@ def test_a_task_of_an_override_is_free_after_the_attempt(client: Any, run: Any) 
     client.compare_and_set = override
     recover_before_the_retry(client)
 
-    run(program())
+    done(program())
 
     assert client.replicas.value(b"later") == b"1"
 
 
-def test_other_tasks_write_while_a_retry_is_bound(client: Any, run: Any) -> None:
+def test_other_tasks_write_while_a_retry_is_bound(client: Any, done: Any) -> None:
     async def program() -> None:
         await client.put("n", "5\n")
         client.before = pause = Pause(lambda operation: isinstance(operation, Txn))
@@ -128,23 +122,25 @@ def test_other_tasks_write_while_a_retry_is_bound(client: Any, run: Any) -> None
         with pytest.raises(OutcomeUnknown):
             await increment
 
-    run(program())
+    done(program())
 
     assert client.replicas.value(b"n") == b"5\n"
 
 
-def test_an_increment_goes_on_if_its_refusal_came_after_the_recovery(client: Any, run: Any) -> None:
+def test_an_increment_goes_on_if_its_refusal_came_after_the_recovery(
+    client: Any, done: Any
+) -> None:
     async def recover(operation: Any) -> None:
         if isinstance(operation, Increment):
             client.replicas.recover()
 
-    run(client.put("n", "5\n"))
+    done(client.put("n", "5\n"))
     client.before = recover
 
-    assert run(client.increment("n", 100)) == 105
+    assert done(client.increment("n", 100)) == 105
 
 
-def test_the_function_of_update_is_no_part_of_the_change(client: Any, run: Any) -> None:
+def test_the_function_of_update_is_no_part_of_the_change(client: Any, done: Any) -> None:
     tasks = []
 
     def add_and_write(old: bytes | None) -> bytes:
@@ -160,7 +156,7 @@ def test_the_function_of_update_is_no_part_of_the_change(client: Any, run: Any) 
             await client.update("n", add_and_write, keep_lease=False)
         await asyncio.gather(*tasks)
 
-    run(program())
+    done(program())
 
     assert client.replicas.value(b"other") == b"1"
     assert client.replicas.value(b"n") == b"6"

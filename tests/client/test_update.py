@@ -19,98 +19,92 @@ from tests.in_memory_cluster import one_replica
 
 
 @pytest.fixture
-def run() -> Iterator[Any]:
-    with asyncio.Runner() as runner:
-        yield runner.run
-
-
-@pytest.fixture
-def client(run: Any) -> Iterator[InMemoryAsyncClient]:
+def client(done: Any) -> Iterator[InMemoryAsyncClient]:
     client = InMemoryAsyncClient(one_replica(), 60)
     yield client
-    run(client.close())
+    done(client.close())
 
 
 @pytest.fixture(params=["lease", "time to live", "counter"])
-def expiring(request: pytest.FixtureRequest, client: Any, run: Any) -> None:
+def expiring(request: pytest.FixtureRequest, client: Any, done: Any) -> None:
     """The key `a` has the value 1, and expires."""
     if request.param == "lease":
-        run(client.put("a", "1", lease=run(client.grant_lease(600))))
+        done(client.put("a", "1", lease=done(client.grant_lease(600))))
     elif request.param == "time to live":
-        run(client.put("a", "1", ttl=600))
+        done(client.put("a", "1", ttl=600))
     else:
-        run(client.increment("a", ttl=600))
+        done(client.increment("a", ttl=600))
 
 
 @pytest.mark.parametrize("stored", [b"", b"1"])
-def test_none_for_a_value_is_refused(client: Any, run: Any, stored: bytes) -> None:
-    run(client.put("a", stored))
+def test_none_for_a_value_is_refused(client: Any, done: Any, stored: bytes) -> None:
+    done(client.put("a", stored))
 
     with pytest.raises(InvalidValue, match=r"raftudp\.DELETE"):
-        run(client.update("a", lambda _: None))
+        done(client.update("a", lambda _: None))
 
     assert client.replicas.value(b"a") == stored
 
 
-def test_none_after_emptying_a_list_in_place_is_refused(client: Any, run: Any) -> None:
+def test_none_after_emptying_a_list_in_place_is_refused(client: Any, done: Any) -> None:
     names = client.view("", list[str])
-    run(names.put("a", ["ada"]))
+    done(names.put("a", ["ada"]))
 
     with pytest.raises(InvalidValue, match=r"raftudp\.DELETE"):
-        run(names.update("a", lambda old: old.clear()))
+        done(names.update("a", lambda old: old.clear()))
 
-    assert run(names.get("a")) == ["ada"]
+    assert done(names.get("a")) == ["ada"]
 
 
-def test_none_for_a_stored_null_changes_nothing(client: Any, run: Any) -> None:
-    run(client.put("a", "null"))
-    before = run(client.get("a"))
+def test_none_for_a_stored_null_changes_nothing(client: Any, done: Any) -> None:
+    done(client.put("a", "null"))
+    before = done(client.get("a"))
 
-    assert run(client.view("", int | None).update("a", lambda old: old)) is None
+    assert done(client.view("", int | None).update("a", lambda old: old)) is None
 
-    assert run(client.get("a")) == before
+    assert done(client.get("a")) == before
 
 
 @pytest.mark.usefixtures("expiring")
-def test_a_key_that_expires_needs_a_choice(client: Any, run: Any) -> None:
+def test_a_key_that_expires_needs_a_choice(client: Any, done: Any) -> None:
     with pytest.raises(InvalidRequest, match=r"'a' expires.*=True.*=False.*changed key"):
-        run(client.update("a", lambda _: "2"))
+        done(client.update("a", lambda _: "2"))
     with pytest.raises(InvalidRequest, match="keep_lease"):
-        run(client.view("", int).update("a", lambda _: 2))
+        done(client.view("", int).update("a", lambda _: 2))
 
     assert client.replicas.value(b"a") == b"1"
-    assert run(client.lifetime("a"))
+    assert done(client.lifetime("a"))
 
 
-def test_the_first_advice_fits_the_kind_of_expiry(client: Any, run: Any) -> None:
+def test_the_first_advice_fits_the_kind_of_expiry(client: Any, done: Any) -> None:
     """`ttl` would take a key from its lease, and so from the block of `present`."""
-    run(client.put("leased", "1", lease=run(client.grant_lease(600))))
-    run(client.put("timed", "1", ttl=600))
+    done(client.put("leased", "1", lease=done(client.grant_lease(600))))
+    done(client.put("timed", "1", ttl=600))
 
     with pytest.raises(InvalidRequest, match=r"Add keep_lease=True.*ttl="):
-        run(client.update("leased", lambda _: "2"))
+        done(client.update("leased", lambda _: "2"))
     with pytest.raises(InvalidRequest, match=r"Add ttl=.*keep_lease=True"):
-        run(client.update("timed", lambda _: "2"))
+        done(client.update("timed", lambda _: "2"))
 
 
 @pytest.mark.usefixtures("expiring")
 @pytest.mark.parametrize("keep_lease", [True, False])
-def test_keep_lease_decides(client: Any, run: Any, keep_lease: bool) -> None:
-    assert run(client.view("", int).update("a", lambda _: 2, keep_lease=keep_lease)) == 2
+def test_keep_lease_decides(client: Any, done: Any, keep_lease: bool) -> None:
+    assert done(client.view("", int).update("a", lambda _: 2, keep_lease=keep_lease)) == 2
 
-    assert (run(client.lifetime("a")) is not None) == keep_lease
+    assert (done(client.lifetime("a")) is not None) == keep_lease
 
 
 @pytest.mark.usefixtures("expiring")
-def test_no_choice_is_needed_if_no_value_is_written(client: Any, run: Any) -> None:
-    assert run(client.update("a", lambda old: old)).value == b"1"
-    assert run(client.lifetime("a"))
+def test_no_choice_is_needed_if_no_value_is_written(client: Any, done: Any) -> None:
+    assert done(client.update("a", lambda old: old)).value == b"1"
+    assert done(client.lifetime("a"))
 
-    assert run(client.update("a", lambda _: DELETE)) is None
-    assert run(client.get("a")) is None
+    assert done(client.update("a", lambda _: DELETE)) is None
+    assert done(client.get("a")) is None
 
 
-def test_a_rewrite_of_the_same_value_does_not_repeat_the_function(client: Any, run: Any) -> None:
+def test_a_rewrite_of_the_same_value_does_not_repeat_the_function(client: Any, done: Any) -> None:
     given = []
 
     def slow(value: bytes) -> bytes:
@@ -118,30 +112,30 @@ def test_a_rewrite_of_the_same_value_does_not_repeat_the_function(client: Any, r
         client.replicas.write(calls.put("a", "1", None))
         return value + b"0"
 
-    run(client.put("a", "1"))
+    done(client.put("a", "1"))
 
-    assert run(client.update("a", slow)).value == b"10"
+    assert done(client.update("a", slow)).value == b"10"
     assert given == [b"1"]
 
 
-def test_an_expiry_that_is_set_just_before_the_write_stays(client: Any, run: Any) -> None:
+def test_an_expiry_that_is_set_just_before_the_write_stays(client: Any, done: Any) -> None:
     async def add_expiry(operation: object) -> None:
         if isinstance(operation, CompareAndSet | Transaction):
             client.before = no_fault
             client.replicas.write(calls.put("a", "1", 600))
 
-    run(client.put("a", "1"))
+    done(client.put("a", "1"))
     client.before = add_expiry
 
     with pytest.raises(InvalidRequest, match="keep_lease"):
-        run(client.update("a", lambda _: "2"))
+        done(client.update("a", lambda _: "2"))
 
-    assert run(client.lifetime("a"))
+    assert done(client.lifetime("a"))
 
 
 @pytest.mark.parametrize("first_result", ["2", DELETE])
 def test_a_key_that_expires_during_the_function_does_not_become_permanent(
-    client: Any, run: Any, first_result: object
+    client: Any, done: Any, first_result: object
 ) -> None:
     def slow(value: bytes | None) -> object:
         if value is None:
@@ -149,85 +143,87 @@ def test_a_key_that_expires_during_the_function_does_not_become_permanent(
         client.replicas.run(2_000_000)
         return first_result
 
-    run(client.put("a", "1", ttl=1))
+    done(client.put("a", "1", ttl=1))
 
     with pytest.raises(InvalidRequest, match="keep_lease"):
-        run(client.update("a", slow))
+        done(client.update("a", slow))
 
     assert client.replicas.value(b"a") is None
 
 
 def test_a_permanent_key_that_is_deleted_during_the_function_is_created(
-    client: Any, run: Any
+    client: Any, done: Any
 ) -> None:
     def slow(value: bytes | None) -> str:
         client.replicas.write(Delete(b"a"))
         return "new" if value is None else "2"
 
-    run(client.put("a", "1"))
+    done(client.put("a", "1"))
 
-    assert run(client.update("a", slow)).value == b"new"
+    assert done(client.update("a", slow)).value == b"new"
 
 
-def test_ttl_creates_a_key_that_expires(client: Any, run: Any) -> None:
+def test_ttl_creates_a_key_that_expires(client: Any, done: Any) -> None:
     carts = client.view("carts/", list[str])
 
-    cart = run(carts.update("ada", lambda old: [*(old or []), "tea"], ttl=timedelta(minutes=30)))
+    cart = done(carts.update("ada", lambda old: [*(old or []), "tea"], ttl=timedelta(minutes=30)))
 
     assert cart == ["tea"]
     assert client.replicas.ttl_s(b"carts/ada") == 1_800
 
 
 @pytest.mark.usefixtures("expiring")
-def test_ttl_replaces_any_expiry(client: Any, run: Any) -> None:
-    item = run(client.update("a", lambda _: "2", ttl=30))
+def test_ttl_replaces_any_expiry(client: Any, done: Any) -> None:
+    item = done(client.update("a", lambda _: "2", ttl=30))
 
-    assert item == run(client.get("a"))
+    assert item == done(client.get("a"))
     assert item.lease == 0
     assert client.replicas.ttl_s(b"a") == 30
 
 
 @pytest.mark.parametrize(("result", "is_alive"), [("2", True), ("1", False)])
-def test_only_a_change_restarts_the_ttl(client: Any, run: Any, result: str, is_alive: bool) -> None:
-    run(client.update("a", lambda _: "1", ttl=2))
+def test_only_a_change_restarts_the_ttl(
+    client: Any, done: Any, result: str, is_alive: bool
+) -> None:
+    done(client.update("a", lambda _: "1", ttl=2))
     client.replicas.run(1_500_000)
 
-    run(client.update("a", lambda _: result, ttl=2))
+    done(client.update("a", lambda _: result, ttl=2))
     client.replicas.run(1_500_000)
 
     assert (client.replicas.value(b"a") is not None) == is_alive
 
 
 @pytest.mark.usefixtures("expiring")
-def test_an_unchanged_key_does_not_become_permanent(client: Any, run: Any) -> None:
-    run(client.update("a", lambda old: old, keep_lease=False))
+def test_an_unchanged_key_does_not_become_permanent(client: Any, done: Any) -> None:
+    done(client.update("a", lambda old: old, keep_lease=False))
 
-    assert run(client.lifetime("a"))
+    assert done(client.lifetime("a"))
 
 
 @pytest.mark.parametrize(
     "options",
     [{"ttl": 0}, {"ttl": "5"}, {"ttl": 5, "keep_lease": True}, {"ttl": 5, "keep_lease": False}],
 )
-def test_a_wrong_ttl_is_refused_before_the_function(client: Any, run: Any, options: Any) -> None:
+def test_a_wrong_ttl_is_refused_before_the_function(client: Any, done: Any, options: Any) -> None:
     with pytest.raises(InvalidRequest, match="ttl"):
-        run(client.update("a", lambda _: pytest.fail("it was called"), **options))
+        done(client.update("a", lambda _: pytest.fail("it was called"), **options))
 
 
-def test_keep_lease_names_ttl_for_an_absent_key(client: Any, run: Any) -> None:
+def test_keep_lease_names_ttl_for_an_absent_key(client: Any, done: Any) -> None:
     with pytest.raises(KeyNotFound, match="ttl in place of keep_lease"):
-        run(client.update("a", lambda _: "1", keep_lease=True))
+        done(client.update("a", lambda _: "1", keep_lease=True))
 
 
 @pytest.mark.parametrize(
     ("options", "count"),
     [({}, 2), ({"keep_lease": True}, 2), ({"keep_lease": False}, 2), ({"ttl": 5}, 2)],
 )
-def test_the_number_of_requests(client: Any, run: Any, options: Any, count: int) -> None:
-    run(client.put("a", "1"))
+def test_the_number_of_requests(client: Any, done: Any, options: Any, count: int) -> None:
+    done(client.put("a", "1"))
     requests = requests_of(client)
 
-    run(client.update("a", lambda _: "2", **options))
+    done(client.update("a", lambda _: "2", **options))
 
     assert len(requests) == count
 
@@ -247,68 +243,68 @@ def requests_of(client: Any) -> list[object]:
 @pytest.mark.parametrize("writes", [1, 2])
 @pytest.mark.parametrize("ttl", [None, 600])
 def test_the_read_tells_whether_the_key_expires(
-    client: Any, run: Any, size: int, writes: int, ttl: int | None
+    client: Any, done: Any, size: int, writes: int, ttl: int | None
 ) -> None:
-    run(client.put("other", "1", ttl=600))
+    done(client.put("other", "1", ttl=600))
     for _ in range(writes):
-        run(client.put("a", bytes(size), ttl=ttl))
+        done(client.put("a", bytes(size), ttl=ttl))
     requests = requests_of(client)
 
     with pytest.raises(InvalidRequest, match="expires") if ttl else nullcontext():
-        run(client.update("a", lambda _: "2"))
+        done(client.update("a", lambda _: "2"))
 
     assert len(requests) == (1 if ttl else 2)
 
 
-def test_keys_that_are_read_together_each_get_their_own_expiry(client: Any, run: Any) -> None:
+def test_keys_that_are_read_together_each_get_their_own_expiry(client: Any, done: Any) -> None:
     async def read_all() -> list[Any]:
         return await asyncio.gather(*map(client.get, "abac"))
 
-    run(client.put("a", "1"))
-    run(client.put("b", "1", ttl=600))
-    run(client.put("c", "1", lease=run(client.grant_lease(600))))
+    done(client.put("a", "1"))
+    done(client.put("b", "1", ttl=600))
+    done(client.put("c", "1", lease=done(client.grant_lease(600))))
 
-    assert [item.expires for item in run(read_all())] == [False, True, False, True]
+    assert [item.expires for item in done(read_all())] == [False, True, False, True]
 
 
 def test_a_replica_that_does_not_tell_the_expiry_is_asked(
-    client: Any, run: Any, monkeypatch: pytest.MonkeyPatch
+    client: Any, done: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def without_expiry(batcher: Any, origin: Any, index: int, result: Any, _: object) -> None:
         add_value(batcher, origin, index, result)
 
     add_value = ResponseBatcher.add_value
     monkeypatch.setattr(ResponseBatcher, "add_value", without_expiry)
-    run(client.put("permanent", "1"))
-    run(client.put("timed", "1", ttl=600))
+    done(client.put("permanent", "1"))
+    done(client.put("timed", "1", ttl=600))
     requests = requests_of(client)
 
-    run(client.update("permanent", lambda _: "2"))
+    done(client.update("permanent", lambda _: "2"))
     assert len(requests) == 3
     with pytest.raises(InvalidRequest, match="keep_lease"):
-        run(client.update("timed", lambda _: "2"))
+        done(client.update("timed", lambda _: "2"))
 
 
 @pytest.mark.parametrize("has_override", [False, True])
 def test_a_key_that_expires_just_after_the_read_does_not_become_permanent(
-    client: Any, run: Any, has_override: bool
+    client: Any, done: Any, has_override: bool
 ) -> None:
     async def expire(operation: object) -> None:
         if isinstance(operation, Get):
             client.replicas.run(2_000_000)
 
-    run(client.put("a", "1", ttl=1))
+    done(client.put("a", "1", ttl=1))
     client.after = expire
     if has_override:
         client.get = partial(client.get)
 
     with pytest.raises(InvalidRequest, match="keep_lease"):
-        run(client.update("a", lambda _: "2"))
+        done(client.update("a", lambda _: "2"))
 
     assert client.replicas.value(b"a") is None
 
 
-def test_an_expiry_that_is_set_just_after_the_read_of_a_subclass_stays(run: Any) -> None:
+def test_an_expiry_that_is_set_just_after_the_read_of_a_subclass_stays(done: Any) -> None:
     """Its write compares the value, and so would not notice the expiry."""
 
     class Racing(InMemoryAsyncClient):
@@ -318,20 +314,20 @@ def test_an_expiry_that_is_set_just_after_the_read_of_a_subclass_stays(run: Any)
             return item
 
     client = Racing(one_replica(), 60)
-    run(client.put("a", "1"))
+    done(client.put("a", "1"))
 
     with pytest.raises(InvalidRequest, match="keep_lease"):
-        run(client.update("a", lambda _: "2"))
+        done(client.update("a", lambda _: "2"))
 
     assert client.replicas.ttl_s(b"a") == 600
-    run(client.close())
+    done(client.close())
 
 
 @pytest.mark.parametrize("has_lifetime", [True, False])
-def test_overrides_that_change_keys(client: Any, run: Any, has_lifetime: bool) -> None:
+def test_overrides_that_change_keys(client: Any, done: Any, has_lifetime: bool) -> None:
     """Their `compare_and_set` knows no `ttl`, `keep_lease` or revisions."""
-    run(client.put("own/permanent", "1"))
-    run(client.put("own/timed", "1", ttl=600))
+    done(client.put("own/permanent", "1"))
+    done(client.put("own/timed", "1", ttl=600))
     get = client.get
     compare_and_set = client.compare_and_set
     lifetime = client.lifetime
@@ -342,15 +338,15 @@ def test_overrides_that_change_keys(client: Any, run: Any, has_lifetime: bool) -
     if has_lifetime:
         client.lifetime = lambda key, timeout: lifetime("own/" + key)
 
-    run(client.update("permanent", lambda _: "2"))
+    done(client.update("permanent", lambda _: "2"))
     with pytest.raises(InvalidRequest, match="keep_lease"):
-        run(client.update("timed", lambda _: "2"))
+        done(client.update("timed", lambda _: "2"))
 
     assert client.replicas.value(b"own/permanent") == b"2"
     assert client.replicas.value(b"own/timed") == b"1"
 
 
-def test_an_override_gets_the_ttl_as_it_was_given(client: Any, run: Any) -> None:
+def test_an_override_gets_the_ttl_as_it_was_given(client: Any, done: Any) -> None:
     given = []
     compare_and_set = client.compare_and_set
 
@@ -360,6 +356,6 @@ def test_an_override_gets_the_ttl_as_it_was_given(client: Any, run: Any) -> None
 
     client.compare_and_set = record
 
-    run(client.view("", int).update("a", lambda _: 1, ttl=timedelta(days=1)))
+    done(client.view("", int).update("a", lambda _: 1, ttl=timedelta(days=1)))
 
     assert given == [timedelta(days=1)]

@@ -46,10 +46,6 @@ class Release(Cluster):
         """Change some values, and keep the others."""
         self._helm("upgrade", self.chart, "--reset-then-reuse-values", *options)
 
-    def roll_back(self) -> None:
-        """Go back to the revision before."""
-        self._helm("rollback")
-
     def uninstall(self) -> None:
         """Remove it, and wait until the replicas are gone."""
         self._helm("uninstall")

@@ -1,15 +1,12 @@
 """The disruption budget: created once, in the API version that the cluster serves."""
 
-from collections.abc import Iterator
-from pathlib import Path
-
 import pytest
 from click.testing import CliRunner
 
 from raftudp.cli.disruption_budget import disruption_budget
 from raftudp.errors import ConfigurationError, KubernetesError
 from raftudp.system.kubernetes.disruption_budget import create_disruption_budget
-from tests.system.kubernetes.api_server import ApiServer, running_api_server
+from tests.system.kubernetes.api_server import ApiServer
 
 SELECTOR = {"matchLabels": {"app": "rep"}}
 
@@ -20,12 +17,11 @@ def path_in(version: str) -> str:
 
 
 @pytest.fixture
-def server(tmp_path: Path) -> Iterator[ApiServer]:
+def server(server: ApiServer) -> ApiServer:
     """An API server with the StatefulSet `here/ss`."""
-    with running_api_server(tmp_path) as server:
-        stateful_set = {"metadata": {"name": "ss", "uid": "7"}, "spec": {"selector": SELECTOR}}
-        server.put("/apis/apps/v1/namespaces/here/statefulsets/ss", stateful_set)
-        yield server
+    stateful_set = {"metadata": {"name": "ss", "uid": "7"}, "spec": {"selector": SELECTOR}}
+    server.put("/apis/apps/v1/namespaces/here/statefulsets/ss", stateful_set)
+    return server
 
 
 @pytest.mark.parametrize(("version", "not_served"), [("v1", "v1beta1"), ("v1beta1", "v1")])

@@ -1,7 +1,6 @@
 """The client of the Kubernetes API: which servers it trusts, and how it handles responses."""
 
 import socket
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -18,7 +17,6 @@ from raftudp.system.kubernetes.api import (
 from tests.system.kubernetes.api_server import (
     ADDRESS,
     ApiServer,
-    running_api_server,
     write_certificate,
     write_intermediate_chain,
     write_plain_chain,
@@ -26,12 +24,6 @@ from tests.system.kubernetes.api_server import (
 
 PATH = object_path("api/v1", "here", "configmaps", "marker")
 OBJECT = {"kind": "ConfigMap", "metadata": {"name": "marker"}, "data": {"a": "b"}}
-
-
-@pytest.fixture
-def server(tmp_path: Path) -> Iterator[ApiServer]:
-    with running_api_server(tmp_path) as server:
-        yield server
 
 
 def test_an_object_is_created_once_read_and_replaced_from_what_was_read(server: ApiServer) -> None:

@@ -1,7 +1,5 @@
 """Why the pods of replicas do not run, and which of them prevent a rollout."""
 
-from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -10,7 +8,7 @@ from raftudp.system.kubernetes.api import KubernetesApi
 from raftudp.system.kubernetes.pod_status import RECENT_RESTART_S, is_running, quoted
 from raftudp.system.kubernetes.replica_pods import remove_stuck, stuck_pods, without_pods
 from raftudp.system.kubernetes.stuck_pods import replace_stuck_pods
-from tests.system.kubernetes.api_server import ApiServer, running_api_server
+from tests.system.kubernetes.api_server import ApiServer
 
 SET = "/apis/apps/v1/namespaces/here/statefulsets/ss"
 PODS = "/api/v1/namespaces/here/pods/"
@@ -31,12 +29,11 @@ def pod(container: dict[str, Any], revision: str = "old") -> dict[str, Any]:
 
 
 @pytest.fixture
-def server(tmp_path: Path) -> Iterator[ApiServer]:
+def server(server: ApiServer) -> ApiServer:
     """A StatefulSet with a new revision."""
-    with running_api_server(tmp_path) as server:
-        status = {"observedGeneration": 2, "updateRevision": "new"}
-        server.put(SET, {"metadata": {"generation": 2}, "status": status})
-        yield server
+    status = {"observedGeneration": 2, "updateRevision": "new"}
+    server.put(SET, {"metadata": {"generation": 2}, "status": status})
+    return server
 
 
 NO_NODE = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": "full"}

@@ -1,8 +1,6 @@
 """The Secrets for clients on Kubernetes: the application key and the administrator's token."""
 
 import base64
-from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
@@ -14,19 +12,13 @@ from raftudp.formats.wire.keys import application_key_text
 from raftudp.server.runtime.key_files.key_creation import new_key_text
 from raftudp.system.kubernetes.secret_fields import Secret, SecretName
 from raftudp.system.kubernetes.secret_sync import SecretSync
-from tests.system.kubernetes.api_server import ApiServer, running_api_server
+from tests.system.kubernetes.api_server import ApiServer
 
 pytestmark = pytest.mark.thorough
 
 KEY = SecretName("here", "key")
 TOKEN = SecretName("here", "token")
 APPLICATIONS = (SecretName("here", "application"), SecretName("there", "application"))
-
-
-@pytest.fixture
-def server(tmp_path: Path) -> Iterator[ApiServer]:
-    with running_api_server(tmp_path) as server:
-        yield server
 
 
 def set_cluster_key(server: ApiServer, key: bytes | None) -> None:

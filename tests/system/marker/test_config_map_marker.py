@@ -1,7 +1,6 @@
 """The marker file in a ConfigMap. Like a file, it is created once, and changed atomically."""
 
 import base64
-from collections.abc import Iterator
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -13,17 +12,11 @@ from raftudp.system.marker.config_map_marker import ConfigMapMarker
 from raftudp.system.marker.content import Marker, content_to_json
 from raftudp.system.marker.file_marker import FileMarker
 from raftudp.system.marker.locations import marker_at
-from tests.system.kubernetes.api_server import ApiServer, running_api_server
+from tests.system.kubernetes.api_server import ApiServer
 from tests.system.marker.example_markers import CREATED, CREATING
 
 PATH = "/api/v1/namespaces/here/configmaps/marker"
 EMPTY = {"kind": "ConfigMap", "metadata": {"name": "marker"}}
-
-
-@pytest.fixture
-def server(tmp_path: Path) -> Iterator[ApiServer]:
-    with running_api_server(tmp_path) as server:
-        yield server
 
 
 @pytest.fixture
