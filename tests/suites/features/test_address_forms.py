@@ -143,8 +143,7 @@ def test_a_port_is_closed_only_if_no_address_of_its_name_is_open(real: RealClust
 def test_a_total_loss_is_reported_behind_a_dead_address(tmp_path: Path) -> None:
     """The replica refuses the Hello with which the client tests its address."""
     with RealCluster(tmp_path, 1) as cluster, client_at(cluster, "dead-first.test") as client:
-        cluster.kill("ss-0")
-        cluster.start("ss-0")
+        cluster.restart("ss-0")
         wait_for_state(cluster, "ss-0", "total-loss")
         with pytest.raises(NoAnswer, match="Total loss"):
             client.get("a")

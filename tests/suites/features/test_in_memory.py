@@ -33,8 +33,7 @@ def backup(tmp_path_factory: pytest.TempPathFactory) -> str:
 
 def started(cluster: RealCluster) -> Iterator[RealCluster]:
     try:
-        for name in cluster.names:
-            cluster.start(name)
+        cluster.start(*cluster.names)
         yield cluster
     finally:
         cluster.end()

@@ -17,10 +17,8 @@ def wait_for_rewrites(cluster: RealCluster, name: str, count: int = 1) -> None:
 
 def restart_all(cluster: RealCluster) -> None:
     """Kill all replicas. Each must come back as the same instance."""
-    for name in cluster.running():
-        cluster.kill(name)
-    for name in cluster.names:
-        cluster.start(name)
+    cluster.kill(*cluster.running())
+    cluster.start(*cluster.names)
     cluster.wait_until_ready()
 
     for name in cluster.names:

@@ -53,10 +53,7 @@ def wait_for_marker(cluster: RealCluster, members: dict[str, str]) -> None:
 
 
 def restart(cluster: RealCluster) -> None:
-    for name in cluster.names:
-        cluster.kill(name)
-    for name in cluster.names:
-        cluster.start(name)
+    cluster.restart(*cluster.names)
 
     with cluster.client(timeout=TIMEOUT_S) as client:
         wait_for_voters(client, *cluster.names)
@@ -83,7 +80,7 @@ def moved(old: RealCluster, names: tuple[str, ...]) -> Iterator[RealCluster]:
                 del members[before]
 
             members[name] = addresses[name]
-            new.start(name, ",".join(f"{one}={at}" for one, at in members.items()))
+            new.start(name, servers=",".join(f"{one}={at}" for one, at in members.items()))
             wait_for_state(new, name, "ready")
             wait_for_marker(old, members)
 
@@ -103,8 +100,7 @@ def booted(old: RealCluster, marker: Path) -> Iterator[RealCluster]:
     again.marker_file.symlink_to(marker)
 
     try:
-        for name in THREE:
-            again.start(name)
+        again.start(*THREE)
         yield again
     finally:
         again.end()
@@ -134,8 +130,7 @@ def replacements(old: RealCluster, addresses: Mapping[str, str]) -> Iterator[Rea
     new.marker_file.symlink_to(old.marker_file)
 
     try:
-        for name in addresses:
-            new.start(name)
+        new.start(*addresses)
         new.wait_until_started()
         yield new
     finally:

@@ -157,8 +157,7 @@ class RealCluster:
         try:
             if self._weather is not None:
                 self._start_relay(self._weather)
-            for name in self.names:
-                self.start(name)
+            self.start(*self.names)
             self._create()
         except BaseException:
             self.end()
@@ -255,17 +254,21 @@ class RealCluster:
         self.names.append(name)
         self.start(name)
 
-    def start(self, name: str, servers: str | None = None) -> None:
-        """Start a replica's process. It has the data of its disk, if there is one.
+    def start(self, *names: str, servers: str | None = None) -> None:
+        """Start these replicas. Each has the data of its disk, if there is one.
 
         `servers`: the value of `--servers`, if not all replicas.
         """
+        for name in names:
+            self._start_process(name, servers or self.servers)
+
+    def _start_process(self, name: str, servers: str) -> None:
         disk = self._disks.get(name)
         options = [*self._options, *([] if disk is None else ["--data-directory", str(disk)])]
         command = self._command(
             name,
             *("serve", "--name", name, "--listen", self._listen.get(name, self.addresses[name])),
-            *("--servers", servers or self.servers, "--marker", str(self.marker_file)),
+            *("--servers", servers, "--marker", str(self.marker_file)),
             *("--key-file", str(self.key_file), "--log-format", "json"),
             *("--http", f"127.0.0.1:{self.http[name]}", *options),
         )
@@ -284,18 +287,26 @@ class RealCluster:
             else:
                 raise AssertionError(f"{name} does not start")
 
-    def kill(self, name: str) -> None:
-        """Kill the process with `kill -9`. Its memory is lost."""
-        process = self._processes.pop(name)
-        process.send_signal(signal.SIGKILL)
-        process.wait()
+    def kill(self, *names: str) -> None:
+        """Kill these processes with `kill -9`. Their memory is lost."""
+        for name in names:
+            process = self._processes.pop(name)
+            process.send_signal(signal.SIGKILL)
+            process.wait()
 
-    def pause(self, name: str) -> None:
-        """Suspend the process until `resume`."""
-        self._processes[name].send_signal(signal.SIGSTOP)
+    def restart(self, *names: str) -> None:
+        """Kill all of these, and only then start them. Those without a disk lose their data."""
+        self.kill(*names)
+        self.start(*names)
 
-    def resume(self, name: str) -> None:
-        self._processes[name].send_signal(signal.SIGCONT)
+    def pause(self, *names: str) -> None:
+        """Suspend these processes until `resume`."""
+        for name in names:
+            self._processes[name].send_signal(signal.SIGSTOP)
+
+    def resume(self, *names: str) -> None:
+        for name in names:
+            self._processes[name].send_signal(signal.SIGCONT)
 
     @contextmanager
     def cut_off(self, *names: str) -> Iterator[None]:

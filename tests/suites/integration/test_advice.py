@@ -55,10 +55,7 @@ def test_a_restart_with_disks_is_no_new_cluster(tmp_path: Path) -> None:
     with RealCluster(tmp_path, 3, disks=disks) as cluster:
         with cluster.client() as client:
             client.put("a", "1")
-        for name in cluster.names:
-            cluster.kill(name)
-        for name in cluster.names:
-            cluster.start(name)
+        cluster.restart(*cluster.names)
         told: list[str] = []
         for _ in until_timeout(0.01):
             told += [readiness(cluster, name) for name in cluster.names]

@@ -70,8 +70,7 @@ def test_a_backup_is_of_one_moment_and_comes_back_elsewhere(tmp_path: Path) -> N
     new = RealCluster(tmp_path / "new", 3)
     new.marker_file.unlink(missing_ok=True)
     try:
-        for name in new.names:
-            new.start(name)
+        new.start(*new.names)
         restore = ("restore", str(file), "--in-memory", "--marker", str(new.marker_file))
         damaged = tmp_path / "damaged"
         damaged.write_bytes(file.read_bytes()[:-9])

@@ -141,10 +141,7 @@ def test_a_whole_cluster_comes_back_by_itself_as_it_was(tmp_path: Path) -> None:
         write(client, 0, 20)
         before = instance_ids(run)
         for rounds in range(1, 3):
-            for name in NAMES:
-                run.kill(name)
-            for name in NAMES:
-                run.start(name)
+            run.restart(*NAMES)
             assert has(client, 20 * rounds)
             write(client, 20 * rounds, 20)
         assert instance_ids(run) == before
@@ -157,10 +154,7 @@ def test_some_have_disks_and_some_have_not(tmp_path: Path) -> None:
     with cluster(tmp_path, ["ss-0", "ss-1"]) as run, run.client(timeout=TIMEOUT_S) as client:
         write(client, 0, 20)
         before = instance_ids(run)
-        for name in NAMES:
-            run.kill(name)
-        for name in NAMES:
-            run.start(name)
+        run.restart(*NAMES)
         assert has(client, 20)
         wait_until_ready(client)
         after = instance_ids(run)
@@ -194,8 +188,7 @@ def test_damage_becomes_an_empty_return(tmp_path: Path) -> None:
         wait_until_ready(client)
         assert instance_ids(run)[victim] != before[victim]
         assert has(client, 20)
-        run.kill(victim)
-        run.start(victim)
+        run.restart(victim)
         wait_until_ready(client)
         assert call("inspect", directory).returncode == 0
 
@@ -324,8 +317,7 @@ def test_snapshots_are_saved_and_installed_and_survive(tmp_path: Path) -> None:
         wait_for_line(run, away, "snapshot_installed")
         wait_until_ready(client)
         write(client, 0, 5)
-        for name in NAMES:
-            run.kill(name)
+        run.kill(*NAMES)
         for name in NAMES:
             assert call("inspect", directories[name]).returncode == 0
             run.start(name)
@@ -504,8 +496,7 @@ def test_an_older_epoch_on_a_disk_is_set_aside(tmp_path: Path) -> None:
     with cluster(tmp_path) as run, run.client(timeout=TIMEOUT_S) as client:
         write(client, 0, 5)
         before = instance_ids(run)
-        for name in NAMES:
-            run.kill(name)
+        run.kill(*NAMES)
         marker = json.loads(run.marker_file.read_text())
         recovering = {
             **marker,

@@ -63,8 +63,7 @@ def test_a_full_store_works_again_after_a_delete(tmp_path: Path) -> None:
         wait_until(lambda: gauge(cluster, leader, "raftudp_writes_refused_store_full_total") >= 1)
 
         other = next(name for name in cluster.names if name != leader)
-        cluster.kill(other)
-        cluster.start(other)
+        cluster.restart(other)
         for _ in until_timeout():
             if cluster.became_voter(other) is not None:
                 break

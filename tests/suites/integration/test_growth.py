@@ -85,8 +85,7 @@ def test_members_by_hand(tmp_path: Path) -> None:
         wait_until(lambda: "removed" in cluster.lines(follower, "state")[-1])
         for event in ("over", "state"):
             assert cluster.lines(follower, event)[-1]["level"] == "info"
-        cluster.kill(follower)
-        cluster.start(follower)
+        cluster.restart(follower)
         wait_for(client, f"{follower} is out", lambda seen: is_out(seen, follower))
         assert client.put("b", "2").revision
         assert not members(answers(client)) & {leader, follower}

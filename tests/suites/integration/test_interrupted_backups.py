@@ -27,8 +27,7 @@ def test_the_leader_restarts(tmp_path: Path, moment: str) -> None:
         def restart(_: object) -> None:
             if to_restart:
                 name = to_restart.pop()
-                cluster.kill(name)
-                cluster.start(name)
+                cluster.restart(name)
                 client.put("later", "")
 
         # The first answer never has data, so the command sleeps after it.

@@ -82,10 +82,7 @@ def test_nobody_reads_half_a_restore(tmp_path: Path, file: Path) -> None:
     disks = {f"ss-{number}": tmp_path / f"disk-{number}" for number in range(3)}
     with RealCluster(tmp_path, 3, disks=disks) as cluster:
         assert with_signal(cluster, file, signal.SIGKILL).returncode == -signal.SIGKILL
-        for name in cluster.names:
-            cluster.kill(name)
-        for name in cluster.names:
-            cluster.start(name)
+        cluster.restart(*cluster.names)
         with cluster.client(timeout=TIMEOUT_S) as client:
             with pytest.raises(RestoreInProgress):
                 client.get("key-0")
@@ -164,8 +161,7 @@ def test_a_restore_replaces_a_lost_cluster(tmp_path: Path, file: Path) -> None:
     """
     with RealCluster(tmp_path, 1) as cluster:
         words = ("--after-total-loss", id_of(cluster), "--yes", id_of(cluster))
-        cluster.kill("ss-0")
-        cluster.start("ss-0")
+        cluster.restart("ss-0")
         assert with_signal(cluster, file, 0, *words, dies_early=True).returncode == 9
         with cluster.client(timeout=TIMEOUT_S) as client, pytest.raises(RestoreInProgress):
             client.get("key-0")

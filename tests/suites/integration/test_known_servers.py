@@ -122,8 +122,7 @@ def after_replacement(directory: Path, names: tuple[str, ...]) -> Iterator[Neigh
     """Two of three machines are lost, and have empty replacements at new addresses."""
     with RealCluster(directory, 3, disks=disks_in(directory)) as old:
         write_to_all(old)
-        for name in LOST:
-            old.kill(name)
+        old.kill(*LOST)
 
         with (
             with_same_key(old, {"ss-0": old.addresses["ss-1"]}) as other,
@@ -350,11 +349,9 @@ def test_a_deliberate_copy_has_its_own_marker_file(move: Move) -> None:
     before = old.marker.read()
 
     with replacements(old, old.addresses) as copy:
-        for name in THREE:
-            copy.kill(name)
+        copy.kill(*THREE)
         copy.marker_file.unlink()
-        for name in THREE:
-            copy.start(name)
+        copy.start(*THREE)
 
         done = raftudp(copy, "restore", backup)
         assert done.returncode == 0, text_of(done)
@@ -401,8 +398,7 @@ def test_a_silent_member_may_answer_at_another_address(tmp_path: Path) -> None:
     """The old ports stand for private addresses, and the new ones for public addresses."""
     with RealCluster(tmp_path, 3, disks=disks_in(tmp_path)) as old:
         write_to_all(old)
-        for name in LOST:
-            old.kill(name)
+        old.kill(*LOST)
         private = {old.addresses[name] for name in LOST}
 
         with replacements(old, new_addresses(*LOST)) as public:
@@ -448,10 +444,7 @@ def test_only_the_replicas_resolve_the_names_of_members(
             assert sorted(one.name for one in explanation.servers) == list(THREE)
             assert explanation.cause == "none", explanation
 
-        for name in LOST:
-            cluster.kill(name)
-        for name in LOST:
-            cluster.start(name)
+        cluster.restart(*LOST)
         cluster.wait_until_started()
 
         cluster.addresses = numeric  # the administrator's list

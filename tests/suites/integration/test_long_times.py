@@ -23,8 +23,7 @@ def restart_all(cluster: RealCluster, client: Client, *, at_once: bool) -> float
     """Returns the duration, which includes the time without a leader."""
     began = time.monotonic()
     if at_once:
-        for name in cluster.names:
-            cluster.kill(name)
+        cluster.kill(*cluster.names)
         start(cluster, NEW, *cluster.names)
         wait_for_voters(client, *cluster.names)
     else:

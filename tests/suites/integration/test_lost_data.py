@@ -39,14 +39,6 @@ def watching(cluster: RealCluster, timeout_s: float = LONG_S) -> Iterator[tuple[
         yield client, told
 
 
-def return_empty(cluster: RealCluster, *names: str) -> None:
-    """Kill and restart all of these at once. They lose their data."""
-    for name in names:
-        cluster.kill(name)
-    for name in names:
-        cluster.start(name)
-
-
 def check_refused(cluster: RealCluster, client: Client, survivor: str) -> None:
     """Reads and writes must fail at once. The error must have the reason, and a command that shows
     the next one.
@@ -115,7 +107,7 @@ def test_two_of_three_replicas_lose_their_data(whose: str, tmp_path: Path) -> No
         in_order = [leader, *followers] if by_hand else [followers[0], leader, followers[1]]
         survivor, *victims = in_order
         held_by(client, survivor, before[leader].commit_index)
-        return_empty(cluster, *victims)
+        cluster.restart(*victims)
         lost = dict.fromkeys(cluster.names, "quorum-lost")
         wait_for(client, "quorum lost", lambda seen: states(seen) == lost)
         check_refused(cluster, client, survivor)
@@ -199,7 +191,7 @@ def test_total_loss(tmp_path: Path) -> None:
         watching(cluster, timeout_s=TIMEOUT_S / 2) as (client, epochs),
     ):
         lost_id = cluster_id(cluster)
-        return_empty(cluster, *cluster.names)
+        cluster.restart(*cluster.names)
         lost = dict.fromkeys(cluster.names, "total-loss")
         wait_for(client, "total loss", lambda seen: states(seen) == lost)
         with pytest.raises(NotDone, match="Total loss"):

@@ -28,8 +28,7 @@ def test_the_originals_of_a_grown_cluster_find_those_that_joined_later(tmp_path:
         cluster.add("ss-4")
         wait_for_voters(client, *cluster.names)
         client.put("b", "2")
-        for name in originals:
-            cluster.kill(name)
+        cluster.kill(*originals)
         seen = wait_for(client, "no quorum", are_without_quorum)
         best = max(seen.values(), key=lambda one: (one.last_log_term, one.last_log_index))
         content = cluster.marker.read()
@@ -40,8 +39,7 @@ def test_the_originals_of_a_grown_cluster_find_those_that_joined_later(tmp_path:
         identifier = content.cluster.cluster_id.hex()
         recovered = raftudp(cluster, "recover", *words, "--yes", identifier)
         assert recovered.returncode == 0, recovered.stderr
-        for name in originals:
-            cluster.start(name, founding)
+        cluster.start(*originals, servers=founding)
         wait_for_voters(client, *cluster.names)
         assert [item.key for item in client.list()] == [b"a", b"b"]
         assert client.epoch == 2

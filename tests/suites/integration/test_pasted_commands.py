@@ -172,8 +172,7 @@ def test_a_restore_is_given_up(real: RealCluster, client: Client, file: str) -> 
 @pytest.mark.parametrize("reader", ["why", "pod"])
 def test_the_first_command_after_a_total_loss_restores(real: RealCluster, reader: str) -> None:
     """So clients never see an empty store."""
-    real.kill("ss-0")
-    real.start("ss-0")
+    real.restart("ss-0")
     wait_until(lambda: "Total loss" in advice(real, "pod"))
     status, output = paste(real, command_in(advice(real, reader), ""))
     assert status == 0, output
@@ -200,8 +199,7 @@ def test_commands_reach_the_cluster_that_was_named(real: RealCluster) -> None:
 @pytest.mark.parametrize("reader", READERS)
 def test_a_lost_cluster_is_replaced_by_an_empty_one(real: RealCluster, reader: str) -> None:
     lost = id_of(real)
-    real.kill("ss-0")
-    real.start("ss-0")
+    real.restart("ss-0")
 
     confirm(real, advised(real, reader, "init .*--after-total-loss"), ASKS_FOR_ID, lost)
 
@@ -229,10 +227,8 @@ def test_a_lost_quorum_is_recovered(tmp_path: Path, reader: str, loss: str) -> N
             client, "a copy", lambda seen: "ss-0" in seen and seen["ss-0"].last_applied >= revision
         )
 
-        cluster.kill("ss-1")
-        cluster.kill("ss-2")
-        for name in empty:
-            cluster.start(name)
+        cluster.kill("ss-1", "ss-2")
+        cluster.start(*empty)
 
         words = "--from ss-0 --accept-data-loss"
         gone = "".join(f" --gone {name}" for name in ("ss-1", "ss-2") if name not in empty)

@@ -22,11 +22,9 @@ MISMATCH = "cluster ID mismatch.* create a new client"
 
 def restore_site(cluster: RealCluster, backup: Path) -> None:
     """The marker file is lost too, so no replica can report a total loss."""
-    for name in cluster.names:
-        cluster.kill(name)
+    cluster.kill(*cluster.names)
     cluster.marker_file.unlink()
-    for name in cluster.names:
-        cluster.start(name)
+    cluster.start(*cluster.names)
     done = raftudp(cluster, "restore", "--in-memory", str(backup))
     assert done.returncode == 0, done.stderr
 

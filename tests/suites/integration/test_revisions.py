@@ -59,8 +59,7 @@ def test_a_put_after_a_recovery_gets_no_revision_of_a_lost_write(
     real.pause(survivor)
     # Its socket still takes datagrams, so the first ones of these writes may not be lost.
     lost = [client.put("a", bytes(50_000)).revision for _ in range(300)]
-    for name in others:
-        real.kill(name)
+    real.kill(*others)
     real.resume(survivor)
     recover(real, survivor, *(f"--gone={name}" for name in others))
     with real.client(timeout=TIMEOUT_S) as fresh:

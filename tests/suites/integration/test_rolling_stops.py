@@ -117,10 +117,7 @@ def test_the_last_copy_outlives_the_stop_of_its_replica(tmp_path: Path) -> None:
         wait_for_voters(client, *cluster.names)
         client.put("a", "1")
         *forgetful, survivor = cluster.names
-        for name in forgetful:
-            cluster.kill(name)
-        for name in forgetful:
-            cluster.start(name)
+        cluster.restart(*forgetful)
         wait_for_line(cluster, survivor, "quorum_lost")
         cluster.terminate(survivor)
         told = wait_for_line(cluster, survivor, "last_copy_is_to_stop")

@@ -142,10 +142,8 @@ def total_loss(servers: Servers, _leader: str, clients: list[Client]) -> None:
     """All replicas lose their data, and a backup is restored."""
     cluster, members = servers
     backup = back_up(cluster)
-    for name in FIVE:
-        cluster.kill(name)
-    for name in FIVE:
-        cluster.start(name, members)
+    cluster.kill(*FIVE)
+    cluster.start(*FIVE, servers=members)
 
     for client in clients:
         expect_total_loss(client)
@@ -236,8 +234,7 @@ def test_a_running_client_does_not_follow_a_test_cluster_after_a_total_loss(tmp_
         client.put("before", "1")
         backup = back_up(old)
 
-        for name in THREE:
-            old.kill(name)
+        old.kill(*THREE)
         with pytest.raises(ClientError):  # the client looks for all members
             client.get("before", timeout=1)
 

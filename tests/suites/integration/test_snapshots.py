@@ -68,8 +68,7 @@ async def forget_under_load(cluster: RealCluster, victim: str, loss: float) -> N
         if loss:
             cluster.blow(DrawnFaults(loss=loss, seed=1))
         async with loaded(client, KEYS, VALUE_BYTES, WRITERS) as load:
-            cluster.kill(victim)
-            cluster.start(victim)
+            cluster.restart(victim)
             await asyncio.to_thread(wait_for_voter, cluster, victim)
         assert load.done > 0, "there were no writes in the meantime"
         assert load.failed == []

@@ -65,8 +65,7 @@ def test_a_silent_member_completes_the_quorum_of_a_smaller_cluster(tmp_path: Pat
         cluster.kill("ss-0")
         cluster.kill("ss-1")
         shutil.rmtree(disks_in(tmp_path)["ss-0"])
-        for name in ("ss-0", STALE, *left):
-            cluster.start(name)
+        cluster.start("ss-0", STALE, *left)
         wait_for_state(cluster, STALE, "quorum-lost")
 
         error = refused_recovery(cluster)
@@ -84,18 +83,15 @@ def test_the_majority_of_a_smaller_cluster_is_at_another_site(tmp_path: Path) ->
     with without_stale(tmp_path, 7) as cluster:
         left = shrink_to_three(cluster)
 
-        for name in other_site:
-            cluster.pause(name)
-        for name in (STALE, *left):
-            cluster.start(name)
+        cluster.pause(*other_site)
+        cluster.start(STALE, *left)
         wait_for_state(cluster, STALE, "quorum-lost")
 
         error = refused_recovery(cluster)
         assert "ss-0 and ss-1 do not answer" in error
         assert error.endswith("--accept-data-loss --gone ss-0 --gone ss-1")
 
-        for name in other_site:
-            cluster.resume(name)
+        cluster.resume(*other_site)
         wait_for_state(cluster, STALE, "ready")
         check_nothing_lost(cluster)
 

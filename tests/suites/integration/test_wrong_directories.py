@@ -37,8 +37,7 @@ def test_a_wrong_directory_loses_nothing(tmp_path: Path) -> None:
     with RealCluster(tmp_path, 3, disks=disks) as cluster, cluster.client() as client:
         client.put("a", "1")
         assert not cluster.lines("ss-0", "data_directory_is_new")
-        for name in STOPPED:
-            cluster.kill(name)
+        cluster.kill(*STOPPED)
         for name in STOPPED:
             disks[name] = tmp_path / f"wrong-{name}"
             cluster.start(name)
@@ -63,8 +62,7 @@ def test_data_that_was_set_aside_can_be_read(tmp_path: Path) -> None:
         client.put("first", "1")
         cluster.kill("ss-2")
         client.put("second", "2")
-        for name in STOPPED:
-            cluster.kill(name)
+        cluster.kill(*STOPPED)
         cluster.start("ss-2")
         wait_for_state(client, "no-quorum")
         recovered = recover(
@@ -106,10 +104,9 @@ def test_a_server_that_joined_later_is_not_forgotten(tmp_path: Path) -> None:
             content = cluster.marker.read()
             if content is not None and "ss-3" in dict(content.servers):
                 break
-        for name in cluster.names:
-            cluster.kill(name)
+        cluster.kill(*cluster.names)
         for name, _ in first:
-            cluster.start(name, ",".join(f"{other}={address}" for other, address in first))
+            cluster.start(name, servers=",".join(f"{other}={address}" for other, address in first))
         wait_for_state(client, "total-loss")
         with pytest.raises(FoundingError, match="ss-3 is a member by the marker file"):
             create_cluster(first, cluster.marker, AdminSteps(client), CommandSettings(5.0))

@@ -53,10 +53,7 @@ def test_no_acknowledged_write_is_lost_if_all_replicas_are_killed(
             for _ in range(KILLS):
                 time.sleep(chance.uniform(*WORK_S))
                 led = leaders(run)
-                for name in run.names:
-                    run.kill(name)
-                for name in run.names:
-                    run.start(name)
+                run.restart(*run.names)
                 for _ in until_timeout(timeout_s=TIMEOUT_S):
                     if leaders(run) != led:
                         break

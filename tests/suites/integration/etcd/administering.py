@@ -8,13 +8,6 @@ from tests.suites.integration.commands import raftudp
 from tests.suites.integration.replicas import RealCluster
 
 
-def lose_data(cluster: RealCluster, *names: str) -> None:
-    for name in names:
-        cluster.kill(name)
-    for name in names:
-        cluster.start(name)
-
-
 def run(cluster: RealCluster, *words: str) -> None:
     done = raftudp(cluster, *words)
     assert done.returncode == 0, done.stderr

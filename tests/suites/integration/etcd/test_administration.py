@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from tests.suites.integration.commands import call
-from tests.suites.integration.etcd.administering import lose_data, run
+from tests.suites.integration.etcd.administering import run
 from tests.suites.integration.etcd.clients import Grpc
 from tests.suites.integration.etcd.servers import OPEN, server
 from tests.suites.integration.http_gateway.callers import cluster_options, until
@@ -22,11 +22,11 @@ def test_revisions_rise_and_watches_end_after_recover_and_restore(tmp_path: Path
         assert call("backup", backup, *cluster_options(cluster)).returncode == 0
 
         def recover() -> None:
-            lose_data(cluster, "ss-1", "ss-2")
+            cluster.restart("ss-1", "ss-2")
             run(cluster, "recover", "--from", "ss-0", "--accept-data-loss", "--yes", cluster_id)
 
         def restore() -> None:
-            lose_data(cluster, *cluster.names)
+            cluster.restart(*cluster.names)
             cluster.marker_file.unlink()
             run(cluster, "restore", "--in-memory", backup)
 

@@ -10,7 +10,7 @@ from random import Random
 import pytest
 
 from tests.suites.integration import commands
-from tests.suites.integration.etcd.administering import lose_data, run
+from tests.suites.integration.etcd.administering import run
 from tests.suites.integration.etcd.clients import Grpc
 from tests.suites.integration.etcd.interfaces import (
     PREFIX,
@@ -173,7 +173,7 @@ def test_all_interfaces_agree_also_after_a_recovery_and_a_restore(
             change_and_compare(model, [python, *others])
 
             until(lambda: client.compare().equal)
-            lose_data(cluster, "ss-1", "ss-2")
+            cluster.restart("ss-1", "ss-2")
             confirmation = "--accept-data-loss", "--yes", client.cluster_id.hex()
             run(cluster, "recover", "--from", "ss-0", *confirmation)
             await_servers()
@@ -184,7 +184,7 @@ def test_all_interfaces_agree_also_after_a_recovery_and_a_restore(
             assert commands.call("backup", backup, *cluster_options(cluster)).returncode == 0
             model.revision = python.put(KEYS[0], "lost", 0)
 
-        lose_data(cluster, *cluster.names)
+        cluster.restart(*cluster.names)
         cluster.marker_file.unlink()
         run(cluster, "restore", "--in-memory", backup)
         await_servers()

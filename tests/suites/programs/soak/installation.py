@@ -109,7 +109,7 @@ class Installation:
         return ",".join(f"{name}={self.replicas.addresses[name]}" for name in self.members)
 
     def start(self, name: str) -> None:
-        self.replicas.start(name, self.member_addresses())
+        self.replicas.start(name, servers=self.member_addresses())
 
     def wipe(self, name: str) -> None:
         """Kill a replica, and delete its data."""
