@@ -96,11 +96,12 @@ def completion(*, shell: str | None, line: str | None, word: str) -> None:
     (*words, typed), quote = _split(line)
     start = next((at for at, text in enumerate(words) if Path(text).name in PROGRAMS), 0)
     is_shell = bool(words) and Path(words[start]).name == "raftudp-shell"
-    main = None if is_shell else click.get_current_context().find_root().command
+    main = click.get_current_context().find_root().command
 
     # Bash replaces only what follows the last colon, equals sign or open quote.
     kept = len(_split(line.removesuffix(word))[0][-1])
-    for text in filter(str.isprintable, candidates_of(main, words[start + 1 :], typed)):
+    candidates = candidates_of(main, words[start + 1 :], typed, is_shell=is_shell)
+    for text in filter(str.isprintable, candidates):
         click.echo(_for_bash(text[kept:], quote, word) if name == "bash" else text)
 
 

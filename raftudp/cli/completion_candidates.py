@@ -27,34 +27,44 @@ cluster.
 """
 
 
-def candidates_of(main: click.Command | None, before: list[str], typed: str) -> list[str]:
+def candidates_of(
+    main: click.Command, before: list[str], typed: str, *, is_shell: bool
+) -> list[str]:
     """Return the completions of `typed`, the unfinished last word of a line.
 
-    `main` is the command `raftudp`, or None for `raftudp-shell`. `before` has the earlier
-    arguments.
+    `main` is the command `raftudp`, and `before` has the earlier arguments. `is_shell` says that
+    the line runs `raftudp-shell`.
     """
     name, equals, value = typed.partition("=")
     if equals and name.startswith("--"):
-        return [f"{name}={each}" for each in candidates_of(main, [*before, name], value)]
+        values = candidates_of(main, [*before, name], value, is_shell=is_shell)
+        return [f"{name}={each}" for each in values]
 
     given = separate(before)
     if before[-1:] == ["--servers"]:
         with suppress(ConfigurationError):
-            return [each for each in [find_connection().servers] if each.startswith(typed)]
+            servers = find_connection().servers
+            return [servers] if servers.startswith(typed) else []
     if before[-1:] in (["--key-file"], ["--marker"]):
         return paths_beginning(typed)
     if given.lacks_value:
         return []
 
-    if main is not None and given.words[:1] == ["shell"]:
-        main = None
-        given = given._replace(words=separate(given.words[1:]).words)
-    if main is not None and given.words and not is_for_shell(given.words[0]):
+    if is_shell:
+        return _of_program(shell_program.main, given, typed)
+    if given.words[:1] == ["shell"]:
+        words = separate(given.words[1:]).words
+        return _of_program(shell_program.main, given._replace(words=words), typed)
+    if given.words and not is_for_shell(given.words[0]):
         return _by_click(main, before, typed)
+    return _of_program(main, given, typed)
 
+
+def _of_program(program: click.Command, given: ProgramArguments, typed: str) -> list[str]:
+    """Return the shell's completions, and for the first word also those of `program` itself."""
     found = _of_shell(given, typed)
     if not given.words:
-        found += _by_click(main or shell_program.main, [], typed)
+        found += _by_click(program, [], typed)
     if typed.startswith("-"):
         options = (*CONNECTION_OPTIONS, JSON.name, HELP.name)
         found += [option for option in options if option.startswith(typed)]
@@ -73,14 +83,14 @@ def _of_shell(given: ProgramArguments, typed: str) -> list[str]:
     leases.
     """
 
-    def look_up(ask: Callable[[Lookups], list[str]]) -> list[str]:
+    def look_up[*Args](ask: Callable[[Lookups, *Args], list[str]], *arguments: *Args) -> list[str]:
         options = {name: value and _expanded(value) for name, value in given.options}
         with suppress(RaftudpError):
             connection = find_connection(
                 options.get("--servers"), options.get("--key-file"), options.get("--marker")
             )
             with connect(connection, LOOKUP_TIMEOUT_S) as client:
-                return ask(Lookups(client, Servers(client, {}), LOOKUP_TIMEOUT_S))
+                return ask(Lookups(client, Servers(client, {}), LOOKUP_TIMEOUT_S), *arguments)
         return []
 
     return next_words(
@@ -88,7 +98,7 @@ def _of_shell(given: ProgramArguments, typed: str) -> list[str]:
         given.words,
         typed,
         lambda: look_up(Lookups.names),
-        lambda start: look_up(lambda lookups: lookups.keys(start)),
+        lambda start: look_up(Lookups.keys, start),
         leases=lambda: look_up(Lookups.leases),
     )
 

@@ -21,7 +21,7 @@ from raftudp.cli.supervisor import (
 from raftudp.client.blocking_client import Client
 from raftudp.client.calls import TIMEOUT_S, lease_seconds
 from raftudp.client.inspection.json_fields import lease_text
-from raftudp.client.keys.leases import Lease, confirmed_until_us
+from raftudp.client.keys.leases import Lease, validity_of
 from raftudp.common.clock import boot_us
 from raftudp.common.durations import parse_duration
 from raftudp.common.program import (
@@ -152,9 +152,9 @@ def _end_of(lease: Lease) -> Callable[[], int]:
 
     @cache
     def after_loss_us() -> int:
-        return min(confirmed_until_us(lease), boot_us() + int(lease.ttl * 1e6 * TERMINATE_SHARE))
+        return min(validity_of(lease).until_us, boot_us() + int(lease.ttl * 1e6 * TERMINATE_SHARE))
 
-    return lambda: confirmed_until_us(lease) if lease.left_s else after_loss_us()
+    return lambda: validity_of(lease).until_us if lease.left_s else after_loss_us()
 
 
 def program() -> NoReturn:

@@ -33,6 +33,7 @@ class ScriptedLocker(Locker):
     def answer(self, kind: type, value: Value) -> None:
         """Answer the open request, which must be of this kind, and let the client send the next."""
         assert isinstance(self.request, kind)
+        assert self._handle is not None
         self._complete(self._handle, value, CLUSTER)
         self._schedule.run_until(self._schedule.now_us + STEP_US)
 

@@ -5,9 +5,10 @@ that its lease may have ended before the leader deletes the keys.
 """
 
 import threading
+from collections.abc import Callable, Generator
 from datetime import timedelta
 from math import inf
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from raftudp.client import calls
 from raftudp.client.calls import CLOSED, value_or_raise
@@ -17,6 +18,7 @@ from raftudp.client.locks.keeper_job import (
     GIVEN_UP_S,
     RELEASE_TIMEOUT_S,
     AskCluster,
+    JobStep,
     JobSteps,
     KeeperJob,
     Pause,
@@ -27,7 +29,7 @@ from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.locks.thread_keeper import LostEvent
 from raftudp.client.not_copied import NotCopied
 from raftudp.client.requests import Question, Release
-from raftudp.client.results import Executed, Value
+from raftudp.client.results import Executed
 from raftudp.common.clock import boot_us
 from raftudp.core.store.keys.commands import Failure, GrantLease, KeepLease, Receipt, RevokeLease
 from raftudp.core.store.keys.leases import lease_name
@@ -52,6 +54,25 @@ _ENDED: Final = "its block has ended"
 _FORKED: Final = "it belongs to the parent process"
 
 
+class Validity:
+    """The state of a lease that the client changes, and that is hidden from the lease's user."""
+
+    def __init__(self, on_loss: Callable[[], None]) -> None:
+        self._on_loss = on_loss
+        self.until_us = 0
+        """When the latest confirmed grant or renewal ends, on the boot clock."""
+        self.why_lost = ""
+        self.is_relied_on = False
+        """Whether a queue's job is running under this lease. If the program ends meanwhile, the
+        lease is left to expire.
+        """
+
+    def lose(self, why: str) -> None:
+        """Report the loss. The first reason stays."""
+        self.why_lost = self.why_lost or why
+        self._on_loss()
+
+
 class _Kept(NotCopied):
     """The state that `Lease` and `AsyncLease` share. Expiry is read from the clock, so it is
     noticed even if the thread or task that renews the lease is stalled.
@@ -64,12 +85,7 @@ class _Kept(NotCopied):
         """The ID of the lease, as in etcd's API. The shell and `etcdctl` show it in hexadecimal."""
         self.ttl: int = ttl_s
         """The time to live, in seconds."""
-        self._until_us = 0
-        self._why_lost = ""
-        self._is_relied_on = False
-        """Whether a queue's job is running under this lease. If the program ends meanwhile, the
-        lease is left to expire.
-        """
+        self._validity = Validity(lambda: self.lost.set())  # noqa: PLW0108 (`lost` is set later)
         self._fork_count = fork_count()
 
     def __repr__(self) -> str:
@@ -81,22 +97,21 @@ class _Kept(NotCopied):
 
     @property
     def left_s(self) -> float:
-        """For how many seconds the lease lives at least, unless it is revoked. 0 if it is lost."""
-        left_us = self._until_us - boot_us()
+        """For how many seconds the lease lives at least, unless it is revoked. 0 if it is lost.
+        Reading 0 makes the loss final: a late answer to a renewal does not bring the lease back.
+        """
+        validity = self._validity
+        left_us = validity.until_us - boot_us()
         if self._is_forked:
-            self._why_lost = _FORKED
-        elif left_us <= 0:
-            self._why_lost = self._why_lost or _LATE  # a late answer must not bring it back
-        return 0.0 if self._why_lost else left_us / 1_000_000
+            validity.why_lost = _FORKED
+        elif left_us <= 0 and not validity.why_lost:
+            validity.why_lost = _LATE
+        return 0.0 if validity.why_lost else left_us / 1_000_000
 
     def check(self) -> None:
         """Raise `LeaseNotFound`, with the reason, if the lease is lost. Nothing is sent."""
         if not self.left_s:
-            raise LeaseNotFound(f"the lease {self.id:016x} is lost: {self._why_lost}")
-
-    def _lose(self, why: str) -> None:
-        self._why_lost = self._why_lost or why
-        self.lost.set()
+            raise LeaseNotFound(f"the lease {self.id:016x} is lost: {self._validity.why_lost}")
 
 
 class Lease(_Kept):
@@ -126,11 +141,9 @@ class AsyncLease(_Kept):
         """An event that is set when the lease is lost. See `Lease.lost`."""
 
 
-def confirmed_until_us(lease: Lease) -> int:
-    """Return the boot-clock time until which the lease is valid, according to its latest confirmed
-    grant or renewal.
-    """
-    return lease._until_us
+def validity_of(lease: _Kept) -> Validity:
+    """The state of `lease`, for the code that renews it or relies on it."""
+    return lease._validity
 
 
 class _LeaseJob(KeeperJob):
@@ -139,6 +152,7 @@ class _LeaseJob(KeeperJob):
     def __init__(self, lease: _Kept, timeout_s: float, own_locks: OwnLocks) -> None:
         super().__init__(timeout_s)
         self._lease = lease
+        self._validity = validity_of(lease)
         self._own_locks = own_locks
         self._due_us = 0
         """When the lease must be renewed."""
@@ -156,7 +170,7 @@ class _LeaseJob(KeeperJob):
 
     @property
     def _confirmed_s(self) -> float:
-        return (self._lease._until_us - boot_us()) / 1_000_000
+        return (self._validity.until_us - boot_us()) / 1_000_000
 
     @property
     def _interval_us(self) -> int:
@@ -164,7 +178,7 @@ class _LeaseJob(KeeperJob):
 
     def client_closed(self) -> None:
         """Tell the block that its lease is lost, because the client was closed."""
-        self._lease._lose("the client was closed")
+        self._validity.lose("the client was closed")
         super().client_closed()
 
     def begin(self) -> JobSteps:
@@ -179,7 +193,7 @@ class _LeaseJob(KeeperJob):
         sent_us = boot_us()
         self._must_revoke = True
         try:
-            _receipt((yield AskCluster(GrantLease(lease.id, lease.ttl * 1_000), self.timeout_s)))
+            yield from self._execute(GrantLease(lease.id, lease.ttl * 1_000))
         except NotDone, InvalidRequest:
             self._must_revoke = False
             raise
@@ -190,13 +204,24 @@ class _LeaseJob(KeeperJob):
         that a renewal is due, renew the lease before the `with` block begins.
         """
         self._confirm(sent_us)
-        if (sent_us := boot_us()) > self._due_us and self.is_wanted:  # for example in an election
-            _receipt((yield AskCluster(KeepLease(self._lease.id), self.timeout_s)))
-            self._confirm(sent_us)
+        now_us = boot_us()
+        if now_us > self._due_us and self.is_wanted:  # for example in an election
+            yield from self._execute(KeepLease(self._lease.id))
+            self._confirm(sent_us=now_us)
+
+    def _execute(
+        self, command: GrantLease | KeepLease, *, is_cancellable: bool = True
+    ) -> Generator[JobStep, Any, Receipt]:
+        """Send a command, and return its result. Raises its error."""
+        answer = yield AskCluster(command, self.timeout_s, is_cancellable)
+        receipt = value_or_raise(answer, Executed).receipt
+        if receipt.failure:
+            raise error_of(receipt.failure)
+        return receipt
 
     def _confirm(self, sent_us: int) -> None:
         """Record that a request sent at `sent_us` has granted or renewed the lease."""
-        self._lease._until_us = sent_us + self._lease.ttl * 1_000_000
+        self._validity.until_us = sent_us + self._lease.ttl * 1_000_000
         self._due_us = sent_us + self._interval_us
 
     def keep(self) -> JobSteps:
@@ -215,21 +240,25 @@ class _LeaseJob(KeeperJob):
             ttl_ms = yield renewal
             if ttl_ms is None or isinstance(ttl_ms, ClientError):
                 self._due_us = boot_us() + RETRY_US
-            elif ttl_ms // 1_000 != lease.ttl:  # 0, or the ID was granted again
+                continue
+
+            has_ended = ttl_ms == 0
+            is_another_lease = ttl_ms // 1_000 != lease.ttl  # its ID was granted again
+            if has_ended or is_another_lease:
                 self._must_revoke = False
-                lease._lose(_GONE)
+                self._validity.lose(_GONE)
                 return
-            elif lease.left_s:
+            if lease.left_s:
                 self._confirm(sent_us)
 
         while self.is_wanted:  # the keys may still exist, and the block may still use them
-            lease._lose(_LATE)
+            self._validity.lose(_LATE)
             yield Pause(inf)
 
     def end(self) -> JobSteps:
         """Revoke the lease. Without an answer, the revocation goes on in the background."""
-        self._lease._lose(_ENDED)
-        if self._must_revoke and not self._lease._is_relied_on:
+        self._validity.lose(_ENDED)
+        if self._must_revoke and not self._validity.is_relied_on:
             yield from self._revoke()
 
     def _revoke(self) -> JobSteps:
@@ -248,8 +277,7 @@ class _ChosenLeaseJob(_LeaseJob):
     def _obtain(self) -> JobSteps:
         lease = self._lease
         sent_us = boot_us()
-        grant = GrantLease(lease.id, lease.ttl * 1_000)
-        _receipt((yield AskCluster(grant, self.timeout_s, is_cancellable=False)))
+        yield from self._execute(GrantLease(lease.id, lease.ttl * 1_000), is_cancellable=False)
         self._must_revoke = True
         self._confirm(sent_us)
         lease.check()
@@ -273,7 +301,8 @@ class _ExistingLeaseJob(_LeaseJob):
         answer = yield AskCluster(Question(renewal_of(lease_name(lease.id))), self.timeout_s)
         ttl_ms = value_or_raise(answer, RenewalAnswer).ttls_ms[0]
         if ttl_ms is None:  # the leader has not applied its grant or its end yet
-            ttl_ms = _receipt((yield AskCluster(KeepLease(lease.id), self.timeout_s))).numbers[0]
+            receipt = yield from self._execute(KeepLease(lease.id))
+            ttl_ms = receipt.numbers[0]
         if not ttl_ms:
             raise error_of(Failure.LEASE_NOT_FOUND)
         lease.ttl = ttl_ms // 1_000
@@ -298,11 +327,3 @@ def existing_lease[LeaseT: (Lease, AsyncLease)](
     """Like `new_lease`, for `Client.keep_lease_alive`. The first renewal tells the time to live."""
     lease = kind(0, calls.lease_id(existing))
     return _ExistingLeaseJob(lease, timeout_s, own_locks), lease
-
-
-def _receipt(answer: Value | ClientError) -> Receipt:
-    """The result of a command. Raises its error."""
-    receipt = value_or_raise(answer, Executed).receipt
-    if receipt.failure:
-        raise error_of(receipt.failure)
-    return receipt

@@ -8,7 +8,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from raftudp.client.keys.leases import AsyncLease, Lease
+from raftudp.client.keys.leases import AsyncLease, Lease, validity_of
 from raftudp.client.locks.leader_loop import RETRY_S, WrongFunction
 from raftudp.client.passing_errors import is_passing
 from raftudp.client.queues.job_search import JobSearch
@@ -189,13 +189,13 @@ class QueueWorker[LeaseT: (Lease, AsyncLease), T](ABC):
         """Call the user's function. Returns why the attempt has failed, or None."""
         claim = job._claim
         lease = job._lease
-        lease._is_relied_on = True
+        validity_of(lease).is_relied_on = True
         try:
             try:
                 job.check()
                 await call()
             finally:
-                lease._is_relied_on = False
+                validity_of(lease).is_relied_on = False
         except BaseException as error:
             if isinstance(error, JobLost) and job._was_told_of_loss:
                 return str(error)

@@ -178,7 +178,7 @@ class Evicted(NamedTuple):
 
 class LeftBehind(NamedTuple):
     """The heartbeat for a member that does not support the committed feature level. The member's
-    answer (`sign_of_life`) has its supported level, so the leader notices an upgrade.
+    answer (`answer_without_log`) has its supported level, so the leader notices an upgrade.
     """
 
     term: Term

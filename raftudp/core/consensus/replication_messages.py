@@ -70,14 +70,14 @@ def rejection(
     return AppendEntriesResponse(term, round_, False, 0, rejected_index, *hint, level)
 
 
+def answer_without_log(term: Term, round_: int, level: int) -> AppendEntriesResponse:
+    """The answer that says nothing about the log: a rejection of index 0."""
+    return rejection(term, round_, rejected_index=0, hint=(0, 0), level=level)
+
+
 def sign_of_life(answer: AppendEntriesResponse) -> AppendEntriesResponse:
-    """Build the response that a follower sends at once while `answer` waits for its disk. It
-    confirms only the term and the round: it is a rejection of index 0, which says nothing about the
-    log.
-    """
-    return rejection(
-        answer.term, round_=answer.round, rejected_index=0, hint=(0, 0), level=answer.level
-    )
+    """The response that a follower sends at once while `answer` waits for its disk."""
+    return answer_without_log(answer.term, answer.round, answer.level)
 
 
 class EntryPiece(NamedTuple):

@@ -7,6 +7,7 @@ results, and the server acts on them. `administration` has the requests of admin
 durability). It never waits, reads no clock, and uses only the random generator that it was given.
 To understand the code, read `step`, then `_receive_message` and the handler of AppendEntries, then
 `_finish`. The section "elections" has the steps of an election in their order.
+A handler names its section of the paper or dissertation, or "extension" if this project added it.
 """
 
 from collections.abc import Collection, Hashable, Iterable, Sequence
@@ -96,7 +97,7 @@ from raftudp.core.consensus.replication_messages import (
     EntryPiecesReceived,
     InstallSnapshot,
     PiecesReceived,
-    rejection,
+    answer_without_log,
 )
 from raftudp.core.consensus.state import NEVER, State
 from raftudp.core.consensus.trace import HANDOVER, REMOVED, Action
@@ -104,7 +105,6 @@ from raftudp.core.consensus.vocabulary import (
     ANY_INSTANCE,
     Cluster,
     Entry,
-    EntryKind,
     HardState,
     Index,
     Membership,
@@ -115,9 +115,7 @@ from raftudp.core.consensus.vocabulary import (
     SnapshotHead,
     Term,
 )
-from raftudp.limits import (
-    COMMITTED_PER_STEP_MAXIMUM,
-)
+from raftudp.limits import COMMITTED_PER_STEP_MAXIMUM
 
 __all__ = ["Server", "ServerConfiguration"]
 
@@ -427,6 +425,9 @@ class Server:
     # ---- messages from other servers
 
     def _receive_message(self, addressed: AddressedMessage, now_us: int) -> None:
+        """Pass a message to its handler. The followers' answers are handled here (figure 2, "Rules
+        for Servers"), because a method for them would cost the leader a call for each one.
+        """
         if not self._accepts(addressed):
             self._outputs.misaddressed += 1
             return
@@ -455,18 +456,23 @@ class Server:
             if not is_current or leadership is None:
                 return
 
-            if isinstance(message, AppendEntriesResponse):
-                lost_data = replication.handle_response(state, leadership, sender, message, now_us)
-                if lost_data:
-                    self._send(sender, Evicted(state.current_term))
-                if leadership.transfer is not None:
-                    self._send_timeout_now(only_to=sender)
-            elif isinstance(message, EntryPiecesReceived):
-                replication.handle_pieces_received(state, leadership, sender, message, now_us)
-            else:
-                progress = snapshotting.handle_response(state, sender, message, now_us)
-                if progress is not None:
-                    replication.note_heard(state, leadership, progress, message.round, now_us)
+            match message:
+                case AppendEntriesResponse():
+                    has_lost_data = replication.handle_response(
+                        state, leadership, sender, message, now_us
+                    )
+                    if has_lost_data:
+                        self._send(sender, Evicted(state.current_term))
+                    if leadership.transfer is not None:
+                        self._send_timeout_now(only_to=sender)
+                case EntryPiecesReceived():
+                    replication.handle_pieces_received(state, leadership, sender, message, now_us)
+                case PiecesReceived():
+                    progress = snapshotting.handle_response(state, sender, message, now_us)
+                    if progress is not None:
+                        replication.note_heard(state, leadership, progress, message.round, now_us)
+                case _:
+                    assert_never(message)
         elif isinstance(message, ElectionMessage):
             self._on_election_message(sender, message, now_us)
         else:
@@ -606,6 +612,7 @@ class Server:
             transitions.refresh_role(state)
 
     def _on_left_behind(self, leader: ServerId, message: LeftBehind, now_us: int) -> None:
+        """Answer the heartbeat for a member that lacks the cluster's feature level (extension)."""
         state = self._state
         supported = state.configuration.level
         # The message may be meant for an earlier process, so this one compares the levels.
@@ -614,21 +621,11 @@ class Server:
             state.note(Action.OUTDATED, state.identity)
 
         if not self._check_term(leader, message.term, now_us):
-            refusal = rejection(
-                state.current_term, round_=0, rejected_index=0, hint=(0, 0), level=0
-            )
-            self._send(leader, refusal)
+            self._send(leader, answer_without_log(state.current_term, round_=0, level=0))
         elif state.role is not Role.LEADER:
             transitions.recognise_leader(state, leader, now_us)
             # The level in this answer tells the leader when this server has been upgraded.
-            sign_of_life = rejection(
-                state.current_term,
-                round_=message.round,
-                rejected_index=0,
-                hint=(0, 0),
-                level=supported,
-            )
-            self._send(leader, sign_of_life)
+            self._send(leader, answer_without_log(state.current_term, message.round, supported))
 
     def _answer_leader(
         self, leader: ServerId, answer: AppendEntriesResponse | EntryPiecesReceived
@@ -645,6 +642,11 @@ class Server:
     def _on_install_snapshot(
         self, addressed: AddressedMessage, message: InstallSnapshot, now_us: int
     ) -> None:
+        """Follow the sender, and take pieces of its snapshot (figure 13, "InstallSnapshot RPC").
+
+        The sender is checked as in `_on_append_entries`, and for the same reasons. A shared method
+        would cost a call for each AppendEntries.
+        """
         state = self._state
         leader = addressed.sender
         if state.cluster is None:
@@ -670,6 +672,7 @@ class Server:
     def _on_first_membership(
         self, addressed: AddressedMessage, message: FirstMembership, now_us: int
     ) -> None:
+        """Join a new cluster whose first membership names this empty server (extension)."""
         state = self._state
         assert addressed.cluster is not None
         refusal = first_membership.join_refusal(state, addressed.cluster, message.membership)
@@ -677,6 +680,7 @@ class Server:
             transitions.join_cluster(state, addressed.cluster, message.membership, now_us)
 
     def _on_challenge(self, addressed: AddressedMessage, nonce: int) -> None:
+        """Prove that this instance is running now, and say whether it wants to join (extension)."""
         state = self._state
         assert addressed.cluster is not None
 
@@ -688,24 +692,29 @@ class Server:
         )
 
     def _on_stopping(self, sender: ServerId, now_us: int) -> None:
+        """Give the sender permission to stop, if a quorum remains without it (extension)."""
         may_stop = stop_permission.handle_request(self._state, sender, now_us)
         if may_stop is not None:
             self._send(sender, may_stop)
 
     def _on_leave(self, sender: ServerId, message: Leave, now_us: int) -> None:
+        """Accept a request for removal, or tell the sender that it is removed (extension)."""
         state = self._state
         if not membership_change.handle_leave(state, sender, now_us):
             newcomers.drop_leaving(state, sender)
-            membership_position = MembershipPosition(
-                True, message.membership_term, message.membership_index
+            position = MembershipPosition(
+                was_member=True,
+                membership_term=message.membership_term,
+                membership_index=message.membership_index,
             )
-            removed = discovery.removal_of(state, sender, membership_position)
+            removed = discovery.removal_of(state, sender, position)
             if removed is not None:
                 self._send(sender, removed)
 
     def _on_discovery_message(
         self, addressed: AddressedMessage, message: DiscoveryMessage, now_us: int
     ) -> None:
+        """Tell a server that looks for the cluster what this one knows (extension)."""
         state = self._state
         sender = addressed.sender
         if addressed.cluster is None and state.membership.is_filled_by(sender):
@@ -728,6 +737,7 @@ class Server:
     def _on_discovery_response(
         self, addressed: AddressedMessage, message: DiscoveryResponse, now_us: int
     ) -> None:
+        """Learn about the cluster, or end this instance if its disk is an old copy (extension)."""
         state = self._state
         assert addressed.cluster is not None
         if rollback_detection.has_rolled_back(state, message.seen):
@@ -932,6 +942,7 @@ class Server:
             self._send_timeout_now()
 
     def _propose(self, token: Hashable, commands: Sequence[bytes]) -> None:
+        """Append the commands of clients to the leader's log, or refuse them (section 5.3)."""
         state = self._state
         refusal = refusals.of_commands(state, commands)
         if refusal is not None:
@@ -941,6 +952,7 @@ class Server:
         self._outputs.proposals.append(Proposal(token, None, index, state.current_term))
 
     def _read(self, token: Hashable) -> None:
+        """Queue a read until the leadership is confirmed, or refuse it (dissertation, 6.4)."""
         state = self._state
         if state.leadership is None:
             self._outputs.reads.append(ReadGrant(token, refusals.of_non_leader(state)))
@@ -950,6 +962,7 @@ class Server:
             reading.accept(state.leadership, token)
 
     def _install(self, arrived: SnapshotArrived, now_us: int) -> None:
+        """Install a snapshot that has arrived completely, and tell the leader (section 7)."""
         state = self._state
         installed = snapshotting.install(state, arrived)
         if installed is None:
@@ -1111,26 +1124,29 @@ class Server:
             self._answer(*answer)
 
     def _deliver_committed(self, outputs: Outputs) -> None:
+        """Hand the next committed entries to the runtime (section 5.3), act on those that concern
+        Raft itself, and answer the requests for a membership that is now committed.
+        """
         state = self._state
         last = min(state.commit_index, state.delivered_index + COMMITTED_PER_STEP_MAXIMUM)
         outputs.committed = state.log.between(state.delivered_index + 1, last)
 
         for index, entry in enumerate(outputs.committed, outputs.first_committed):
-            if type(entry.data) is bytes:
+            data = entry.data
+            if type(data) is bytes:
                 continue  # a command or a NOOP
-            if entry.kind is EntryKind.MEMBERSHIP:
-                assert isinstance(entry.data, Membership)
+            if isinstance(data, Membership):
                 is_in_force = index == state.log.membership_index and state.is_caught_up
                 state.note(Action.MEMBERSHIP, detail="" if is_in_force else "past", index=index)
-                self._end_if_replaced(entry.data, index)
-            elif entry.kind is EntryKind.OPEN and entry.data == state.cluster:
+                self._end_if_replaced(data, index)
+            elif isinstance(data, Cluster) and data == state.cluster:
                 # After a recovery the log also has the OPEN of earlier epochs, which must not open
                 # this one. So the entry is compared with the cluster and its epoch.
                 state.is_open = True
                 state.opened_at = index
                 state.note(Action.OPEN, index=index)
-            elif type(entry.data) is Skip:
-                state.note(Action.SKIP, detail=str(entry.data.skipped), index=index)
+            elif isinstance(data, Skip):
+                state.note(Action.SKIP, detail=str(data.skipped), index=index)
         state.delivered_index = last
 
         leadership = state.leadership

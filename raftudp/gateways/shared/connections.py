@@ -98,8 +98,7 @@ class Connections:
             tls = connection.tls
             if tls and connection in self.open and (refusal := certificate.check_open(tls)):
                 connection.transport.abort()
-                address = (connection.common_scope["client"] or ("",))[0]
-                gateway.tls_refusals.note(refusal, address, time.monotonic())
+                gateway.tls_refusals.note(refusal, connection.peer_host, time.monotonic())
                 if refusal.reason is TlsReason.UNKNOWN_AUTHORITY:
                     count += 1
 
@@ -132,7 +131,11 @@ class Connections:
 class Connection(asyncio.Protocol):
     """One connection. It answers its requests one after the other."""
 
+    # `connection_made` sets these.
     transport: asyncio.Transport
+    tls: ssl.SSLObject | None
+    common_scope: dict[str, Any]
+    _socket: socket.socket
 
     def __init__(self, connections: Connections) -> None:
         self._connections = connections
@@ -142,14 +145,13 @@ class Connection(asyncio.Protocol):
         self.urgent_share = Share(connections.application.gateway.urgent_turns)
 
         self._parser: httptools.HttpRequestParser | None = self._new_parser()
-        """The request parser. None if no further request is accepted. Then all that arrives is
-        discarded.
-        """
+        """The request parser, until `_stop_accepting`."""
         self._arrived = bytearray()
         """Received bytes that the parser has not got yet. A request waits here while an earlier one
         is running.
         """
         self._follows_cr = False
+        """Whether the last parsed byte was a CR in a head, so that its LF is still to come."""
         self._url = b""
         self._headers: list[tuple[bytes, bytes]] = []
         self._framing_bytes = 0
@@ -164,15 +166,18 @@ class Connection(asyncio.Protocol):
         self._receiving: _Exchange | None = None
         """The running request while its body is still arriving, otherwise None."""
         self._is_reading = True
+        self._hang_up = select.poll()
         self.task_to_cancel: asyncio.Task[Any] | None = None
         """The task that is cancelled if the connection ends."""
 
         self.writable = asyncio.Event()
         self.writable.set()
-        self.last_read_s = self.idle_since_s = self._loop.time()
+        self.idle_since_s = self._loop.time()
+        self.last_read_s = self.idle_since_s
         self._read_bytes = 0
         self._idle_timeout_s: float = HTTP_TRANSFER_TIMEOUT_S
-        self._is_kept = self._is_reported = False
+        self._is_kept = False
+        self._is_reported = False
         self._timer: asyncio.TimerHandle | None = None
 
     # -- called by asyncio ------------------------------------------------------------------------
@@ -182,7 +187,7 @@ class Connection(asyncio.Protocol):
         gateway is stopping, or is at its limit and has no idle connection to close.
         """
         self.transport = cast("asyncio.Transport", transport)
-        self.common_scope: dict[str, Any] = {
+        self.common_scope = {
             "type": "http",
             "asgi": {"version": "3.0", "spec_version": "2.3"},
             "scheme": "https" if transport.get_extra_info("sslcontext") else "http",
@@ -191,14 +196,13 @@ class Connection(asyncio.Protocol):
             "root_path": "",
         }
 
-        self._hang_up = select.poll()
+        self.tls = transport.get_extra_info("ssl_object")
         self._socket = transport.get_extra_info("socket")
         if IS_LINUX:
             self._hang_up.register(self._socket.fileno(), select.POLLRDHUP)
 
         self._connections.open.add(self)
         self._check_later()
-        self.tls: ssl.SSLObject | None = transport.get_extra_info("ssl_object")
 
         if self._connections.is_closing:
             transport.close()
@@ -214,7 +218,7 @@ class Connection(asyncio.Protocol):
         self._connections.open.discard(self)
         if self._timer is not None:
             self._timer.cancel()
-        self._parser = self._receiving = None
+        self._stop_accepting()
         self.closed.set_result(None)
         if self.task_to_cancel is not None:
             self.task_to_cancel.cancel()
@@ -225,7 +229,7 @@ class Connection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """Parse the bytes, or keep them until the running request has ended."""
-        if self._parser is not None:
+        if self._accepts_requests:
             self._arrived += data
             self._parse_arrived()
             return
@@ -260,18 +264,21 @@ class Connection(asyncio.Protocol):
         """
         arrived = self._arrived
         waiting = self._receiving
-        while arrived and self._parser is not None and self._running is self._receiving:
+        while arrived and self._accepts_requests and not self._has_whole_request:
             size = self._body_bytes_left or through_empty_line(arrived)
             part = arrived[:size]
             del arrived[:size]
             self._framing_bytes += len(part)
 
-            if self._receiving is None and not (self._follows_cr and part == b"\n"):
+            # A bare LF in a head becomes CR LF. An LF whose CR has arrived earlier is not bare.
+            is_in_head = self._receiving is None
+            completes_cr_lf = self._follows_cr and part == b"\n"
+            if is_in_head and not completes_cr_lf:
                 part = with_cr_lf(part)
-            self._follows_cr = self._receiving is None and part.endswith(b"\r")
+            self._follows_cr = is_in_head and part.endswith(b"\r")
 
             try:
-                self._parse(self._parser, part)
+                self._parse(part)
             except httptools.HttpParserError as error:
                 self._refuse(invalid_request(error, is_in_body=self._receiving is not None))
             else:
@@ -282,8 +289,10 @@ class Connection(asyncio.Protocol):
             waiting.wake()
         self.control_reading()
 
-    def _parse(self, parser: httptools.HttpRequestParser, part: bytearray) -> None:
+    def _parse(self, part: bytearray) -> None:
         """Give bytes to the parser."""
+        parser = self._parser
+        assert parser is not None, "requests are accepted"
         # Java and `curl --http2` offer another protocol with `Upgrade`. The parser then stops
         # before the body. The gateway declines the offer, so a new parser gets the head without it.
         try:
@@ -339,7 +348,8 @@ class Connection(asyncio.Protocol):
         self._body_bytes_left = body_bytes
 
         exchange = _Exchange(self, scope, keep_alive=parser.should_keep_alive())
-        self._running = self._receiving = exchange
+        self._running = exchange
+        self._receiving = exchange
         exchange.task = self._loop.create_task(self._run(exchange))
         self._connections.tasks.add(exchange.task)
 
@@ -377,6 +387,25 @@ class Connection(asyncio.Protocol):
         return not (self.closed.done() or self.transport.is_closing() or self._hang_up.poll(0))
 
     @property
+    def peer_host(self) -> str:
+        """The IP address of the connection's other end. Empty if it is not known."""
+        peer = self.common_scope["client"]
+        return peer[0] if peer else ""
+
+    @property
+    def _accepts_requests(self) -> bool:
+        return self._parser is not None
+
+    @property
+    def _has_partial_head(self) -> bool:
+        return self._url != b""
+
+    @property
+    def _has_whole_request(self) -> bool:
+        """Whether a request has arrived with all its body, and is still running."""
+        return self._running is not None and self._receiving is None
+
+    @property
     def is_idle(self) -> bool:
         """Whether no request is running."""
         return self._running is None and not self.transport.is_closing()
@@ -384,7 +413,7 @@ class Connection(asyncio.Protocol):
     @property
     def is_last_request(self) -> bool:
         """Whether the connection ends after the running request."""
-        return self._connections.is_closing or self._parser is None
+        return self._connections.is_closing or not self._accepts_requests
 
     @property
     def unread_bytes(self) -> int:
@@ -402,7 +431,7 @@ class Connection(asyncio.Protocol):
         of a body are buffered. Otherwise resume it.
         """
         waiting = self._arrived if self._receiving is None else self._receiving.body
-        is_wanted = self._parser is None or len(waiting) <= HTTP_SMALL_BYTES
+        is_wanted = not self._accepts_requests or len(waiting) <= HTTP_SMALL_BYTES
         if is_wanted != self._is_reading and not self.transport.is_closing():
             self._is_reading = is_wanted
             if is_wanted:
@@ -443,7 +472,7 @@ class Connection(asyncio.Protocol):
         elif exchange.is_answered and (self._arrived or not exchange.has_whole_body):
             self._close_after_rest()
         else:
-            self._parser = self._receiving = None
+            self._stop_accepting()
             self.transport.close()
 
     def _refuse(self, error: HttpError) -> None:
@@ -452,17 +481,25 @@ class Connection(asyncio.Protocol):
         """
         self.report_end("connections" if error.status == 429 else "protocol", str(error))
         parser = self._parser
-        self._parser = None
-        if self._receiving is not None:  # its body is not valid
-            self._receiving.error = error
-            self._receiving.wake()
-            self._receiving = None
+        receiving = self._receiving
+        self._stop_accepting()
+        if receiving is not None:  # its body is not valid
+            receiving.error = error
+            receiving.wake()
             return
+
         response = error.response(self._connections.application.encode_json)
         head = _head(error.status, [*response.raw_headers, (b"connection", b"close")])
-        is_head = parser is not None and self._url and parser.get_method() == b"HEAD"
-        self.transport.write(head if is_head else head + response.body)
+        if parser is not None and self._has_partial_head and parser.get_method() == b"HEAD":
+            self.transport.write(head)
+        else:
+            self.transport.write(head + response.body)
         self._close_after_rest()
+
+    def _stop_accepting(self) -> None:
+        """Accept no further request, and no more of a body. All that arrives is discarded."""
+        self._parser = None
+        self._receiving = None
 
     def _close_after_rest(self) -> None:
         """Discard what the caller still sends, within limits, until it closes the connection.
@@ -470,7 +507,7 @@ class Connection(asyncio.Protocol):
         To close a socket with unread data resets the connection. The caller would lose the answer,
         and a proxy would take the gateway for failed.
         """
-        self._parser = self._receiving = None
+        self._stop_accepting()
         self._arrived.clear()
         self.idle_since_s = self._loop.time()
         self._idle_timeout_s = HTTP_TRANSFER_TIMEOUT_S
@@ -485,8 +522,8 @@ class Connection(asyncio.Protocol):
         """Tell the log and the metrics why the gateway ends this connection."""
         if not self._is_reported:
             self._is_reported = True
-            address = (self.common_scope["client"] or ("",))[0]
-            self._connections.application.gateway.closed_connections.report(reason, address, error)
+            gateway = self._connections.application.gateway
+            gateway.closed_connections.report(reason, self.peer_host, error)
 
     def abort(self, reason: CloseReason, error: str) -> None:
         """Close the connection at once, and report why."""
@@ -496,7 +533,7 @@ class Connection(asyncio.Protocol):
     def close_if_idle(self) -> None:
         """Close the connection when its answers are sent, unless a request is running."""
         if self.is_idle:
-            self._parser = None
+            self._stop_accepting()
             self.transport.close()
 
     def keep_while_idle(self) -> None:
@@ -541,7 +578,7 @@ class Connection(asyncio.Protocol):
         silent_s = now_s - self.last_read_s
         if not self.writable.is_set() and silent_s >= HTTP_TRANSFER_TIMEOUT_S:
             self.abort("stalled", f"the caller has read nothing for {HTTP_TRANSFER_TIMEOUT_S} s")
-        elif has_expired and self._url:
+        elif has_expired and self._has_partial_head:
             self.abort("stalled", "the head of a request has not arrived in time")
         elif has_expired:
             self.transport.abort()

@@ -193,7 +193,7 @@ class SimulatedCaller(ABC):
         self._path_sizes = environment.path_sizes
         self._servers = environment.servers
         self._checks = environment.checks
-        self._timer_us = -1
+        self._timer_us: int | None = None
         self._sent = 0
         self._start_process()
 
@@ -252,7 +252,7 @@ class SimulatedCaller(ABC):
 
     def _ring(self, when_us: int) -> None:
         if when_us == self._timer_us:
-            self._timer_us = -1
+            self._timer_us = None
             due_us = self._session.next_deadline()
             if due_us is not None and due_us <= when_us:
                 self._settle()
@@ -277,7 +277,7 @@ class SimulatedCaller(ABC):
             self._complete(handle, value, answered_by)
 
     def _set_timer(self, when_us: int | None) -> None:
-        if when_us is not None and not 0 <= self._timer_us <= when_us:
+        if when_us is not None and (self._timer_us is None or when_us < self._timer_us):
             self._timer_us = when_us
             self._schedule.at(when_us, self._ring, when_us)
 

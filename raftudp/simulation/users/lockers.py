@@ -31,9 +31,9 @@ USES_MAXIMUM: Final = 40
 """The exclusive upper limit for the random number of times that a client plans to use the protected
 `Resource` before it releases the lock.
 """
-STANDSTILL_US: Final = 4_000_000
+PAUSE_US: Final = 4_000_000
 """The longest time for which a client is paused while it holds the lock."""
-STANDSTILL_SHARE: Final = 0.05
+PAUSE_SHARE: Final = 0.05
 """The probability, at each use of the protected `Resource`, that the client is paused after it has
 checked its lock and before it uses the resource.
 """
@@ -144,19 +144,19 @@ class Locker(SimulatedCaller):
         self._clock = SimulatedClock(
             schedule.now_us, random.randrange(10**9), random.randint(*RATES_PPM)
         )
-        self._progress: LockProgress | None = None
-        self._earlier: LockProgress | None = None
-        """The state of this client's previous use of the lock, if its next attempt is to queue
-        behind the waiting clients. Otherwise None.
-        """
-        self._handle = 0
+        self._attempt: LockProgress | None = None
+        """The current attempt to get and hold the lock. It ends when the release begins."""
+        self._previous_attempt: LockProgress | None = None
+        """The previous attempt, if the next one is to queue behind the waiting clients."""
+        self._handle: int | None = None
+        """The handle of the request that waits for its answer, if any."""
         self._earlier_token = 0
         """The highest fencing token that any client had got when this client sent its latest
         request to acquire or renew the lock.
         """
         self._uses_left = 0
         self._has_token = False
-        self._is_still = False
+        self._is_paused = False
         self._inbox: list[object] = []
         self._is_finishing = False
         schedule.after(random.randrange(REST_US), self._begin)
@@ -164,7 +164,7 @@ class Locker(SimulatedCaller):
     @property
     def has_finished(self) -> bool:
         """Whether the client has released the lock for good."""
-        return self._progress is None and self._may_stop
+        return self._attempt is None and self._may_stop
 
     @property
     def _may_stop(self) -> bool:
@@ -178,12 +178,12 @@ class Locker(SimulatedCaller):
 
     def has_lock(self, token: int) -> bool:
         """Whether the client's own clock says that it still holds the lock with this token."""
-        progress = self._progress
+        attempt = self._attempt
         return (
-            progress is not None
-            and progress.is_held
-            and progress.token == token
-            and self._now_us() < progress.until_us
+            attempt is not None
+            and attempt.is_held
+            and attempt.token == token
+            and self._now_us() < attempt.until_us
         )
 
     def _now_us(self) -> int:
@@ -194,9 +194,9 @@ class Locker(SimulatedCaller):
     def _begin(self) -> None:
         if self._may_stop:
             return
-        self._progress = LockProgress(LOCK, self.name.encode(), TTL_MS, self._random)
-        if self._earlier is not None:
-            self._progress.wait_behind(self._earlier, 0, TIMEOUT_US)
+        self._attempt = LockProgress(LOCK, self.name.encode(), TTL_MS, self._random)
+        if self._previous_attempt is not None:
+            self._attempt.wait_behind(self._previous_attempt, 0, TIMEOUT_US)
         self._has_token = False
         self._uses_left = 1 if self._is_finishing else self._random.randrange(USES_MAXIMUM)
         self._ask()
@@ -205,40 +205,40 @@ class Locker(SimulatedCaller):
         """Send the next request to acquire or renew the lock when it is due. Release the lock if it
         is lost or has expired.
         """
-        progress = self._progress
-        if progress is None or self._handle:
+        attempt = self._attempt
+        if attempt is None or self._handle is not None:
             return
-        if self._is_elsewhere():
+        if self._is_cluster_replaced():
+            self._restart()
             return
 
         now_us = self._now_us()
-        is_over = progress.is_lost or (progress.is_held and now_us >= progress.until_us)
-        if is_over or (self._may_stop and not progress.is_held):
+        is_over = attempt.is_lost or (attempt.is_held and now_us >= attempt.until_us)
+        if is_over or (self._may_stop and not attempt.is_held):
             self._release()
             return
-        if progress.due_us > now_us:
-            self._schedule.at(self._clock.when(progress.due_us), self._ask_unless_still)
+        if attempt.due_us > now_us:
+            self._schedule.at(self._clock.when(attempt.due_us), self._ask_unless_paused)
             return
 
         self._earlier_token = self._resource.highest_granted
-        request = progress.next_request(now_us, self._session.roster.cluster)
+        request = attempt.next_request(now_us, self._session.roster.cluster)
         if isinstance(request, PutWithTtl | RenewTtl):
             self._resource.note_request(self)
         self._submit(request)
 
-    def _is_elsewhere(self) -> bool:
-        """Restart this client if a new cluster has replaced that of its session, and return whether
-        it was restarted. A session stays with its cluster, and the lock is lost with the old
-        cluster.
-        """
-        cluster = self._resource.newest_cluster
+    def _is_cluster_replaced(self) -> bool:
+        """Whether a new cluster has replaced that of this client's session."""
+        newest = self._resource.newest_cluster
         known = self._session.cluster_id
-        if cluster is None or known in (None, cluster.cluster_id):
-            return False
+        return newest is not None and known is not None and known != newest.cluster_id
+
+    def _restart(self) -> None:
+        """Start a new process: a session stays with its cluster, and the lock is lost with it."""
         self._start_process()
-        self._progress = self._earlier = None
+        self._attempt = None
+        self._previous_attempt = None
         self._rest()
-        return True
 
     def _submit(self, request: ClientOperation) -> None:
         world_us = self._schedule.now_us
@@ -248,38 +248,38 @@ class Locker(SimulatedCaller):
     def _complete(self, handle: int, value: Value | ClientError, cluster: Cluster | None) -> None:
         if handle != self._handle:
             return
-        self._handle = 0
+        self._handle = None
 
-        progress = self._progress
-        if progress is None:  # the release has ended
-            if self._earlier is not None:
-                self._earlier.released(value)
+        attempt = self._attempt
+        if attempt is None:  # the release has ended
+            if self._previous_attempt is not None:
+                self._previous_attempt.released(value)
             self._rest()
             return
 
         if isinstance(value, ClientError):
-            progress.fail(value, self._now_us())
+            attempt.fail(value, self._now_us())
             if isinstance(value, StoreFull):  # the limit stays after the faults
                 self._resource.unserved.discard(self.name)
         else:
-            progress.receive(value, self._now_us(), self._session.roster.cluster)
+            attempt.receive(value, self._now_us(), self._session.roster.cluster)
             if isinstance(value, Renewed) and value.done:
-                self._resource.renew(self, progress.token, self._earlier_token, cluster)
+                self._resource.renew(self, attempt.token, self._earlier_token, cluster)
 
-        if progress.is_held and not self._has_token:
+        if attempt.is_held and not self._has_token:
             self._has_token = True
-            self._resource.grant(self, progress.token, self._earlier_token, cluster)
-            self._use(progress)
+            self._resource.grant(self, attempt.token, self._earlier_token, cluster)
+            self._use(attempt)
 
-        self._schedule.after(0, self._ask_unless_still)
+        self._schedule.after(0, self._ask_unless_paused)
 
     def _release(self) -> None:
-        assert self._progress is not None
+        assert self._attempt is not None
         cluster = self._session.roster.cluster
         lines_up = self._is_finishing or self._random.random() < LINE_UP_SHARE
-        self._earlier = self._progress if lines_up else None
-        request = self._progress.release(self._now_us(), cluster)
-        self._progress = None
+        self._previous_attempt = self._attempt if lines_up else None
+        request = self._attempt.release(self._now_us(), cluster)
+        self._attempt = None
         if request is None:
             self._rest()
         else:
@@ -291,56 +291,56 @@ class Locker(SimulatedCaller):
 
     # ---- the resource
 
-    def _use(self, progress: LockProgress) -> None:
+    def _use(self, attempt: LockProgress) -> None:
         """Check by the client's clock that the lock is still valid, and then use the resource or
         release the lock. The client may be paused between the check and the use.
         """
-        if self._is_still or self._progress is not progress:
+        if self._is_paused or self._attempt is not attempt:
             return
-        if self._now_us() >= progress.until_us:
-            self._schedule.after(USE_US, self._use, progress)
+        if self._now_us() >= attempt.until_us:
+            self._schedule.after(USE_US, self._use, attempt)
             return
-        if self._uses_left == 0 and not self._handle:
+        if self._uses_left == 0 and self._handle is None:
             self._release()
             return
 
         if self._uses_left > 0:
             self._uses_left -= 1
-        if not self._is_finishing and self._random.random() < STANDSTILL_SHARE:
-            self._stand_still(progress)
+        if not self._is_finishing and self._random.random() < PAUSE_SHARE:
+            self._pause(attempt)
         else:
-            self._resource.use(self, progress.token)
-            self._schedule.after(USE_US, self._use, progress)
+            self._resource.use(self, attempt.token)
+            self._schedule.after(USE_US, self._use, attempt)
 
-    def _stand_still(self, progress: LockProgress) -> None:
+    def _pause(self, attempt: LockProgress) -> None:
         """Pause the client for a random time. Then it uses the resource without looking at the
         clock again.
         """
-        self._is_still = True
+        self._is_paused = True
 
         def resume() -> None:
-            self._is_still = False
-            self._resource.use(self, progress.token)
+            self._is_paused = False
+            self._resource.use(self, attempt.token)
             packets = self._inbox
             self._inbox = []
-            self._timer_us = -1
+            self._timer_us = None  # it may have rung during the pause
             self.receive(packets)
             self._ask()
-            self._use(progress)
+            self._use(attempt)
 
-        self._schedule.after(self._random.randrange(STANDSTILL_US), resume)
+        self._schedule.after(self._random.randrange(PAUSE_US), resume)
 
-    def _ask_unless_still(self) -> None:
-        if not self._is_still:
+    def _ask_unless_paused(self) -> None:
+        if not self._is_paused:
             self._ask()
 
     def receive(self, packets: Sequence[object]) -> None:
         """Handle answers that arrived, unless the client is paused."""
-        if self._is_still:
+        if self._is_paused:
             self._inbox += packets
         else:
             super().receive(packets)
 
     def _ring(self, when_us: int) -> None:
-        if not self._is_still:
+        if not self._is_paused:
             super()._ring(when_us)

@@ -1,6 +1,7 @@
 """Extracts the time, the server and the message of each log line, and selects the lines to show."""
 
 import re
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
@@ -80,35 +81,36 @@ class _Record(NamedTuple):
 
     fields: Mapping[str, Any]
     level: str = ""
-    is_text: bool = False
+    sentence: str = ""
+    """See `MergedLine.sentence`."""
+    indented_level: str = ""
+    """The level of the indented lines that follow. Only the text format has such lines."""
+
+
+class _Inherited(NamedTuple):
+    """What a line without a timestamp takes from the last line of its pod that had one."""
+
+    at: datetime = NO_TIME
+    indented_level: str = ""
 
 
 def parsed(lines: Iterable[str], selection: Selection) -> Iterator[MergedLine]:
     """Parse the lines of one file or pipe, which may come from several pods. A line that
     `selection` rejects is yielded with empty `texts`.
     """
-    latest: dict[str, tuple[datetime, str]] = {}
-    """The time and the level of the last timestamped line, by pod. Indented continuation lines
-    inherit the level, which is empty unless the log is in text format.
-    """
+    inherited: defaultdict[str, _Inherited] = defaultdict(_Inherited)
     for pod, stamp, text in map(PrefixRemover().remove, lines):
-        before, text_level = latest.get(pod, (NO_TIME, ""))
-        continued_level = text_level if text.startswith(INDENT) else ""
+        before = inherited[pod]
+        continued_level = before.indented_level if text.startswith(INDENT) else ""
         record = _text_record(text, pod)
         if record is None and not continued_level:
             record = _json_record(text) or _stamped_record(text, stamp)
 
         if record and (at := time_of(record.fields)):
-            latest[pod] = at, record.level if record.is_text else ""
+            inherited[pod] = _Inherited(at, record.indented_level)
             yield _merged(record, at, pod, selection)
         else:
-            yield MergedLine(
-                at=before,
-                server=printable(pod),
-                texts=[printable(text)] if selection.has(before, continued_level) else [],
-                has_own_time=False,
-                level=continued_level,
-            )
+            yield _undated(text, before.at, pod, continued_level, selection)
 
 
 def _text_record(text: str, pod: str) -> _Record | None:
@@ -119,12 +121,26 @@ def _text_record(text: str, pod: str) -> _Record | None:
     if server == GATEWAY and pod:
         server = pod
     fields = {"timestamp": stamp, "server": server, "event": "", "message": message}
-    return _Record(fields, _level_in_text(message), is_text=True)
+    level = _level_in_text(message)
+
+    # A text log names no event. So an audit line is recognised by its form.
+    sentence, *details = _FIRST_DETAIL.split(message, maxsplit=1)
+    may_be_audit = bool(details) and DURATION.search(sentence) is None
+    if may_be_audit:
+        return _Record(fields, level, indented_level=level)
+    return _Record(fields, level, sentence, indented_level=level)
 
 
 def _json_record(text: str) -> _Record | None:
+    # A replica's line is looked for first, because a collector may wrap it in an object that looks
+    # like a gateway's line, which has no server.
     fields = fields_of(text) or fields_of(text, needs_server=False)
-    return _Record(fields, str(fields.get("level", ""))) if fields else None
+    if not fields:
+        return None
+    level = str(fields.get("level", ""))
+    if not level or fields["event"] == "audit":
+        return _Record(fields, level)
+    return _Record(fields, level, sentence=str(fields.get("message", "")))
 
 
 def _stamped_record(text: str, stamp: str) -> _Record | None:
@@ -137,33 +153,37 @@ def _stamped_record(text: str, stamp: str) -> _Record | None:
 
 
 def _merged(record: _Record, at: datetime, pod: str, selection: Selection) -> MergedLine:
-    fields, level, is_text = record
+    fields = record.fields
     shown = fields if selection.with_routine else without_routine(fields)
-    server = printable(str(fields.get("server", pod or GATEWAY) or pod))
+    server = printable(_server_of(fields, pod))
     ready_server = server if fields.get("state") == READY else ""
-    if shown is None or not selection.has(at, level):
+    if shown is None or not selection.has(at, record.level):
         return MergedLine(at=at, server="", texts=[], ready_server=ready_server)
 
-    has_advice = "state" in shown and "what_to_do" in shown and not selection.with_routine
+    without_advice = None
+    if "state" in shown and "what_to_do" in shown and not selection.with_routine:
+        without_advice = sentence_lines({**shown, "what_to_do": ""})
     return MergedLine(
         at=at,
         server=server,
         texts=sentence_lines(shown),
-        level=level,
-        sentence=printable(_sentence(fields, is_text=is_text)) if level else "",
+        level=record.level,
+        sentence=printable(record.sentence),
         ready_server=ready_server,
-        without_advice=sentence_lines({**shown, "what_to_do": ""}) if has_advice else None,
+        without_advice=without_advice,
     )
+
+
+def _undated(text: str, at: datetime, pod: str, level: str, selection: Selection) -> MergedLine:
+    texts = [printable(text)] if selection.has(at, level) else []
+    return MergedLine(at, printable(pod), texts, has_own_time=False, level=level)
+
+
+def _server_of(fields: Mapping[str, Any], pod: str) -> str:
+    if "server" not in fields:  # the JSON line of a gateway
+        return pod or GATEWAY
+    return str(fields["server"] or pod)
 
 
 def _level_in_text(message: str) -> str:
     return next((level for level in WARNINGS if message.startswith(f"{level.upper()}: ")), "info")
-
-
-def _sentence(fields: Mapping[str, Any], *, is_text: bool) -> str:
-    message = str(fields.get("message", ""))
-    if not is_text:
-        return "" if fields["event"] == "audit" else message
-    # A text log names no event. A line with details may be an audit line, unless it has a duration.
-    sentence, *details = _FIRST_DETAIL.split(message, maxsplit=1)
-    return "" if details and not DURATION.search(sentence) else sentence

@@ -196,7 +196,7 @@ def test_a_job_can_be_finished_after_its_lease_unless_it_was_claimed(
 ) -> None:
     def run(job: Any) -> None:
         other.revoke_lease(job._lease.id)
-        job._lease._until_us = 0  # as if the process had stood still
+        job._lease._validity.until_us = 0  # as if the process had stood still
         if is_taken:
             with real.client(timeout=TIMEOUT_S) as rival:
                 drain(
@@ -225,7 +225,7 @@ def test_a_job_that_was_told_of_its_loss_runs_again(
             return
 
         other.revoke_lease(job._lease.id)
-        job._lease._lose("it has expired")
+        job._lease._validity.lose("it has expired")
         with pytest.raises(JobLost):
             job.check()
         if fails:
@@ -252,7 +252,7 @@ def test_a_job_that_swallows_the_cancellation_of_its_loss_runs_again(
             return
 
         other.revoke_lease(job._lease.id)
-        job._lease._lose("it has expired")
+        job._lease._validity.lose("it has expired")
         with suppress(asyncio.CancelledError):
             await asyncio.Future()
 
@@ -500,7 +500,7 @@ def test_a_job_that_blocks_the_loop_beyond_its_lease_is_finished(
 ) -> None:
     async def run(job: Any) -> None:
         seen.append(job.attempt)
-        job._lease._lose("the loop stood still")
+        job._lease._validity.lose("the loop stood still")
         await asyncio.sleep(0.3)
 
     async def main() -> None:
@@ -814,7 +814,7 @@ def test_a_job_does_not_start_if_its_claim_is_answered_after_the_lease(other: Cl
     async def late(worker: Any, claim: Any, lease: Any) -> bool:
         if claim.attempt == 1:
             other.revoke_lease(lease.id)
-            lease._lose("it has expired")
+            lease._validity.lose("it has expired")
         return await attempt(worker, claim, lease)
 
     queue.put(1)

@@ -82,7 +82,7 @@ def keep_alive(context: CommandContext, lease: str) -> CommandResult:
     """Run `lease keep-alive ID`, which renews a lease until the command is interrupted or the lease
     is lost.
     """
-    from raftudp.client.keys.leases import confirmed_until_us
+    from raftudp.client.keys.leases import validity_of
 
     parent = os.getppid()
     client = context.client
@@ -97,7 +97,7 @@ def keep_alive(context: CommandContext, lease: str) -> CommandResult:
                 _warn_of_ended_parent(kept.id)
             if not is_lost:
                 continue
-            if boot_us() < confirmed_until_us(kept):  # the lease was revoked
+            if boot_us() < validity_of(kept).until_us:  # the lease was revoked
                 kept.check()
             block.close()
             try:
