@@ -12,7 +12,7 @@ from raftudp.client import calls
 from raftudp.client.change_scope import CURRENT_SCOPE
 from raftudp.client.client_base import ClientState
 from raftudp.client.connection.link import Link
-from raftudp.client.keys import Keyspace
+from raftudp.client.keys.keyspace import Keyspace
 from raftudp.client.locks.keeper_job import KeeperJob
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.locks.task_keeper import TaskKeeper

@@ -22,9 +22,9 @@ from raftudp.client.client_base import ClientBase
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.deletion import Deletion
 from raftudp.client.inspection.comparison import Comparison
-from raftudp.client.keys import LeaseInfo
 from raftudp.client.keys.leases import Lease, existing_lease, new_lease
 from raftudp.client.keys.presence import PresenceJob
+from raftudp.client.keys.types import LeaseInfo
 from raftudp.client.keys.watches import new_watch
 from raftudp.client.locks import leader_loop
 from raftudp.client.locks.blocks import KeptBlock

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from raftudp.client.change_scope import CURRENT_SCOPE
 from raftudp.client.client_base import ClientState
 from raftudp.client.connection.session_thread import ResultQueue, SessionThread
-from raftudp.client.keys import Keyspace
+from raftudp.client.keys.keyspace import Keyspace
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.locks.thread_keeper import ThreadKeeper
 from raftudp.client.requests import ClientOperation, TimedQuestions

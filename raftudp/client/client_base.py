@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from raftudp.client.connection.followed_up import FollowedUp
     from raftudp.client.connection.link import Link
     from raftudp.client.connection.pytest_run import FollowedRun
-    from raftudp.client.keys import Keyspace
+    from raftudp.client.keys.keyspace import Keyspace
     from raftudp.common.connection import ConnectionSettings
 
 type Overridable[T] = Callable[..., Awaitable[T] | T]

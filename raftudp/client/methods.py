@@ -30,7 +30,7 @@ from raftudp.client.deletion import DELETE, Deletion
 from raftudp.client.inspection.comparison import PAUSE_S, Comparison, ComparisonProgress
 from raftudp.client.inspection.directory import address_of_sender
 from raftudp.client.inspection.levels import feature_level_of
-from raftudp.client.keys import LeaseInfo
+from raftudp.client.keys.types import LeaseInfo
 from raftudp.client.locks.lock_progress import Holder, holder_of, key_of
 from raftudp.client.overrides import call_override, overrides_any
 from raftudp.client.requests import Get, ListKeys, Question, TimedQuestions, check_limits, check_ttl

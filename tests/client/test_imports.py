@@ -6,7 +6,6 @@ from pkgutil import iter_modules
 
 import raftudp
 from raftudp import client
-from raftudp.client import keys
 
 PROGRAM = """
 import sys
@@ -34,7 +33,6 @@ def test_no_package_of_the_client_loads_its_own_modules() -> None:
     program = f"import sys, {', '.join(packages)}; print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-c", program], text=True).split()
     assert [name for name in loaded if name.rpartition(".")[0] in packages] == []
-    assert all(getattr(keys, name) for name in keys.__all__)
 
 
 def test_each_export_is_found() -> None:

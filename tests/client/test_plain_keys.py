@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from raftudp.client.client_base import keyspace_of
-from raftudp.client.keys import Range
+from raftudp.client.keys.types import Range
 from raftudp.client.requests import Get, check_limits
 from raftudp.core.store.commands import Put
 from raftudp.core.store.keys.commands import Compare, DeleteRange, PutKey, Relation, Target, Txn

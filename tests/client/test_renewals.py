@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from raftudp.client.keys import Keyspace
+from raftudp.client.keys.keyspace import Keyspace
 from raftudp.client.keys.renewals import REQUESTS_MAXIMUM, Renewals
 from raftudp.client.results import Executed
 from raftudp.core.store.keys.commands import Failure, KeepLease, Receipt

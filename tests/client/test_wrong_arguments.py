@@ -9,7 +9,7 @@ import pytest
 
 from raftudp import AsyncClient, Client, InvalidRequest
 from raftudp.client.client_base import keyspace_of
-from raftudp.client.keys import Compare, DeleteRange, Relation, Target, Txn
+from raftudp.core.store.keys.commands import Compare, DeleteRange, Relation, Target, Txn
 from raftudp.limits import NAME_BYTES_MAXIMUM, TRANSACTION_DEPTH_MAXIMUM, TRANSACTION_KEYS_MAXIMUM
 
 Call = Callable[[Any], Any]

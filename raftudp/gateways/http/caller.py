@@ -8,7 +8,8 @@ from raftudp.client.async_client import AsyncClient
 from raftudp.client.change_scope import ChangeScope
 from raftudp.client.client_base import state_of
 from raftudp.client.inspection.json_fields import text_or_base64
-from raftudp.client.keys import LeaseForbidden, LeaseInfo, LeaseList
+from raftudp.client.keys.failures import LeaseForbidden
+from raftudp.client.keys.types import LeaseInfo, LeaseList
 from raftudp.client.keys.watches import Position
 from raftudp.client.locks.async_lock import AsyncLock
 from raftudp.client.locks.lock_progress import LOCK_PREFIX, holder_of, key_of

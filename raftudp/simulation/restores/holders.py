@@ -7,12 +7,13 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Final
 
-from raftudp.client import keys as api
+from raftudp.client.keys.types import LeaseInfo, Range
 from raftudp.client.requests import ClientOperation, Get, Question
 from raftudp.client.results import Found, Renewed, Transacted, Value
 from raftudp.core.store.commands import Outcome, PutWithTtl, RenewTtl
+from raftudp.core.store.keys.commands import DeleteRange, PutKey, Txn
 from raftudp.core.store.restores.commands import LeaseRule
-from raftudp.errors import ClientError
+from raftudp.errors import ClientError, LeaseNotFound
 from raftudp.formats.wire.client_messages import LifetimeAnswer, LifetimeRequest
 from raftudp.limits import LOCK_PREFIX
 from raftudp.simulation.checks.instance_state import Moment
@@ -68,9 +69,9 @@ class EtcdHolder(RenewingUser):
     async def _act(self) -> None:
         await self._grant(TTL_S)
         key = b"%b/%x" % (self.queue, self._lease)
-        await self._space.put(api.PutKey(key, self._new_value(), self._lease))
+        await self._space.put(PutKey(key, self._new_value(), self._lease))
 
-        waiting = api.Range(self.queue + b"/", self.queue + b"0")
+        waiting = Range(self.queue + b"/", self.queue + b"0")
         while not self._is_finishing and await self._renew_lease():
             began = self._checks.moment()
             items = (await self._space.range(waiting)).items
@@ -80,7 +81,7 @@ class EtcdHolder(RenewingUser):
             if min(items, key=lambda item: item.create_revision).key == key:
                 await self._keep(partial(self._renew_lock, key, waiting, began))
                 # The lease stays for a while, so a backup may have a key that it has lost.
-                await self._space.txn(api.Txn((), (api.DeleteRange(key, b""),), ()))
+                await self._space.txn(Txn((), (DeleteRange(key, b""),), ()))
                 return
             await self._sleep(RENEWAL_US)
 
@@ -88,7 +89,7 @@ class EtcdHolder(RenewingUser):
         await self._renew(TTL_S)
         return bool(self._lease)
 
-    async def _renew_at_leader(self, lease: int) -> api.LeaseInfo:
+    async def _renew_at_leader(self, lease: int) -> LeaseInfo:
         """Renew the lease. Like the etcd gateway, it asks again until the leader knows the
         answer.
         """
@@ -97,10 +98,10 @@ class EtcdHolder(RenewingUser):
         if isinstance(result, ClientError):
             raise result
         if not result.ttl:
-            raise api.LeaseNotFound
+            raise LeaseNotFound
         return result
 
-    async def _renew_lock(self, key: bytes, waiting: api.Range, began: Moment) -> bool:
+    async def _renew_lock(self, key: bytes, waiting: Range, began: Moment) -> bool:
         lease = self._lease
         now = self._checks.moment()
 

@@ -9,22 +9,29 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
 
-from raftudp.client import keys as api
-from raftudp.client.keys.keyspace import renewed_in_log
+from raftudp.client.keys.keyspace import Keyspace, renewed_in_log
+from raftudp.client.keys.types import LeaseInfo, Range, RangeResult, StepResult, TxnResult
 from raftudp.client.results import Changes, Executed, Value
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.commands import PutWithTtl
 from raftudp.core.store.keys.commands import (
     AdvanceRevision,
+    Compare,
     DeletePrefix,
+    DeleteRange,
     Failure,
     GetRange,
     Increment,
     KeepLease,
+    PutKey,
+    Relation,
     Step,
+    Target,
+    Txn,
 )
 from raftudp.core.store.keys.counters import from_receipt
-from raftudp.errors import ClientError
+from raftudp.core.store.keys.records import KeyValue
+from raftudp.errors import ClientError, LeaseNotFound
 from raftudp.limits import LEASE_MARGIN_US, TTL_MS_MINIMUM
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.instance_state import Moment
@@ -105,7 +112,7 @@ class KeyspaceUser(CoroutineCaller):
         super().__init__(name, environment)
         self._checks = checks
         self._seen = seen
-        self._space = api.Keyspace(self._result_of, self._timeout_s, lambda: self.cluster)
+        self._space = Keyspace(self._result_of, self._timeout_s, lambda: self.cluster)
         self._is_finishing = False
         self._answered_by: list[Cluster | None] = []
         """The epoch that answered each request since the latest `_observe` began, in order. An item
@@ -179,7 +186,7 @@ class KeyspaceUser(CoroutineCaller):
         revision: int = result.revision  # type: ignore[attr-defined]  # all results have it
         if revision < highest.get(cluster.cluster_id, 0):
             fallen = Violation("revision", f"{self.name} got {result} after {highest} was seen")
-            if not isinstance(result, api.LeaseInfo):
+            if not isinstance(result, LeaseInfo):
                 raise fallen
             self._seen.stale_renewals.append(fallen)
         self._seen.highest[cluster.cluster_id] = max(
@@ -189,10 +196,10 @@ class KeyspaceUser(CoroutineCaller):
         before = began.committed if began.cluster == cluster else 0
         after = len(record.committed)
         self._seen.checks.append((cluster, lambda model: check(model, result, before, after)))
-        if not isinstance(result, api.LeaseInfo):
+        if not isinstance(result, LeaseInfo):
             self._seen.reads.append((cluster, before, after, result))
             times = (invoked_us, self._schedule.now_us)
-            is_change = isinstance(result, api.StepResult)  # only a put is made alone
+            is_change = isinstance(result, StepResult)  # only a put is made alone
             self._seen.told.append(Told(revision, is_change, *times, result))
         return result
 
@@ -202,9 +209,9 @@ class KeyspaceUser(CoroutineCaller):
         return enlarged(value, 1_000) if self._random.random() < 0.05 else value
 
     async def _put(self) -> None:
-        wanted = api.PutKey(self._random.choice(KEYS), self._new_value())
+        wanted = PutKey(self._random.choice(KEYS), self._new_value())
 
-        def check(model: KeyspaceModel, result: api.StepResult, *_: int) -> None:
+        def check(model: KeyspaceModel, result: StepResult, *_: int) -> None:
             item = model.at_revision(result.revision).keys.get(wanted.key)
             is_right = item and (item.value, item.mod_revision) == (wanted.value, result.revision)
             _require(bool(is_right), wanted, "gave", result, "but the key was", item)
@@ -242,15 +249,15 @@ class KeyspaceUser(CoroutineCaller):
 
     async def _read_key(self) -> None:
         # The client sends a get for a range of one key.
-        await self._read(api.Range(self._random.choice((*KEYS, b"g%d" % self._lease, b"k0"))))
+        await self._read(Range(self._random.choice((*KEYS, b"g%d" % self._lease, b"k0"))))
 
     async def _read_range(self) -> None:
         latest = self._seen.highest.get(self._session.cluster_id or b"", 0)
         revision = self._random.choice((0, max(0, latest - self._random.randrange(30))))
-        await self._read(api.Range(*self._random.choice(RANGES), revision=revision))
+        await self._read(Range(*self._random.choice(RANGES), revision=revision))
 
-    async def _read(self, wanted: api.Range) -> None:
-        def check(model: KeyspaceModel, result: api.RangeResult, before: int, after: int) -> None:
+    async def _read(self, wanted: Range) -> None:
+        def check(model: KeyspaceModel, result: RangeResult, before: int, after: int) -> None:
             current = [moment.revision for moment in model.between(before, after)]
             _require(result.revision in current, wanted, "was read at", result.revision, current)
             items = select(model.at_revision(wanted.revision or result.revision).keys, *wanted[:2])
@@ -263,7 +270,7 @@ class KeyspaceUser(CoroutineCaller):
         txn = self._draw_txn(keys, is_nested=False)
         request_id = ""
 
-        def check(model: KeyspaceModel, result: api.TxnResult, before: int, after: int) -> None:
+        def check(model: KeyspaceModel, result: TxnResult, before: int, after: int) -> None:
             told = Execution(result.outcomes, tuple(_reads(txn, result)))
             if request_id:
                 possible = [model.executions.get(model.indexes.get(request_id, 0))]
@@ -277,21 +284,21 @@ class KeyspaceUser(CoroutineCaller):
     def _draw_prefixes(self) -> tuple[bytes, ...] | None:
         return self._random.choice((None, None, (b"e", b"g"), (b"e",), (b"e0", b"e1", b"g")))
 
-    def _draw_txn(self, unused_keys: list[bytes], *, is_nested: bool) -> api.Txn:
+    def _draw_txn(self, unused_keys: list[bytes], *, is_nested: bool) -> Txn:
         random = self._random
-        target = random.choice((api.Target.VERSION, api.Target.CREATE, api.Target.LEASE))
-        relation = random.choice(tuple(api.Relation))
-        compare = api.Compare(*random.choice(RANGES), target, relation, random.randrange(3))
+        target = random.choice((Target.VERSION, Target.CREATE, Target.LEASE))
+        relation = random.choice(tuple(Relation))
+        compare = Compare(*random.choice(RANGES), target, relation, random.randrange(3))
 
-        def draw_steps() -> tuple[Step | api.Txn, ...]:
+        def draw_steps() -> tuple[Step | Txn, ...]:
             drawn = random.random()
             if drawn < 0.4 and unused_keys:
                 key = unused_keys.pop()
                 lease = random.choice((0, self._lease, self._lease))
-                return GetRange(key), api.PutKey(key, self._new_value(), lease)
+                return GetRange(key), PutKey(key, self._new_value(), lease)
             if drawn < 0.5:
                 deleted = random.choice(OWN_RANGES)
-                return GetRange(*deleted), api.DeleteRange(*deleted)
+                return GetRange(*deleted), DeleteRange(*deleted)
             if drawn < 0.65 and not is_nested:
                 return (self._draw_txn(unused_keys, is_nested=True),)
             return (GetRange(*random.choice(RANGES), limit=random.randrange(3) or None),)
@@ -300,7 +307,7 @@ class KeyspaceUser(CoroutineCaller):
             tuple(step for _ in range(random.randrange(4)) for step in draw_steps())
             for _ in range(2)
         )
-        return api.Txn((compare,), success, failure)
+        return Txn((compare,), success, failure)
 
     async def _use_lease(self) -> None:
         if self._lease and self._random.random() > 0.15:
@@ -312,7 +319,7 @@ class KeyspaceUser(CoroutineCaller):
             await self._space.revoke(earlier, within=self._draw_prefixes())
         await self._grant(LEASE_S)
         # Nothing else changes this key, so it is there when the lease ends.
-        await self._space.put(api.PutKey(b"g%d" % self._lease, self._new_value(), self._lease))
+        await self._space.put(PutKey(b"g%d" % self._lease, self._new_value(), self._lease))
 
     async def _grant(self, ttl_s: int) -> None:
         self._lease = self._random.getrandbits(32) + 1
@@ -324,24 +331,24 @@ class KeyspaceUser(CoroutineCaller):
         lease = self._lease
         try:
             await self._expect_life(renew(lease), ttl_s)
-        except api.LeaseNotFound:
+        except LeaseNotFound:
             cluster = self._answered_by[-1]
             self._lease = 0
             if cluster is not None and self._granted == (lease, cluster):
                 self._seen.checks.append((cluster, _check_of_end(lease)))
 
-    async def _renew_at_leader(self, lease: int) -> api.LeaseInfo:
+    async def _renew_at_leader(self, lease: int) -> LeaseInfo:
         return await self._space.keep_alive(lease)
 
-    async def _renew_in_log(self, lease: int) -> api.LeaseInfo:
+    async def _renew_in_log(self, lease: int) -> LeaseInfo:
         result = renewed_in_log(lease, await self._result_of(KeepLease(lease), self._timeout_s))
         if isinstance(result, ClientError):
             raise result
         if not result.ttl:
-            raise api.LeaseNotFound
+            raise LeaseNotFound
         return result
 
-    async def _expect_life(self, call: Awaitable[api.LeaseInfo], ttl_s: int) -> None:
+    async def _expect_life(self, call: Awaitable[LeaseInfo], ttl_s: int) -> None:
         """Await a grant or renewal of the client's lease. On success, record a check that the lease
         does not expire within `ttl_s` seconds of the call's start.
         """
@@ -421,7 +428,7 @@ class KeyspaceWatcher(KeyspaceUser):
 def _check_of(key_range: tuple[bytes, bytes], after: int, batch: Changes) -> _Check:
     def check(model: KeyspaceModel) -> None:
         made = [
-            (item or api.KeyValue(key, b"", 0, revision, 0, 0), item is None, revision, previous)
+            (item or KeyValue(key, b"", 0, revision, 0, 0), item is None, revision, previous)
             for revision, key, item, previous in model.events
             if after < revision <= batch.revision
         ]
@@ -439,7 +446,7 @@ def _check_of(key_range: tuple[bytes, bytes], after: int, batch: Changes) -> _Ch
     return check
 
 
-def _reads(txn: api.Txn, result: api.TxnResult) -> Iterator[ModelItems]:
+def _reads(txn: Txn, result: TxnResult) -> Iterator[ModelItems]:
     """Yield the items that each `GetRange` of a transaction returned. Also check that each
     `DeleteRange` deleted as many keys as the preceding read of the same range found.
     """
@@ -449,5 +456,5 @@ def _reads(txn: api.Txn, result: api.TxnResult) -> Iterator[ModelItems]:
         if isinstance(step, GetRange):
             read = len(done.items)
             yield tuple(done.items)
-        elif isinstance(step, api.DeleteRange):
+        elif isinstance(step, DeleteRange):
             _require(done.total == read, "the count is wrong in", done)

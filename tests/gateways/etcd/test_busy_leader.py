@@ -9,7 +9,7 @@ from unittest import mock
 import pytest
 from jh2.settings import SettingCodes
 
-from raftudp.client.keys import Keyspace
+from raftudp.client.keys.keyspace import Keyspace
 from raftudp.client.requests import ReadRange
 from raftudp.core.store.commands import Operation, Put
 from raftudp.core.store.keys import commands as k

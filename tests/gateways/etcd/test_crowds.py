@@ -10,7 +10,9 @@ from google.protobuf.json_format import MessageToDict
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.client.keys import Keyspace, LeaseForbidden, Range
+from raftudp.client.keys.failures import LeaseForbidden
+from raftudp.client.keys.keyspace import Keyspace
+from raftudp.client.keys.types import Range
 from raftudp.core.store.keys.commands import Failure, PlainPut
 from raftudp.errors import NoAnswer
 from raftudp.formats.wire.client_messages import LeaseAnswer

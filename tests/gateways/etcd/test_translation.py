@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.client.keys import Range
+from raftudp.client.keys.types import Range
 from raftudp.client.session.refusals import not_sent
 from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown, SessionExpired
 from raftudp.gateways.etcd.protocol.failures import etcd_error

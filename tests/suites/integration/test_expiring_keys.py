@@ -13,7 +13,7 @@ import pytest
 import raftudp
 from raftudp import AsyncClient, Client
 from raftudp.client import calls, many_keys
-from raftudp.client.keys import Keyspace
+from raftudp.client.keys.keyspace import Keyspace
 from raftudp.limits import VALUE_BYTES_MAXIMUM
 from tests.shell.running import as_at_a_terminal
 from tests.suites.integration.captured_shell import Shell

@@ -8,29 +8,25 @@ import pytest
 
 from raftudp import AsyncClient, LocalCluster, NoAnswer, OutcomeUnknown
 from raftudp.client.client_base import keyspace_of, state_of
-from raftudp.client.keys import (
-    Compacted,
-    Compare,
-    DeleteRange,
-    FutureRevision,
-    KeyNotFound,
-    Keyspace,
-    KeyValue,
-    LeaseExists,
-    LeaseNotFound,
-    PutKey,
-    Range,
-    RangeWatch,
-    Relation,
-    ReservedKey,
-    Target,
-    Txn,
-    blocking,
-)
+from raftudp.client.coroutines import blocking
+from raftudp.client.keys.batch_watches import RangeWatch
+from raftudp.client.keys.failures import ReservedKey
+from raftudp.client.keys.keyspace import Keyspace
+from raftudp.client.keys.types import Range
 from raftudp.client.requests import ClientOperation, ReadRange
 from raftudp.core.store.keys import commands
 from raftudp.core.store.keys.changes import KeyChange
-from raftudp.core.store.keys.commands import Failure
+from raftudp.core.store.keys.commands import (
+    Compare,
+    DeleteRange,
+    Failure,
+    PutKey,
+    Relation,
+    Target,
+    Txn,
+)
+from raftudp.core.store.keys.records import KeyValue
+from raftudp.errors import Compacted, FutureRevision, KeyNotFound, LeaseExists, LeaseNotFound
 from raftudp.limits import KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
 
 ALL = (b"\0", b"\0")

@@ -9,7 +9,11 @@ import pytest
 
 from raftudp import AsyncClient
 from raftudp.client.client_base import keyspace_of
-from raftudp.client.keys import Compacted, Keyspace, KeyValue, PutKey, Range
+from raftudp.client.keys.keyspace import Keyspace
+from raftudp.client.keys.types import Range
+from raftudp.core.store.keys.commands import PutKey
+from raftudp.core.store.keys.records import KeyValue
+from raftudp.errors import Compacted
 from tests.suites.integration.backup_commands import answer, on
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster
 

@@ -12,7 +12,9 @@ import pytest
 
 from raftudp import AsyncClient, Client, InvalidRequest, Lease, LeaseExists, LeaseNotFound
 from raftudp.client.client_base import keyspace_of
-from raftudp.client.keys import PutKey, ReservedKey, blocking
+from raftudp.client.coroutines import blocking
+from raftudp.client.keys.failures import ReservedKey
+from raftudp.core.store.keys.commands import PutKey
 from raftudp.formats.wire.keys import application_key_text
 from raftudp.limits import KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
 from tests.suites.integration.replicas import (

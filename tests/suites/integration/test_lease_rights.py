@@ -9,9 +9,12 @@ import pytest
 
 from raftudp import AsyncClient, Client, LeaseNotFound, LocalCluster
 from raftudp.client.client_base import keyspace_of, state_of
-from raftudp.client.keys import Keyspace, LeaseForbidden, PutKey, Range, Txn, blocking
+from raftudp.client.coroutines import blocking
+from raftudp.client.keys.failures import LeaseForbidden
+from raftudp.client.keys.keyspace import Keyspace
+from raftudp.client.keys.types import Range
 from raftudp.client.requests import ClientOperation, Question
-from raftudp.core.store.keys.commands import RevokeLease
+from raftudp.core.store.keys.commands import PutKey, RevokeLease, Txn
 from raftudp.formats.wire.client_messages import LeaseAnswer
 from raftudp.server.replica.requests.keyspace_requests import SHORT_LEASE_PAGE_KEYS
 from tests.suites.integration.replicas import TIMEOUT_S

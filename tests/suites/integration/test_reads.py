@@ -19,7 +19,7 @@ from raftudp import (
     LocalCluster,
 )
 from raftudp.client.client_base import keyspace_of
-from raftudp.client.keys import blocking
+from raftudp.client.coroutines import blocking
 from raftudp.client.session import range_reads
 from raftudp.limits import LIST_ITEMS_MAXIMUM
 

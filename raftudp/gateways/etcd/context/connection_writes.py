@@ -8,8 +8,7 @@ watch's request arrived. See raftudp/gateways/etcd/README.md#watches.
 import asyncio
 from weakref import WeakValueDictionary
 
-from raftudp.client.keys import Keyspace
-from raftudp.client.keys.keyspace import RunOperation
+from raftudp.client.keys.keyspace import Keyspace, RunOperation
 from raftudp.client.requests import ClientOperation
 from raftudp.client.results import Executed, Value, Written
 from raftudp.core.store.keys.commands import PlainPut, RevokeLease, Txn

@@ -8,7 +8,8 @@ from collections import OrderedDict
 from collections.abc import Iterable
 from typing import Final
 
-from raftudp.client.keys import Keyspace, LeaseNotFound
+from raftudp.client.keys.keyspace import Keyspace
+from raftudp.errors import LeaseNotFound
 
 REMEMBERED_S: Final = 300.0
 """Minimum time for which a token may renew a lease without a new check of its right to the lease's

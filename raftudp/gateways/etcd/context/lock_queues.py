@@ -10,11 +10,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final, NamedTuple
 
-from raftudp.client.keys import Compacted, Keyspace
+from raftudp.client.keys.keyspace import Keyspace
 from raftudp.client.requests import ReadRange
 from raftudp.core.store.keys.commands import GetRange, Page
 from raftudp.core.store.keys.records import key_value_of
-from raftudp.errors import ClientError
+from raftudp.errors import ClientError, Compacted
 from raftudp.gateways.etcd.context.watch_sources import JOIN_RETRY_S, RETRY_S, CatchUps, Missing
 from raftudp.gateways.etcd.protocol.key_ranges import prefix_end
 from raftudp.gateways.shared.change_feed import Batch, ChangeFeed, FeedReader

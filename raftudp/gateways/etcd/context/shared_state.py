@@ -4,8 +4,8 @@ from functools import partial
 from typing import Final
 
 from raftudp.client.async_client import follow_terms
-from raftudp.client.keys import Range, RangeResult
 from raftudp.client.keys.renewals import Renewals
+from raftudp.client.keys.types import Range, RangeResult
 from raftudp.gateways.etcd.context.all_rights_warning import warn_of_all_rights
 from raftudp.gateways.etcd.context.connection_writes import WritesByConnection
 from raftudp.gateways.etcd.context.key_hashes import KeyHashes

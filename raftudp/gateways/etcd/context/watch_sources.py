@@ -7,10 +7,10 @@ from weakref import WeakValueDictionary
 
 from raftudp.client.async_client import AsyncClient
 from raftudp.client.client_base import keyspace_of
-from raftudp.client.keys import Compacted, Keyspace
+from raftudp.client.keys.keyspace import Keyspace
 from raftudp.client.results import Changes
 from raftudp.core.store.keys.intervals import NO_END
-from raftudp.errors import ClientError, InvalidRequest
+from raftudp.errors import ClientError, Compacted, InvalidRequest
 from raftudp.gateways.etcd.context.latest_revision import LatestRevision
 from raftudp.gateways.shared.change_feed import Batch
 from raftudp.gateways.shared.key_ranges import KeyRange

@@ -3,18 +3,15 @@
 from enum import IntEnum
 from typing import Final
 
-from raftudp.client.keys import (
-    Compacted,
-    FutureRevision,
-    KeyNotFound,
-    LeaseExists,
-    LeaseForbidden,
-    LeaseNotFound,
-    ReservedKey,
-)
+from raftudp.client.keys.failures import LeaseForbidden, ReservedKey
 from raftudp.errors import (
     ClientError,
+    Compacted,
+    FutureRevision,
     InvalidRequest,
+    KeyNotFound,
+    LeaseExists,
+    LeaseNotFound,
     NoAnswer,
     NotDone,
     RaftudpError,

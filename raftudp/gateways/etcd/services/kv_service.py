@@ -5,15 +5,9 @@ from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import Final
 
-from raftudp.client.keys import (
-    Compacted,
-    FutureRevision,
-    Range,
-    RangeResult,
-    ranges,
-    transactions,
-)
+from raftudp.client.keys import ranges, transactions
 from raftudp.client.keys.failures import error_of
+from raftudp.client.keys.types import Range, RangeResult
 from raftudp.client.requests import ReadRange, is_long
 from raftudp.client.results import Value, Written
 from raftudp.core.store.keys import commands
@@ -30,6 +24,7 @@ from raftudp.core.store.keys.commands import (
     Txn,
 )
 from raftudp.core.store.keys.visibility import USER_KEYS
+from raftudp.errors import Compacted, FutureRevision
 from raftudp.gateways.etcd.context.etcd_caller import EtcdCaller
 from raftudp.gateways.etcd.protocol import failures
 from raftudp.gateways.etcd.protocol.answer_formats import fill_item

@@ -7,10 +7,11 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Final
 
-from raftudp.client.keys import KeyValue, Range, ranges
+from raftudp.client.keys import ranges
+from raftudp.client.keys.types import Range
 from raftudp.common.sizes import size_text
 from raftudp.core.store.keys.commands import Page
-from raftudp.core.store.keys.records import key_value_of, record_of
+from raftudp.core.store.keys.records import KeyValue, key_value_of, record_of
 from raftudp.gateways.etcd.context.etcd_caller import EtcdCaller
 from raftudp.gateways.etcd.protocol.answer_formats import JSON, PROTOBUF, Field, Parts
 from raftudp.gateways.etcd.protocol.failures import AnswerTooLarge

@@ -5,7 +5,8 @@ from collections import deque
 from contextlib import suppress
 from typing import Final
 
-from raftudp.client.keys import LeaseInfo, LeaseNotFound
+from raftudp.client.keys.types import LeaseInfo
+from raftudp.errors import LeaseNotFound
 from raftudp.gateways.etcd.context.etcd_caller import EtcdCaller
 from raftudp.gateways.etcd.context.open_streams import OpenStream
 from raftudp.gateways.etcd.protocol import failures

@@ -6,11 +6,12 @@ from contextlib import asynccontextmanager
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from raftudp.client.keys import Compacted, KeyValue, LeaseNotFound, Range, TxnResult
 from raftudp.client.keys.keyspace import new_lease_id
+from raftudp.client.keys.types import Range, TxnResult
 from raftudp.core.store.keys import commands
 from raftudp.core.store.keys.commands import Compare, DeleteRange, PutKey, Relation, Target, Txn
-from raftudp.errors import ClientError, InvalidRequest
+from raftudp.core.store.keys.records import KeyValue
+from raftudp.errors import ClientError, Compacted, InvalidRequest, LeaseNotFound
 from raftudp.gateways.etcd.context.etcd_caller import EtcdCaller
 from raftudp.gateways.etcd.context.lock_queues import QueuePlace, QueuePlaces
 from raftudp.gateways.etcd.context.open_streams import OpenStream

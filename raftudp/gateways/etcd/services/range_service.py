@@ -3,8 +3,9 @@
 from collections.abc import Awaitable, Callable
 from typing import Final
 
-from raftudp.client.keys import Range, RangeResult, TxnResult, ranges
+from raftudp.client.keys import ranges
 from raftudp.client.keys.transactions import Execution, RangeReads
+from raftudp.client.keys.types import Range, RangeResult, TxnResult
 from raftudp.client.requests import ReadRange
 from raftudp.core.store.keys.commands import Page, Prefixes, Target, Txn
 from raftudp.core.store.keys.records import record_of

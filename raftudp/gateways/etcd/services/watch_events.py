@@ -9,8 +9,8 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from raftudp.client.keys import KeyValue
 from raftudp.core.store.keys.changes import KeyChange
+from raftudp.core.store.keys.records import KeyValue
 from raftudp.gateways.etcd.protocol.answer_formats import JsonItem, fill_item, json_item
 from raftudp.gateways.etcd.protocol.json_messages import compact_json, fields_of
 from raftudp.gateways.etcd.protocol.messages import Proto, pb

@@ -7,9 +7,8 @@ import time
 from collections import OrderedDict, deque
 from typing import Final, NamedTuple
 
-from raftudp.client.keys import Compacted
 from raftudp.core.store.keys.intervals import NO_END
-from raftudp.errors import ClientError, InvalidRequest
+from raftudp.errors import ClientError, Compacted, InvalidRequest
 from raftudp.gateways.etcd.context.etcd_caller import EtcdCaller
 from raftudp.gateways.etcd.context.open_streams import OpenStream
 from raftudp.gateways.etcd.context.watch_sources import JOIN_RETRY_S, RETRY_S, Missing

@@ -14,7 +14,7 @@ from raftudp.client.inspection.json_fields import (
     lease_text,
     text_or_base64,
 )
-from raftudp.client.keys import LeaseInfo
+from raftudp.client.keys.types import LeaseInfo
 from raftudp.client.requests import ConditionalChange
 from raftudp.common.clock import boot_us
 from raftudp.common.durations import parse_duration

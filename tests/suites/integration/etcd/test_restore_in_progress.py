@@ -10,7 +10,7 @@ import pytest
 
 from raftudp import ChangesLost, Client, LocalCluster, RestoreInProgress
 from raftudp.client.client_base import keyspace_of
-from raftudp.client.keys import blocking
+from raftudp.client.coroutines import blocking
 from raftudp.client.restore_requests import RestoreRequests
 from raftudp.core.store.commands import Outcome
 from raftudp.core.store.keys.slices import RecordsSlice

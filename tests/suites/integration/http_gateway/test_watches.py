@@ -8,7 +8,8 @@ import pytest
 
 from raftudp import Client
 from raftudp.client.client_base import keyspace_of
-from raftudp.client.keys import DeleteRange, PutKey, Txn, blocking
+from raftudp.client.coroutines import blocking
+from raftudp.core.store.keys.commands import DeleteRange, PutKey, Txn
 from raftudp.gateways.http import watches
 from tests.suites.integration.http_gateway.callers import Http, until
 
