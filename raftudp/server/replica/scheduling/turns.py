@@ -11,6 +11,7 @@ dropped, because its caller has gone.
 
 from collections import deque
 from collections.abc import Callable
+from dataclasses import dataclass
 from heapq import heappop, heappush
 from itertools import count
 from typing import Final
@@ -23,25 +24,17 @@ from raftudp.server.replica.scheduling.alarms import NOW, Alarm
 from raftudp.server.replica.scheduling.budget import WorkBudget
 
 
+@dataclass(eq=False, slots=True)
 class _Job:
     """The work for one request."""
 
-    __slots__ = ("added_us", "asked_us", "has_begun", "name", "on_drop", "size", "steps")
-
-    def __init__(
-        self,
-        name: object,
-        steps: Stepwise[int],
-        size: int,
-        on_drop: Callable[[], None] | None,
-        now_us: int,
-    ) -> None:
-        self.name = name
-        self.steps = steps
-        self.size = size
-        self.on_drop = on_drop
-        self.added_us = self.asked_us = now_us
-        self.has_begun = False
+    name: object
+    steps: Stepwise[int]
+    size: int
+    on_drop: Callable[[], None] | None
+    added_us: int
+    asked_us: int
+    has_begun: bool = False
 
 
 class _Queue:
@@ -128,7 +121,7 @@ class WorkQueues:
             self._budget.dropped += 1
             return False
 
-        job = self.jobs[name] = _Job(name, steps, size, on_drop, now_us)
+        job = self.jobs[name] = _Job(name, steps, size, on_drop, added_us=now_us, asked_us=now_us)
         self._size += size
         self._enqueue((caller, False), job, COMMAND_WORK)
         self.alarm.set()
