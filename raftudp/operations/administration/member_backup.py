@@ -14,7 +14,6 @@ from typing import Final, NamedTuple
 
 from raftudp.client.blocking_client import Client
 from raftudp.client.same_replica import ReplicaAddress
-from raftudp.client.session.refusals import TEXTS
 from raftudp.client.steps import AdminSteps
 from raftudp.common.machine_memory import free_in_container
 from raftudp.core.consensus.vocabulary import NOTHING, Entry, SnapshotHead
@@ -25,7 +24,7 @@ from raftudp.core.store.user_machine.runner import MachineRunner
 from raftudp.errors import BackupError, DamageError, MachineError
 from raftudp.formats.encoding.log_tail import TailDecoder
 from raftudp.formats.encoding.snapshots import SnapshotDecoder
-from raftudp.formats.wire.client_messages import RefusalReason, StatusAnswer
+from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.limits import MIB
 from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.operations.administration.backup import Download, writing
@@ -37,7 +36,6 @@ from raftudp.system.disk.disk_log import SET_ASIDE
 from raftudp.system.disk.files import ReadOnlyFiles
 from raftudp.system.disk.inspection import inspect, replay_directory
 from raftudp.system.disk.replay import Replay
-from raftudp.version import plain_version
 
 READ_ATTEMPTS: Final = 3
 """The maximum number of attempts to read a data directory. A running replica may write or delete a
@@ -95,18 +93,7 @@ def back_up_member(
     with writing(place, settings.progress, _OTHER_PLACES) as destination, _explaining(machine):
         received = _Received(machine)
         download = Download(AdminSteps(client, backup_from=address), settings, None)
-        try:
-            download.fetch(received, destination)
-        except BackupError as error:
-            if TEXTS[RefusalReason.UNKNOWN_REQUEST] not in str(error):
-                raise
-
-            version = plain_version(status.version)
-            raise _not_made(
-                f"{status.name} runs raftudp {version}, which does not support --from."
-                f" {_FROM_DIRECTORY} Otherwise do not restart it, and make a backup as soon as the"
-                " cluster has a quorum."
-            ) from None
+        download.fetch(received, destination)
         return _save(received.finish(status.name), destination)
 
 
