@@ -689,7 +689,7 @@ class Writes:
     # -- outcomes ---------------------------------------------------------------------------------
 
     def receive_results(self, source: AnswerSource, answer: messages.WriteAnswer) -> None:
-        """Process results. They come from the replica that led when the commands were applied."""
+        """Process results. They come from a replica that has applied the commands."""
         session = self._sessions.get(answer.client_id)
         server = self._roster.server_of(source)
         self._search.confirm(server)

@@ -9,14 +9,16 @@ from raftudp.core.consensus.vocabulary import Entry, EntryKind
 from raftudp.core.store import commands as c
 from raftudp.core.store.commands import Command, Operation, Outcome
 from raftudp.core.store.keys import commands as k
-from raftudp.core.store.restores.commands import Keeping, LeaseRule
+from raftudp.core.store.login_record import LoginRecord, encode_logins
+from raftudp.core.store.restores.commands import Keeping, LeaseRule, Source
+from raftudp.core.store.restores.switch import keeps_rights
 from raftudp.core.store.work import finish
 from raftudp.formats.encoding.records import encode_command
-from raftudp.limits import LOCK_PREFIX, TOKEN_RECORD_PREFIX
+from raftudp.limits import ACCESS_PREFIX, LOCK_PREFIX, LOGIN_RECORD_PREFIX, TOKEN_RECORD_PREFIX
 from raftudp.server.replica.expiry.switch_lookahead import SwitchLookahead
 from tests.core.store.applying import apply, write
-from tests.core.store.pending_restores import lease, pending
-from tests.core.store.restoring import LOCK, SWITCH
+from tests.core.store.pending_restores import lease, pending, switched
+from tests.core.store.restoring import LOCK, SWITCH, run, values
 
 RENEW = c.RenewTtl(LOCK, b"v", 5_000)
 KEEP = k.KeepLease(7)
@@ -104,6 +106,22 @@ def test_rights_are_not_read_during_a_switch_that_an_earlier_leader_may_have_fin
     assert not lookahead.may_read_rights(token)
     lookahead.inherited_index -= 1
     assert lookahead.may_read_rights(token)
+
+
+@pytest.mark.parametrize("source", [Source.SAME_CLUSTER, Source.OTHER_CLUSTER, Source.ETCD])
+@pytest.mark.parametrize("prefix", [TOKEN_RECORD_PREFIX, ACCESS_PREFIX, LOGIN_RECORD_PREFIX])
+def test_rights_count_as_kept_exactly_if_the_switch_leaves_them(
+    prefix: bytes, source: Source
+) -> None:
+    key = prefix + b"a"
+    one, other = (encode_logins(LoginRecord(signed_out=(number,))) for number in (1, 2))
+    writes = [[], [c.Put(key, one)], [c.Put(key, other)]]
+    for saved, present, meanwhile in product(writes, writes, [[], [c.Delete(key)]]):
+        state = pending([PUT, *saved], [PUT, *present], source=source)
+        run(state, *meanwhile)
+        before = values(state).get(key)
+        is_kept = keeps_rights(state.store, state.restore, key)
+        assert is_kept == (switched(state).get(key) == before)
 
 
 def test_a_command_that_is_in_the_log_twice_is_executed_once() -> None:

@@ -7,7 +7,8 @@ from raftudp.core.store import sessions
 from raftudp.core.store.commands import Operation, Outcome
 from raftudp.core.store.keys import commands as k
 from raftudp.core.store.keys.leases import lease_name
-from raftudp.core.store.restores.commands import Keeping, LeaseRule
+from raftudp.core.store.keys.slices import RecordsSlice
+from raftudp.core.store.restores.commands import Keeping, LeaseRule, RestoreBlock
 from raftudp.feature_level import KEPT_LEASES
 from raftudp.formats.encoding.records import encode_command
 from raftudp.formats.wire import client_messages as w
@@ -24,14 +25,15 @@ GET_LOCK = w.Read(False, (w.GetRequest(1, LOCK),))
 class SwitchingLeader(BusyLeader):
     """It has a lock too. The switch has begun, and takes about 80 iterations."""
 
-    def __init__(self, rule: LeaseRule = LeaseRule.LIVE) -> None:
+    def __init__(self, rule: LeaseRule = LeaseRule.LIVE, saved_token: bytes = b"old") -> None:
         super().__init__(KEPT_LEASES)
         self.state = self.leader.state
         self.writer.execute(c.PutWithTtl(*RENEW, None, None), BEGIN._replace(keeping=Keeping(rule)))
         for number in range(10):
             self.writer.execute(block(number, *(b"%d-%04d" % (number, n) for n in range(4_000))))
             self.finish()
-        self.writer.execute(SWITCH._replace(blocks=10))
+        tokens = RecordsSlice((TOKEN,), ((2).to_bytes(8) + saved_token,))
+        self.writer.execute(RestoreBlock(9, 10, (tokens,)), SWITCH._replace(blocks=11))
         iterate_until(self.cluster, lambda: self.state.restore.new_store is not None)
 
     def ask(self, request: w.Request) -> list[w.Answer]:
@@ -120,6 +122,13 @@ def test_data_and_revoked_tokens_wait() -> None:
     busy = SwitchingLeader()
     busy.writer.execute(c.Delete(TOKEN))
     assert not busy.ask(GET_TOKEN) and not busy.ask(w.Read(False, (w.GetRequest(2, b"leased"),)))
+
+
+def test_a_token_that_the_restore_changes_is_read_after_the_switch() -> None:
+    """A follower may have finished the switch, and have told a client so."""
+    busy = SwitchingLeader(saved_token=b"saved")
+    assert not busy.ask(GET_TOKEN)
+    assert only(busy.finish(), w.ReadAnswer).results[0].value == b"saved"
 
 
 def test_a_session_that_expires_behind_the_switch_renews_nothing(

@@ -2,16 +2,25 @@
 received so far.
 """
 
+from bisect import bisect_left
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from raftudp.core.store.keys.intervals import prefix_end
 from raftudp.core.store.keys.key_value_store import KeyValueStore
-from raftudp.core.store.keys.records import highest_revision, leased_keys, page_bytes
+from raftudp.core.store.keys.records import head_bytes, highest_revision, leased_keys, page_bytes
 from raftudp.core.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
 from raftudp.core.store.machine_slice import MachineSlice
 from raftudp.core.store.restores.commands import BeginRestore, DataSlice, RestoreBlock
 from raftudp.core.store.work import PASSED_PER_KEY, Stepwise
-from raftudp.limits import KEY_MEMORY_BYTES, RESTORE_REVOKED_BYTES_MAXIMUM
+from raftudp.limits import (
+    KEY_MEMORY_BYTES,
+    RESTORE_REVOKED_BYTES_MAXIMUM,
+    RIGHTS_PREFIXES,
+    SYSTEM_PREFIX,
+)
+
+_SYSTEM_END: Final = prefix_end(SYSTEM_PREFIX)
 
 
 def memory_of(block: RestoreBlock) -> int:
@@ -59,6 +68,10 @@ class PendingRestore:
         self.highest_revision = 0
         self._with_leases: set[bytes] = set()
         """The first key of each slice in which a key has a lease."""
+        self.saved_rights: Final[dict[bytes, bytes]] = {}
+        """The backup's values of the keys with `RIGHTS_PREFIXES`, so that the leader can tell
+        during the switch which of them it changes.
+        """
 
         self.new_store: KeyValueStore | None = None
         """The store that `SwitchRestore` is building from the backup; otherwise None. It is kept
@@ -77,6 +90,14 @@ class PendingRestore:
                 self.highest_revision = max(self.highest_revision, highest_revision(one.records))
                 if leased_keys(*one):
                     self._with_leases.add(one.keys[0])
+                self._note_rights(one)
+
+    def _note_rights(self, one: RecordsSlice) -> None:
+        start = bisect_left(one.keys, SYSTEM_PREFIX)
+        end = bisect_left(one.keys, _SYSTEM_END)
+        for key, record in zip(one.keys[start:end], one.records[start:end], strict=True):
+            if key.startswith(RIGHTS_PREFIXES):
+                self.saved_rights[key] = record[head_bytes(record) :]
 
     def has_leases(self, one: RecordsSlice) -> bool:
         """Whether any key in the backup's slice `one` has a lease. This is computed when the slice

@@ -97,6 +97,19 @@ def work_of_switch(present: KeyValueStore, restore: PendingRestore) -> int:
     return work_of(CHANGE_WORK * (1 + kept) + restore.keys, restore.memory_bytes)
 
 
+def keeps_rights(present: KeyValueStore, restore: PendingRestore, key: bytes) -> bool:
+    """Whether the switch leaves a key with `RIGHTS_PREFIXES` with its present value, or absent."""
+    item = present.get(key)
+    saved = restore.saved_rights.get(key)
+    if key in restore.revoked:
+        return True
+    if item is None:
+        return saved is None
+    if is_kept(key, restore.begin.source, has_ttl=_has_ttl(present, key)):
+        return saved is None or merged_access(key, item.value, saved) == item.value
+    return saved == item.value
+
+
 class Switch:
     """Builds the store that replaces the present store when the `SwitchRestore` at the log index
     `index` is applied. All blocks must have arrived, so building can't fail.

@@ -20,6 +20,7 @@ from raftudp.core.store.keys.executor import KeyspaceExecutor
 from raftudp.core.store.keys.leases import lease_name
 from raftudp.core.store.keys.records import head_bytes, lease_of
 from raftudp.core.store.restores.commands import CancelRestore, RestoreBlock, SwitchRestore
+from raftudp.core.store.restores.switch import keeps_rights
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.core.store.work import CHANGE_WORK, COMMAND_WORK, finish, work_of
 from raftudp.errors import DecodeError
@@ -80,6 +81,7 @@ class SwitchLookahead:
 
         self._executor = KeyspaceExecutor(self.copies)
         self._present = state_machine.store
+        self._restore = restore
         self._sessions = state_machine.copy_sessions(is_shallow=True)
         self._unshared: set[bytes] = set()
         self._keeps_leases = restore.begin.keeping.has_living_leases
@@ -165,12 +167,14 @@ class SwitchLookahead:
         """Whether this key holds access rights and may be read from the old store while a
         `SwitchRestore` command is replacing that store.
 
-        Gateways need such a read for each renewal. It is safe while no client knows that the
-        restore is done. So the result is False if an earlier leader proposed the `SwitchRestore`,
-        or if a later command may have changed the key.
+        Gateways need such a read for each renewal. A follower may have finished the restore, and
+        told a client so. So the result is False if the restore or a later command may change the
+        key, or if an earlier leader may have reported a revision from after the restore.
         """
-        is_unchanged = key.startswith(RIGHTS_PREFIXES) and key not in self._changed_keys
-        return is_unchanged and self.inherited_index < self.switch
+        if not key.startswith(RIGHTS_PREFIXES) or key in self._changed_keys:
+            return False
+        is_own_switch = self.inherited_index < self.switch
+        return is_own_switch and keeps_rights(self._present, self._restore, key)
 
     def _follow(self, command: Command, index: Index) -> EarlyResult | None:
         """Execute one command on the copies. Returns its result if it can be answered early."""
