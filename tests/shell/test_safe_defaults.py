@@ -21,9 +21,10 @@ from raftudp_shell.printing.command_results import ExitStatus
 from raftudp_shell.printing.output import Output
 from raftudp_shell.program.shell_program import main
 from raftudp_shell.shell import Shell
+from tests.in_memory_blocking_client import connect
 from tests.in_memory_cluster import one_replica
 from tests.shell.clusters import values_of, with_keys
-from tests.shell.running import Captured, context_for, run, run_commands, run_piped
+from tests.shell.running import Captured, context_for, printed, run, run_commands, run_piped
 
 CTRL_D = "\x04"
 LONG = "x" * 5_000
@@ -226,3 +227,18 @@ def test_a_cut_line_of_a_file_is_refused(capsys: Captured, command: str) -> None
 
     assert (status, values_of(cluster)) == (ExitStatus.FAILED, {})
     assert "4,095 bytes" in errors_of(capsys)
+
+
+def test_an_import_leaves_a_worker_its_claim(capsys: Captured, tmp_path: Path) -> None:
+    """Without its lease, another worker would delete the claim and run the job at the same time."""
+    keys = {"q/claims/1": "same", "q/claims/2": "older", "insurance/claims/3": "same"}
+    path = tmp_path / "f"
+    path.write_text(json.dumps(keys))
+    with connect(one_replica()) as client:
+        client.transact(put={"q/running/1": "", "q/running/2": ""})
+        lease = client.grant_lease(60)
+        for key in keys:
+            client.put(key, "same", lease=lease)
+
+        printed(capsys, client, f"import '{path}' --yes --permanent")
+        assert [client.lifetime(key) is not None for key in keys] == [True, True, False]

@@ -250,3 +250,12 @@ def test_commands_that_spare_the_protected_keys_reach_the_log(
     """They are not refused as a precaution."""
     application.send(leader, application.write(leader, {1: operation}))
     assert leader.state.last_applied == application.opened_at + 1
+
+
+def test_these_are_all_commands_of_applications() -> None:
+    permitted = {kind.__name__ for kind, one in c.DECLARATIONS.items() if one.for_applications}
+    assert permitted == {
+        *("OpenSession", "Put", "PlainPut", "Delete", "DeletePrefix", "CompareAndSet", "Increment"),
+        *("Transaction", "Txn", "PutWithTtl", "RenewTtl", "Call", "Compact"),
+        *("GrantLease", "KeepLease", "RevokeLease"),
+    }

@@ -136,3 +136,13 @@ def test_a_write_whose_last_part_had_to_wait_needs_no_further_request(
     answers = client.send(leader, *parts_of(write, 1_200))
     cluster.run(WAIT_US_MAXIMUM)
     assert WriteAnswer in map(type, answers + client.take(leader))
+
+
+@pytest.mark.parametrize("process", [b"another process.", NO_PROCESS])
+def test_a_result_is_repeated_whatever_process_the_write_names(
+    cluster: InMemoryCluster, process: bytes
+) -> None:
+    client = cluster.connect()
+    leader = cluster.leader()
+    first = only(client.execute(Put(b"k", b"v")), WriteAnswer)
+    assert client.send(leader, client.write(leader, {1: Put(b"k", b"v")}, process)) == [first]

@@ -115,18 +115,6 @@ def test_an_imported_key_stays(client: Client, capsys: Captured) -> None:
     assert "Imported locks never expire" in capsys.readouterr().out
 
 
-def test_an_import_leaves_a_worker_its_claim(client: Client) -> None:
-    """Without its lease, another worker would delete the claim and run the job at the same time."""
-    keys = {"q/claims/1": "same", "q/claims/2": "older", "insurance/claims/3": "same"}
-    client.transact(put={"q/running/1": "", "q/running/2": ""})
-    Path("f").write_text(json.dumps(keys))
-    with client.lease(ttl=60) as lease:
-        for key in keys:
-            client.put(key, "same", lease=lease)
-        assert shell(client, "import f --yes --permanent") == 0
-        assert [client.lifetime(key) is not None for key in keys] == [True, True, False]
-
-
 def test_a_small_import_needs_little_address_space(local: LocalCluster, client: Client) -> None:
     """No room is reserved for the largest possible file."""
     options = ("--servers", ",".join(local.addresses.values()), "--key-file", local.key_file)
