@@ -120,6 +120,12 @@ async def several_datagrams(run: Run) -> None:
     assert await run.one.get("a")
 
 
+async def long_write(run: Run) -> None:
+    await run.one.put("a", bytes(20_000))  # the client measures its path
+    run.begin()
+    await run.one.put("a", bytes(20_000))
+
+
 async def lease(run: Run) -> None:
     run.begin()
     granted = await run.one.grant_lease(60)
@@ -245,7 +251,7 @@ OPERATIONS = {
     for one in (
         *(without_a_follower, first_call_with_one_address, several_datagrams, lease, watch, mirror),
         *(lock, elected_worker, job, http_watch, http_lock, etcd_watch, etcd_lock, handover),
-        *(watch_at_a_follower, watch_of_a_long_value),
+        *(watch_at_a_follower, watch_of_a_long_value, long_write),
     )
 }
 IN_EACH_RUN = {"put", "get", "without a follower", "watch", "lock", "first call with one address"}

@@ -21,7 +21,8 @@ from raftudp.formats.wire.parts import (
 )
 from raftudp.limits import KIB, TRANSFER_BYTES_PER_PEER_MAXIMUM
 
-REPEATED_BYTES_MAXIMUM: Final = 8 * KIB
+REPEATED_BYTES_MAXIMUM: Final = 32 * KIB
+"""The size of the largest request that is repeated before its timeout, when its answer is late."""
 
 
 class Outgoing(NamedTuple):
