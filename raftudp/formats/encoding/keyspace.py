@@ -82,7 +82,9 @@ class _Head(NamedTuple):
 
 
 class _Elements(NamedTuple):
-    """The elements of a transaction. msgspec prepares its checks only once for a record."""
+    """The elements of a transaction, wrapped in a record for speed: msgspec prepares the checks of
+    a record once, but those of a bare array again for each transaction.
+    """
 
     elements: tuple[Any, ...]
 
@@ -114,15 +116,19 @@ def _lease(lease: int) -> int:
 
 
 def _own_ttl_ms(ttl_ms: int) -> int:
-    return ttl_ms and integer(ttl_ms, TTL_MS_MAXIMUM, TTL_MS_MINIMUM)
+    if ttl_ms == 0:  # the key has no time to live of its own
+        return 0
+    return integer(ttl_ms, TTL_MS_MAXIMUM, TTL_MS_MINIMUM)
 
 
 def _whole_page(page: Page) -> Page:
     total, keys, records = page
     if not len(keys) == len(records) <= total:
         raise DecodeError("the numbers of keys and records differ")
-    if [record for record in records if len(record) < LONG_HEAD_BYTES and record[0] & LONG_FLAG]:
-        raise DecodeError("not the record of a key")
+    for record in records:
+        # As in `record_from`. msgspec has checked that there is room for the short header.
+        if len(record) < LONG_HEAD_BYTES and record[0] & LONG_FLAG:
+            raise DecodeError("not the record of a key")
     return page
 
 
@@ -150,18 +156,26 @@ _OPTIONAL_FIELDS: Final[dict[type[Any], tuple[int, object]]] = {
 default. Trailing fields that have the default are not encoded.
 """
 _FETCH: Final = (BOUND, BOUND, or_none(INTEGER), BOOLEAN)
+_REFUSAL_NUMBER: Final = in_range(Failure.COMPACTED.value, Failure.FUTURE_REVISION.value)
+"""The numbers of the failures that a `Refuse` may have."""
 _ELEMENT_FIELDS: Final[dict[type[Any], tuple[Form, ...]]] = {
     _Head: (_COUNT, _COUNT, _COUNT, _PREFIXES),
     Compare: (BOUND, BOUND, Form(Target), Form(Relation), either(SIGNED, VALUE)),
     commands.GetRange: _FETCH,
     commands.PutKey: (KEY, VALUE, SIGNED, BOOLEAN, BOOLEAN),
     commands.DeleteRange: (BOUND, BOUND),
-    commands.Refuse: (
-        Form(in_range(Failure.COMPACTED.value, Failure.FUTURE_REVISION.value).annotation, Failure),
-    ),
+    commands.Refuse: (Form(_REFUSAL_NUMBER.annotation, finish=Failure),),
 }
-"""The types of the elements of a transaction. A type's position is its code in the encoding."""
-_CODES: Final = {kind: code for code, kind in enumerate(_ELEMENT_FIELDS)}
+"""The checks of the fields of each type of element in a transaction."""
+_CODES: Final[dict[type[Any], int]] = {
+    _Head: 0,
+    Compare: 1,
+    commands.GetRange: 2,
+    commands.PutKey: 3,
+    commands.DeleteRange: 4,
+    commands.Refuse: 5,
+}
+"""The code that begins each type of element. Logs store these codes, so they must never change."""
 _ELEMENT: Final = tagged(
     *[
         exact_record(kind, *checks, optional_count=int(kind is _Head), tag=_CODES[kind])
@@ -233,7 +247,7 @@ def _without_defaults(operation: tuple[object, ...]) -> tuple[object, ...]:
 def _elements_of(txn: Txn) -> list[tuple[Any, ...]]:
     """Flatten a transaction and its nested transactions into the list of elements to encode."""
     compares, success, failure, within = txn
-    head = (0, len(compares), len(success), len(failure))
+    head = (_CODES[_Head], len(compares), len(success), len(failure))
     elements: list[tuple[Any, ...]] = [head if within is None else (*head, within)]
     for part in (*compares, *success, *failure):
         if type(part) is Txn:
@@ -249,8 +263,11 @@ def has_deletion(txn: bytes) -> bool:
         elements = cbor.decode(txn)
     except DecodeError:
         return False
-    start = (_CODES[commands.DeleteRange],)
-    return type(elements) is tuple and start in [e[:1] for e in elements if type(e) is tuple]
+    if type(elements) is not tuple:
+        return False
+
+    codes = [element[0] for element in elements if type(element) is tuple and element]
+    return _CODES[commands.DeleteRange] in codes
 
 
 def decode_operation(kind: type[Any], data: bytes) -> KeyspaceOperation:
@@ -306,7 +323,10 @@ def _branches_from(head: _Head, elements: Iterator[Any], depth_left: int) -> Txn
 
     if len(compares) + len(steps) < compare_count + success_count + failure_count:
         raise DecodeError("an element of a transaction is missing")
-    return make(Txn, (compares, tuple(steps[:success_count]), tuple(steps[success_count:]), within))
+
+    success = tuple(steps[:success_count])
+    failure = tuple(steps[success_count:])
+    return make(Txn, (compares, success, failure, within))
 
 
 def encode_result(receipt: Receipt, pages: Sequence[Page | None]) -> bytes:

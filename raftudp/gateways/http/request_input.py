@@ -106,6 +106,11 @@ class Query:
         return value != b"false"
 
 
+def refuse_parameters(request: Request) -> None:
+    """Raise HttpError if the request has a query parameter. For routes that take none."""
+    Query(request)
+
+
 def lease_in(text: str) -> int:
     """Parse a lease ID. Raises HttpError if `text` is not a valid ID."""
     try:

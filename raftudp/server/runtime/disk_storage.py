@@ -271,7 +271,7 @@ def open_disk(
         str(path),
         wake,
         may_block_loop=may_block_loop,
-        find_lost_lock=directory.find_lost,
+        find_lost_lock_file=directory.find_lost,
     )
     return OpenedDisk(directory, recovery, DiskStorage(writer, recovery.instance, snapshot_bytes))
 

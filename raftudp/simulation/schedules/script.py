@@ -75,27 +75,34 @@ command's arguments. Every other command is a method `Script._do_...`.
 """
 
 _FACTS: Final[dict[str, Callable[[Machine], object]]] = {
-    "asked-for-votes": lambda m: any(event.action is Action.PRE_CAMPAIGN for event in m.trace),
-    "commit": lambda m: m.state.commit_index,
-    "damaged-snapshots": lambda m: m.damaged_snapshots,
-    "holds": lambda m: [
-        e.data.decode().partition(" ")[0]
-        for e in m.log
-        if e.kind is EntryKind.COMMAND and isinstance(e.data, bytes)
+    "asked-for-votes": lambda server: any(
+        event.action is Action.PRE_CAMPAIGN for event in server.trace
+    ),
+    "commit": lambda server: server.state.commit_index,
+    "damaged-snapshots": lambda server: server.damaged_snapshots,
+    "holds": lambda server: [
+        entry.data.decode().partition(" ")[0]
+        for entry in server.log
+        if entry.kind is EntryKind.COMMAND and isinstance(entry.data, bytes)
     ],
-    "instance": lambda m: transcript.render_identity(m.identity),
-    "leads": lambda m: m.state.role is Role.LEADER,
-    "may-stop": lambda m: m.state.shutdown.may_stop,
-    "member": lambda m: m.state.is_member,
-    "members": lambda m: transcript.render_membership(m.state.membership).split(),
-    "reads": lambda m: [r.read_index if r.refusal is None else "refused" for r in m.reads.values()],
-    "refusals": lambda m: [p.refusal.name for p in m.proposals.values() if p.refusal is not None],
-    "receives-snapshot": lambda m: m.state.snapshots.incoming is not None,
-    "role": lambda m: m.state.role.name,
-    "round": lambda m: m.state.replication.round,
-    "term": lambda m: m.state.current_term,
-    "terms": lambda m: [entry.term for entry in m.log],
+    "instance": lambda server: transcript.render_identity(server.identity),
+    "leads": lambda server: server.state.role is Role.LEADER,
+    "may-stop": lambda server: server.state.shutdown.may_stop,
+    "member": lambda server: server.state.is_member,
+    "members": lambda server: transcript.render_membership(server.state.membership).split(),
+    "reads": lambda server: [
+        read.read_index if read.refusal is None else "refused" for read in server.reads.values()
+    ],
+    "refusals": lambda server: [
+        each.refusal.name for each in server.proposals.values() if each.refusal is not None
+    ],
+    "receives-snapshot": lambda server: server.state.snapshots.incoming is not None,
+    "role": lambda server: server.state.role.name,
+    "round": lambda server: server.state.replication.round,
+    "term": lambda server: server.state.current_term,
+    "terms": lambda server: [entry.term for entry in server.log],
 }
+"""The facts that `expect` and `until` can test, by name. Each function reads one from a server."""
 
 
 def read_script(name: str) -> str:
@@ -139,10 +146,7 @@ class Script:
         blocks = []
         for block in text.strip().split("\n\n"):
             source = block.partition(SEPARATOR)[0]
-            lines = source.splitlines()
-            if note := " ".join(line[2:] for line in lines if line.startswith("> ")):
-                self.explain(note)
-            output = [seen for line in lines if line[0] not in "#>" for seen in self._line(line)]
+            output = self._run_block(source.splitlines())
             blocks.append(source + SEPARATOR + "\n".join(output) if output else source)
         return "\n\n".join(blocks) + "\n"
 
@@ -151,19 +155,38 @@ class Script:
         block.
         """
 
-    def _line(self, line: str) -> Iterator[str]:
+    def _run_block(self, lines: list[str]) -> list[str]:
+        """Run a block, and return its output. `>` begins an explanation, and `#` a comment."""
+        explanation = [line.removeprefix("> ") for line in lines if line.startswith("> ")]
+        if note := " ".join(explanation):
+            self.explain(note)
+
+        output: list[str] = []
+        for line in lines:
+            if line[0] not in "#>":
+                output += self._run_line(line)
+        return output
+
+    def _run_line(self, line: str) -> Iterator[str]:
         head, _, body = line.partition(": ")
         verb, *words = head.split()
-        if verb not in ("repeat", "until"):
-            for seen, repeated in groupby(self.command(verb, *words)):
-                times = len(list(repeated))
-                yield seen if times == 1 else f"{seen} ({times} times)"
+        if verb in ("repeat", "until"):
+            yield from self._run_loop(head, body)
             return
+
+        for seen, repeated in groupby(self.command(verb, *words)):
+            times = len(list(repeated))
+            yield seen if times == 1 else f"{seen} ({times} times)"
+
+    def _run_loop(self, head: str, body: str) -> Iterator[str]:
+        verb, *words = head.split()
         for count in range(REPETITIONS_MAXIMUM):
-            if count == int(words[0]) if verb == "repeat" else not self._difference(*words):
+            if verb == "repeat" and count == int(words[0]):
+                return
+            if verb == "until" and not self._difference(*words):
                 return
             for command in body.split(";"):
-                yield from self._line(command)
+                yield from self._run_line(command)
         raise Violation("script", f"`{head}` does not end")
 
     def command(self, verb: str, *words: str) -> list[str]:
@@ -211,9 +234,16 @@ class Script:
         self.cluster = self.new_cluster(names, self._seed, **self._settings)
 
     def _do_cluster(self, *words: str) -> None:
-        settings = {name: int(n) for name, n in (word.split("=") for word in words if "=" in word)}
-        names = [word for word in words if "=" not in word]
-        self.cluster = self.new_cluster(names, self._seed, **self._settings | settings)
+        names = []
+        settings = dict(self._settings)
+        for word in words:
+            if "=" in word:
+                setting, value = word.split("=")
+                settings[setting] = int(value)
+            else:
+                names.append(word)
+
+        self.cluster = self.new_cluster(names, self._seed, **settings)
         self.cluster.create_and_open()
 
     def _do_create_second(self, *names: str) -> None:
@@ -277,15 +307,16 @@ class Script:
         self._held[label] = self.cluster.take(*selection(*which))
         return (f"held: {transcript.render_addressed(sent)}" for sent in self._held[label])
 
-    def _do_release(self, label: str, count: str = "99") -> None:
+    def _do_release(self, label: str, count: str | None = None) -> None:
         held = self._held[label]
         if not held:
             raise Violation("script", f"no message is held as `{label}`")
+        end = len(held) if count is None else int(count)
         cut = self.cluster.cut_links
         self.cluster.cut_links = set()
-        self.cluster.deliver_messages(held[: int(count)])
+        self.cluster.deliver_messages(held[:end])
         self.cluster.cut_links = cut
-        del held[: int(count)]
+        del held[:end]
 
     # ---- requests
 
@@ -301,13 +332,17 @@ class Script:
 
     def _do_open_session(self, name: str) -> None:
         self._session = len(self.cluster.machines[name].log) + 1
-        command = Command(self._session.to_bytes(16), 0, 0, 0, OpenSession())
+        client_id = self._session.to_bytes(16)
+        command = Command(
+            client_id, opened_at=0, sequence=0, first_incomplete=0, operation=OpenSession()
+        )
         self.cluster.propose(name, encode_command(command))
 
     def _do_put(self, name: str, key: str, value_bytes: str) -> None:
         self._puts += 1
         put = Put(key.encode(), bytes(int(value_bytes)))
-        command = Command(self._session.to_bytes(16), self._session, self._puts, 1, put)
+        client_id = self._session.to_bytes(16)
+        command = Command(client_id, self._session, self._puts, first_incomplete=1, operation=put)
         state = self.cluster.machines[name].state
         if state.log.level < SERVING_LEVEL and int(value_bytes) > LARGE_COMMAND_BYTES:
             append_in_parts(state, command)

@@ -2,8 +2,9 @@
 event loop continues.
 
 One thread writes the log. All writes that wait when a sync returns are its next batch (group
-commit). Only this thread renames and deletes files. Another thread writes snapshots under temporary
-names, so that a large one does not delay votes and acknowledgements. It also looks for lost files.
+commit). Only this thread renames and deletes segments and finished snapshots. Another thread writes
+snapshots under temporary names, so that a large one does not delay votes and acknowledgements. It
+also deletes the temporary file of an abandoned snapshot, and looks for lost files.
 
 On a fast disk, a sync takes less time than passing the write to a thread and back. So the event
 loop writes directly while the thread is idle, at the end of its iteration. If a write took long,
@@ -137,6 +138,9 @@ class LogWorker(Worker):
         """A histogram of the durations of all writes to the log."""
 
         self.is_reported = False
+        """Whether `tell` has announced durable writes since the last `DiskWriter.take_durable`.
+        Only this thread sets it, after it has raised `durable`. Only the event loop resets it.
+        """
         super().__init__("log-writer", tell)
 
     def put(self, job: DiskJob | Writing) -> None:
@@ -325,13 +329,14 @@ class DiskWriter:
         wake: Callable[[], None],
         *,
         may_block_loop: bool = True,
-        find_lost_lock: Callable[[], list[str]] = list,
+        find_lost_lock_file: Callable[[], list[str]] = list,
     ) -> None:
         """Start the threads that write the log and the snapshots.
 
         `where` names the data directory in messages. The threads call `wake` when `take_durable`
         has something to report. If `may_block_loop` is False, the event loop never writes the log
-        itself. `find_lost_lock` is `DataDirectory.find_lost`.
+        itself. `find_lost_lock_file` is `DataDirectory.find_lost`, which returns the name of the
+        directory's lock file if that was deleted or replaced.
         """
         self._log = log
         self._files = files
@@ -339,11 +344,14 @@ class DiskWriter:
         self._reported = 0
         self._streams = 0
 
-        self._find_lost_lock = find_lost_lock
+        self._find_lost_lock_file = find_lost_lock_file
         self._is_checking = False
         self.lost_files: Sequence[str] = ()
         """The names of the files that a check has found deleted or replaced. Each loss has a new
         list. It is empty again when the rewrite is durable.
+
+        The event loop only reads it. The snapshot thread assigns it in a check, which is queued
+        only while it is empty. The log thread assigns it at the end of a rewrite.
         """
 
         self._snapshots = Worker("snapshot-writer", wake)
@@ -387,7 +395,7 @@ class DiskWriter:
         """Queue a search for lost files, unless one is unfinished or has found some."""
 
         def job() -> None:
-            self.lost_files = self._find_lost_lock() + self._log.expected.find_lost()
+            self.lost_files = self._find_lost_lock_file() + self._log.expected.find_lost()
             self._is_checking = False
 
         if not self._is_checking and not self.lost_files:
@@ -425,6 +433,8 @@ class DiskWriter:
         """The number of writes that have become durable since the last call. After a failure, every
         call raises StorageError.
         """
+        # Reset the flag before reading `durable`. In the other order, a write that ended between
+        # the two steps would not be counted, and would not wake the event loop either.
         self._writer.is_reported = False
         if (failure := self._writer.failure or self._snapshots.failure) is not None:
             if isinstance(failure, OSError):

@@ -37,6 +37,8 @@ ATTEMPT_INTERVAL_US: Final = 100_000
 known and is only being checked. The wait is longer than `REORDERING_US`, so that a network queue
 that is full for a moment does not drop all attempts.
 """
+TIMEOUT_ROUND_TRIPS: Final = 3
+"""How many measured round trips a round waits for the acknowledgement of its small probe."""
 TIMEOUT_US_MINIMUM: Final = 250_000
 TIMEOUT_US_MAXIMUM: Final = 4_000_000
 CHECK_INTERVAL_US: Final = 2_000_000
@@ -126,20 +128,24 @@ class SizeSearch:
         """Record that the MTU probe of `size_bytes` from round `number` was acknowledged. That
         round may be the current round or an earlier round.
         """
-        if number < self._first_valid_round or not (
-            self._passed_bytes <= size_bytes <= self._route_bytes
-        ):
-            return
-        if size_bytes > self._passed_bytes or self.is_settled:
-            self._losses = 0
+        if number < self._first_valid_round:
+            return  # the path has changed since that round
+        if not self._passed_bytes <= size_bytes <= self._route_bytes:
+            return  # a smaller size is no news, and a larger one can't be sent any more
+
         if size_bytes > self._passed_bytes:
+            # The path may carry even more, so the search goes on, or resumes.
             self._passed_bytes = size_bytes
             self.is_settled = False
+            self._losses = 0
+        elif self.is_settled:
+            self._losses = 0  # the size in use still passes
+
         if self._lost_bytes is not None and size_bytes >= self._lost_bytes:
-            self._lost_bytes = None
+            self._lost_bytes = None  # that loss was random, or the path has grown
         self._unanswered = [size for size in self._unanswered if size > size_bytes]
         if size_bytes == self._route_bytes:
-            self._settle()
+            self._settle()  # no larger size is left to try
 
     def end_round(self) -> None:
         """End the round after its small probe has arrived. Unacknowledged probes count as lost."""
@@ -152,9 +158,13 @@ class SizeSearch:
             return
 
         if lost:
-            self._losses = self._losses + 1 if lost[-1] == self._lost_bytes else 1
-            self._lost_bytes = lost[-1]
+            # The smallest lost size bounds the search. Only repeated losses of one size add up.
+            smallest = lost[-1]
+            self._losses = self._losses + 1 if smallest == self._lost_bytes else 1
+            self._lost_bytes = smallest
         if self._lost_bytes == self._passed_bytes + 1:
+            # No size lies between the two. The one that passed is safe to use at once, but the
+            # loss may be random, so the search ends only when it has been repeated.
             self.datagram_bytes = max(self.datagram_bytes, self._passed_bytes)
             if self._losses >= ATTEMPTS:
                 self._settle()
@@ -255,8 +265,10 @@ class Paths[ReceiverT: Hashable]:
 
     def sizes(self) -> dict[ReceiverT, PathSize]:
         """The current datagram size of each known path, by receiver."""
-        searches = ((receiver, path.search) for receiver, path in self._paths.items())
-        return {name: PathSize(one.datagram_bytes, one.is_settled) for name, one in searches}
+        return {
+            receiver: PathSize(path.search.datagram_bytes, path.search.is_settled)
+            for receiver, path in self._paths.items()
+        }
 
     def note_sent(self, receiver: ReceiverT, size_bytes: int) -> None:
         """Record that a large datagram, or a run of datagrams, of `size_bytes` in total was sent.
@@ -267,8 +279,13 @@ class Paths[ReceiverT: Hashable]:
             if len(self._paths) >= PATHS_MAXIMUM:
                 self._paths.popitem(last=False)
             path = self._paths[receiver] = _Path()
-        if path.is_used or size_bytes <= DATAGRAM_BYTES_MINIMUM < path.search.datagram_bytes:
+        if path.is_used:
             return
+        # On a path that has carried more than the minimum, only traffic above it is worth a check.
+        carries_more = path.search.datagram_bytes > DATAGRAM_BYTES_MINIMUM
+        if carries_more and size_bytes <= DATAGRAM_BYTES_MINIMUM:
+            return
+
         path.sent_bytes += size_bytes
         if path.sent_bytes >= WORTHWHILE_BYTES:
             path.is_used = True
@@ -279,21 +296,23 @@ class Paths[ReceiverT: Hashable]:
         """Process the MTU probes that `message` acknowledges. Returns True if it acknowledges
         nothing else.
         """
-        told = message.transfers
-        probes = [one.transfer - PROBE for one in told if one.transfer >= PROBE]
+        transfers = message.transfers
+        probes = [arrived.transfer - PROBE for arrived in transfers if arrived.transfer >= PROBE]
         if probes and (path := self._paths.get(receiver)) is not None:
             for probe in probes:
-                self._take(receiver, path, *divmod(probe, _SIZES), now_us=now_us)
-        return len(probes) == len(told)
+                number, size_bytes = divmod(probe, _SIZES)
+                self._acknowledge_probe(receiver, path, number, size_bytes, now_us=now_us)
+        return len(probes) == len(transfers)
 
-    def _take(
+    def _acknowledge_probe(
         self, receiver: ReceiverT, path: _Path, number: int, size_bytes: int, *, now_us: int
     ) -> None:
         search = path.search
         search.acknowledge(number, size_bytes)
         if size_bytes == SMALL_PROBE_BYTES and number == path.round and not path.is_answered:
             path.is_answered = True
-            path.timeout_us = max(TIMEOUT_US_MINIMUM, 3 * (now_us - path.began_us))
+            round_trip_us = now_us - path.began_us
+            path.timeout_us = max(TIMEOUT_US_MINIMUM, TIMEOUT_ROUND_TRIPS * round_trip_us)
             wait_us = ATTEMPT_INTERVAL_US if search.is_settled else REORDERING_US
             self._wake(receiver, path, now_us + wait_us)
 
@@ -308,12 +327,13 @@ class Paths[ReceiverT: Hashable]:
             path = self._paths.get(receiver)
             if path is not None and path.due_us == due_us:
                 path.due_us = NEVER
-                if self._needs_round(receiver, path, now_us):
+                is_next_due = self._end_round(receiver, path, now_us)
+                if is_next_due:
                     self._begin_round(receiver, path, now_us)
                     rounds += 1
         self.next_deadline_us = timers[0][0] if timers else NEVER
 
-    def _needs_round(self, receiver: ReceiverT, path: _Path, now_us: int) -> bool:
+    def _end_round(self, receiver: ReceiverT, path: _Path, now_us: int) -> bool:
         """End the latest round. Returns whether the next one must begin now."""
         if not path.is_answered:
             return path.is_used
@@ -340,13 +360,14 @@ class Paths[ReceiverT: Hashable]:
         if empty is None:
             return
 
-        overhead_bytes = len(empty[0]) + _LENGTH_BYTES
-        address = empty[1]
+        empty_datagram, address = empty
+        overhead_bytes = len(empty_datagram) + _LENGTH_BYTES
         route_bytes = min(self._socket.route_bytes(address), self._maximum_bytes)
         sizes = path.search.begin_round(path.round, max(route_bytes, SMALL_PROBE_BYTES), now_us)
         for size_bytes in (*sizes, SMALL_PROBE_BYTES):
             data = bytes(size_bytes - overhead_bytes)
-            part = Part(first + size_bytes, 0, 2, len(data) + 1, data)
+            total_bytes = len(data) + 1  # one byte is left for the second part
+            part = Part(first + size_bytes, 0, 2, total_bytes, data)
             if probe := self._encrypt(receiver, part):
                 self._socket.send_whole(*probe)
 

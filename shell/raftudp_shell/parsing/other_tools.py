@@ -7,78 +7,89 @@ import os
 import re
 from collections.abc import Container, Sequence
 from itertools import dropwhile
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.common.sentences import listed
 from raftudp_shell.parsing.words import quoted
 
-_PROGRAMS: Final = ("etcdctl", "redis-cli", "consul", "kv")
-_OURS: Final = {
-    "ls {PREFIX} --keys": "get --keys-only, get --keys, ls --keys-only",
-    "ls {PREFIX} --count": "get --count-only",
-    "ls {PREFIX}": "get --prefix, get --recurse, get --from-key, ls --prefix, ls --recursive",
-    "ls --count": "dbsize",
-    "ls": "keys, scan, dir, ll, find, range, hgetall, hkeys",
-    "get {KEY} --raw": "get --print-value-only",
-    "get {KEY} --details": "get --detailed",
-    "get KEY --ttl": "ttl, pttl",
-    "get KEY --json": "get --w, get --write-out",
-    "get": "cat, show, print, exists, mget, hget, strlen",
-    "put KEY VALUE --new": "setnx, set nx",
-    "put KEY VALUE --must-exist": "set xx",
-    "put KEY VALUE --ttl TIME": "expire, pexpire, setex, psetex, set ex, set px",
-    "put KEY VALUE --keep-lease": "put --ignore-lease, set keepttl",
-    "put": "insert, update, create, touch, hset, persist",
-    "del --prefix {PREFIX}": "delete --recurse, del --recurse",
-    'del --prefix ""': "flushall, flushdb",
-    "del": "rm, remove, unset, erase, drop, unlink, hdel",
-    "submit compare": "cas, put --cas, getset, append",
-    "increment {KEY}": "incr",
-    "increment KEY N": "incrby",
-    "increment {KEY} -1": "decr, decrement",
-    "increment KEY -N": "decrby",
-    "submit transaction": "txn, multi, exec, mset, rename",
-    "submit delete": "submit rm",
-    "submit list": "submit keys",
-    "watch {PREFIX}": "watch --prefix, subscribe, psubscribe, monitor",
-    "store {NAME}|export": "dump",
-    "log {NAME}|raftudp logs FILE...": "logs",
-    "export": "save, bgsave",
-    "import": "load",
-    "revert": "undo",
-    "du": "memory",
-    "lease list": "leases",
-    "lease show {ID}": "lease timetolive --keys",
-    "lease renew {ID}": "lease keep-alive --once",
-    "unlock": "release",
-    "queue": "queues, jobs, llen",
-    "queue PREFIX retry ID": "retry, requeue",
-    "compare": "endpoint hashkv",
-    "why --check": "endpoint health, alarm",
-    "members": "member list, operator list-peers, cluster nodes",
-    "leader transfer NAME": "move-leader, failover, operator transfer-leader",
-    "status": "ps, info, health, ping, role, endpoint, cluster",
-    "stop": "shutdown, halt",
-    "cut": "partition, isolate",
-    "forget": "wipe",
-    "help": "man",
-    "raftudp restore FILE": "snapshot restore",
-    "raftudp inspect FILE": "snapshot status, snapshot inspect",
-    "raftudp backup FILE": "snapshot",
-    "raftudp lock NAME COMMAND": "lock, elect",
-    "raftudp --version": "version",
-    "raftudp access": "user, auth, acl",
-}
-"""Maps each raftudp command to its comma-separated equivalents in other tools, for "Did you mean"
-errors.
 
-A typed line matches an equivalent if it has the same first word, and contains the equivalent's
-other words anywhere. The first match counts. In the raftudp command, `|` separates alternative
-suggestions. A name in braces is replaced by the typed argument if there is exactly one.
-"""
+class _Rule(NamedTuple):
+    """Commands of other tools, and what to suggest for them."""
+
+    theirs: list[str]
+    """A line matches one of these if it has the same first word, and the other words anywhere."""
+    ours: list[str]
+    """The suggestions. A name in braces is replaced by the typed argument, if there is just one."""
+    note: str = ""
+    """A sentence that precedes the suggestions, without its full stop."""
+
+
+_PROGRAMS: Final = ("etcdctl", "redis-cli", "consul", "kv")
 _ABOUT_KEEPTTL: Final = (
-    ". Here a write restarts the time of --ttl, so create a key with --lease if its end is fixed"
+    "Here a write restarts the time of --ttl, so create a key with --lease if its end is fixed"
 )
+_LOGS: Final = _Rule(["logs"], ["log {NAME}", "raftudp logs FILE..."])
+_RULES: Final = (
+    _Rule(["get --keys-only", "get --keys", "ls --keys-only"], ["ls {PREFIX} --keys"]),
+    _Rule(["get --count-only"], ["ls {PREFIX} --count"]),
+    _Rule(["get --prefix", "get --recurse", "get --from-key"], ["ls {PREFIX}"]),
+    _Rule(["ls --prefix", "ls --recursive"], ["ls {PREFIX}"]),
+    _Rule(["dbsize"], ["ls --count"]),
+    _Rule(["keys", "scan", "dir", "ll", "find", "range", "hgetall", "hkeys"], ["ls"]),
+    _Rule(["get --print-value-only"], ["get {KEY} --raw"]),
+    _Rule(["get --detailed"], ["get {KEY} --details"]),
+    _Rule(["ttl", "pttl"], ["get KEY --ttl"]),
+    _Rule(["get --w", "get --write-out"], ["get KEY --json"]),
+    _Rule(["cat", "show", "print", "exists", "mget", "hget", "strlen"], ["get"]),
+    _Rule(["setnx", "set nx"], ["put KEY VALUE --new"]),
+    _Rule(["set xx"], ["put KEY VALUE --must-exist"]),
+    _Rule(
+        ["expire", "pexpire", "setex", "psetex", "set ex", "set px"], ["put KEY VALUE --ttl TIME"]
+    ),
+    _Rule(["put --ignore-lease"], ["put KEY VALUE --keep-lease"]),
+    _Rule(["set keepttl"], ["put KEY VALUE --keep-lease"], _ABOUT_KEEPTTL),
+    _Rule(["insert", "update", "create", "touch", "hset", "persist"], ["put"]),
+    _Rule(["delete --recurse", "del --recurse"], ["del --prefix {PREFIX}"]),
+    _Rule(["flushall", "flushdb"], ['del --prefix ""']),
+    _Rule(["rm", "remove", "unset", "erase", "drop", "unlink", "hdel"], ["del"]),
+    _Rule(["cas", "put --cas", "getset", "append"], ["submit compare"]),
+    _Rule(["incr"], ["increment {KEY}"]),
+    _Rule(["incrby"], ["increment KEY N"]),
+    _Rule(["decr", "decrement"], ["increment {KEY} -1"]),
+    _Rule(["decrby"], ["increment KEY -N"]),
+    _Rule(["txn", "multi", "exec", "mset", "rename"], ["submit transaction"]),
+    _Rule(["submit rm"], ["submit delete"]),
+    _Rule(["submit keys"], ["submit list"]),
+    _Rule(["watch --prefix", "subscribe", "psubscribe", "monitor"], ["watch {PREFIX}"]),
+    _Rule(["dump"], ["store {NAME}", "export"]),
+    _LOGS,
+    _Rule(["save", "bgsave"], ["export"]),
+    _Rule(["load"], ["import"]),
+    _Rule(["undo"], ["revert"]),
+    _Rule(["memory"], ["du"]),
+    _Rule(["leases"], ["lease list"]),
+    _Rule(["lease timetolive --keys"], ["lease show {ID}"]),
+    _Rule(["lease keep-alive --once"], ["lease renew {ID}"]),
+    _Rule(["release"], ["unlock"]),
+    _Rule(["queues", "jobs", "llen"], ["queue"]),
+    _Rule(["retry", "requeue"], ["queue PREFIX retry ID"]),
+    _Rule(["endpoint hashkv"], ["compare"]),
+    _Rule(["endpoint health", "alarm"], ["why --check"]),
+    _Rule(["member list", "operator list-peers", "cluster nodes"], ["members"]),
+    _Rule(["move-leader", "failover", "operator transfer-leader"], ["leader transfer NAME"]),
+    _Rule(["ps", "info", "health", "ping", "role", "endpoint", "cluster"], ["status"]),
+    _Rule(["shutdown", "halt"], ["stop"]),
+    _Rule(["partition", "isolate"], ["cut"]),
+    _Rule(["wipe"], ["forget"]),
+    _Rule(["man"], ["help"]),
+    _Rule(["snapshot restore"], ["raftudp restore FILE"]),
+    _Rule(["snapshot status", "snapshot inspect"], ["raftudp inspect FILE"]),
+    _Rule(["snapshot"], ["raftudp backup FILE"]),
+    _Rule(["lock", "elect"], ["raftudp lock NAME COMMAND"]),
+    _Rule(["version"], ["raftudp --version"]),
+    _Rule(["user", "auth", "acl"], ["raftudp access"]),
+)
+"""The first rule that matches counts, so `snapshot restore` must precede `snapshot`."""
 
 
 def about_other_tool(texts: Sequence[str], known: Container[str]) -> str | None:
@@ -88,43 +99,64 @@ def about_other_tool(texts: Sequence[str], known: Container[str]) -> str | None:
     `known` has the first words of this shell's commands.
     """
     typed = list(dropwhile(_PROGRAMS.__contains__, texts))
-    # The options of Consul have one hyphen.
-    words = [re.sub("^-+", "--", text.partition("=")[0].lower()) for text in typed]
+    if not typed:
+        return None
 
-    for ours, theirs in _OURS.items():
-        for first, *others in map(str.split, theirs.split(",")):
-            if words[:1] == [first] and set(others) <= set(words[1:]):
-                found = [typed[words.index(word)] for word in (first, *others)]
-                rest = [text for text in typed if text not in found and not text.startswith("-")]
-                problem = f"'{' '.join(found)}' is unknown"
-                if first in known:
-                    problem = f"'{found[-1]}' is unknown after '{' '.join(found[:-1])}'"
+    words = [_normalized(text) for text in typed]
+    if match := _first_match(words):
+        rule, command = match
+        if rule is _LOGS:
+            rule = _rule_for_logs(known)
+        found = [typed[words.index(word)] for word in command]
+        arguments = [text for text in typed if text not in found and not text.startswith("-")]
+        return _message(rule, found, arguments, is_first_known=words[0] in known)
 
-                commands = ours
-                if first == "logs":
-                    note, commands = _about_logs(ours, known)
-                    problem += note
-                elif "keepttl" in others:
-                    problem += _ABOUT_KEEPTTL
-                meant = (f"'{_filled(one, rest)}'" for one in commands.split("|"))
-                return f"{problem}. Did you mean {listed(meant, 'or')}?"
-
-    if typed and len(typed) < len(texts):
+    if len(typed) < len(texts):
         return f"'{texts[0]}' is unknown. Did you mean '{' '.join(map(quoted, typed))}'?"
     return None
 
 
-def _about_logs(usual: str, known: Container[str]) -> tuple[str, str]:
-    """Return a note and the suggestions for `logs`, which depend on where the servers run."""
+def _normalized(text: str) -> str:
+    """Spell a typed word as the rules do: in lower case, and without `=VALUE`."""
+    name = text.partition("=")[0].lower()
+    return re.sub("^-+", "--", name)  # the options of Consul have one hyphen
+
+
+def _first_match(words: Sequence[str]) -> tuple[_Rule, list[str]] | None:
+    """Return the first rule that matches `words`, and the words of its command that matched."""
+    for rule in _RULES:
+        for command in map(str.split, rule.theirs):
+            if command[0] == words[0] and set(command[1:]) <= set(words[1:]):
+                return rule, command
+    return None
+
+
+def _rule_for_logs(known: Container[str]) -> _Rule:
+    """Adapt the rule for `logs` to where the servers run."""
+    # Every start of the shell loads this module, but only `logs` needs these. One loads `ssl`.
     from raftudp.common.connection import is_up_running
     from raftudp.system.kubernetes.api import HOST_VARIABLE
 
     is_shell_of_up = "start" in known
     if is_shell_of_up or is_up_running():
-        return ". In another terminal, 'raftudp logs' alone shows all replicas of 'up'", usual
+        note = "In another terminal, 'raftudp logs' alone shows all replicas of 'up'"
+        return _LOGS._replace(note=note)
     if HOST_VARIABLE in os.environ:
-        return ". A replica's messages are read outside the pod", "log {NAME}|kubectl logs {NAME}"
-    return "", usual
+        note = "A replica's messages are read outside the pod"
+        return _LOGS._replace(ours=["log {NAME}", "kubectl logs {NAME}"], note=note)
+    return _LOGS
+
+
+def _message(rule: _Rule, found: list[str], arguments: list[str], *, is_first_known: bool) -> str:
+    """Word the error. `found` has the words that matched `rule`, as they were typed."""
+    if is_first_known:
+        problem = f"'{found[-1]}' is unknown after '{' '.join(found[:-1])}'"
+    else:
+        problem = f"'{' '.join(found)}' is unknown"
+
+    meant = (f"'{_filled(command, arguments)}'" for command in rule.ours)
+    sentences = [problem, rule.note, f"Did you mean {listed(meant, 'or')}?"]
+    return ". ".join(filter(None, sentences))
 
 
 def _filled(command: str, arguments: Sequence[str]) -> str:

@@ -91,6 +91,35 @@ def full_fields(item: Item | Change) -> JsonObject:
     return item_fields(item) | number_fields(item)
 
 
+class _RowMaker:
+    """Makes the table rows of keys, and notes what the lines around the table say about them."""
+
+    def __init__(self, revision: int | None, *, has_details: bool) -> None:
+        self.count = 0
+        self.has_locks = False
+        self._has_details = has_details
+        self._created_width = max(len("CREATED"), len(str(revision)))
+
+    def titles(self) -> tuple[str, str, str]:
+        if self._has_details:
+            return "KEY", "VALUE", self._details("REVISION", "CREATED", "VERSION", "LEASE")
+        return "KEY", "VALUE", "REVISION"
+
+    def row(self, item: Item) -> ItemRow:
+        key, value, changed = item
+        self.count += 1
+        self.has_locks = self.has_locks or key.startswith(LOCK_PREFIX)
+
+        numbers = str(changed)
+        if self._has_details:
+            lease = lease_text(item.lease) if item.lease else "-"
+            numbers = self._details(changed, item.create_revision, item.version, lease)
+        return visible(text_of(key)), beginning_of(value), numbers
+
+    def _details(self, changed: object, created: object, version: object, lease: str) -> str:
+        return f"{changed}  {created:>{self._created_width}}  {version:>7}  {lease:>16}"
+
+
 def item_texts(
     prefix: bytes,
     items: Iterable[Item],
@@ -103,40 +132,27 @@ def item_texts(
     """Yield the text of a listing: the number of keys, and a table of the keys.
 
     For a long table, the number comes last, because printing begins before it is known. `revision`
-    is shown only at a terminal.
+    is shown only at a terminal. `owner` begins the first line if the keys are one server's own
+    copy, and says whose. Such a listing has no note about locks.
     """
-    count = 0
-    has_locks = False
-    created_width = max(len("CREATED"), len(str(revision)))
+    maker = _RowMaker(revision, has_details=has_details)
+    rows = map(maker.row, items)
+    first_rows = list(islice(rows, ROWS_PER_PAGE + 1))
+    is_long = len(first_rows) > ROWS_PER_PAGE
 
-    def details(changed: object, created: object, version: object, lease: str) -> str:
-        return f"{changed}  {created:>{created_width}}  {version:>7}  {lease:>16}"
-
-    def rows() -> Iterator[ItemRow]:
-        nonlocal count, has_locks
-        for item in items:
-            key, value, changed = item
-            count += 1
-            has_locks = has_locks or key.startswith(LOCK_PREFIX)
-            numbers = str(changed)
-            if has_details:
-                lease = lease_text(item.lease) if item.lease else "-"
-                numbers = details(changed, item.create_revision, item.version, lease)
-            yield visible(text_of(key)), beginning_of(value), numbers
-
-    remaining = rows()
-    first = list(islice(remaining, ROWS_PER_PAGE + 1))
-    is_long = len(first) > ROWS_PER_PAGE
-    number = f"more than {ROWS_PER_PAGE:,} keys" if is_long else counted(count)
+    number = f"more than {ROWS_PER_PAGE:,} keys" if is_long else counted(maker.count)
     beginning = f" beginning with '{visible(text_of(prefix))}'" if prefix else ""
-    moment = f"  (revision {revision})" if layout.is_terminal and revision is not None else ""
-    yield f"{layout.head(f'{owner}{number}{beginning}')}{moment}\n"
-    if first:
-        last = details("REVISION", "CREATED", "VERSION", "LEASE") if has_details else "REVISION"
-        yield from table_texts(("KEY", "VALUE", last), chain(first, remaining), layout)
+    heading = layout.head(f"{owner}{number}{beginning}")
+    if layout.is_terminal and revision is not None:
+        heading += f"  (revision {revision})"
+    yield f"{heading}\n"
+
+    if first_rows:
+        yield from table_texts(maker.titles(), chain(first_rows, rows), layout)
+
     if layout.is_terminal and is_long:
-        yield f"{counted(count)}\n"
-    if layout.is_terminal and has_locks and not owner:
+        yield f"{counted(maker.count)}\n"
+    if layout.is_terminal and maker.has_locks and not owner:
         yield _LOCKS_NOTE
 
 
@@ -144,12 +160,16 @@ def with_items(before: JsonObject, items: Iterable[JsonObject], after: JsonObjec
     """Yield the text of one JSON object in pieces: the fields of `before`, the array `items`, and
     the fields of `after`.
     """
-    separator = f'{json.dumps(before)[:-1]}, "items": ['
-    for text in joined(map(json.dumps, items), ", "):
-        yield f"{separator}{text}"
-        separator = ", "
-    start = separator if separator != ", " else ""
-    yield f"{start}]{', ' if after else ''}{json.dumps(after)[1:]}\n"
+    opening = "{" + ", ".join([*_field_texts(before), '"items": ['])
+    chunks = joined(map(json.dumps, items), ", ")
+    yield opening + next(chunks, "")  # together, so that an early error leaves no output
+    for chunk in chunks:
+        yield f", {chunk}"
+    yield ", ".join(["]", *_field_texts(after)]) + "}\n"
+
+
+def _field_texts(fields: JsonObject) -> list[str]:
+    return [f"{json.dumps(name)}: {json.dumps(value)}" for name, value in fields.items()]
 
 
 def json_lines(objects: Iterable[JsonObject]) -> Iterator[str]:

@@ -30,6 +30,15 @@ class UnaryCall:
     The call runs as a chain of methods, each of which calls the next. A method that must wait
     passes a coroutine function to `_wait`, and that coroutine continues the chain. Every call
     reaches `end` exactly once. Public methods raise nothing.
+
+    The stages, in order:
+
+    1. `begin` gets the request, a slot for running calls, and a turn from the scheduler.
+    2. `_plan` asks the service for a `Plan`. Without one, `_answer_without_plan` replaces 3 and 4.
+    3. `_submit` passes the plan's request to the cluster.
+    4. `complete` builds the response from the cluster's result.
+    5. `_answer` writes the audit line and takes a turn for the response, and `_send` sends it.
+    6. `end` releases everything. An error or `cancel` leads here from any stage.
     """
 
     def __init__(
@@ -76,14 +85,22 @@ class UnaryCall:
         try:
             self._limits.open(self._earlier_calls)
             self._is_open = True
-            if (request := self.stream.receive_now()) is None:
+
+            request = self.stream.receive_now()
+            if request is None:
                 self._wait(self._receive)
-            elif not self._limits.take_slot_now(self.caller, self._earlier_calls):
+                return
+
+            has_slot = self._limits.take_slot_now(self.caller, self._earlier_calls)
+            if not has_slot:
                 self._wait(partial(self._wait_for_slot, request))
-            elif (turn := self._take_turn(self._work_of(request))) is None:
-                self._run(request)
+                return
+
+            turn = self._take_turn(self._work_of(request))
+            if turn is None:
+                self._plan(request)
             else:
-                self._wait(partial(self._run_later, request, turn))
+                self._wait(partial(self._plan_later, request, turn))
         except Exception as error:
             self.end(error)
 
@@ -95,7 +112,7 @@ class UnaryCall:
             await self._limits.wait_for_slot(
                 self.caller, request.ByteSize(), self.stream.token_name
             )
-        await self._run_later(request, self._take_turn(self._work_of(request)))
+        await self._plan_later(request, self._take_turn(self._work_of(request)))
 
     def _work_of(self, request: Proto) -> int:
         method = self.method
@@ -116,21 +133,24 @@ class UnaryCall:
             return None
         return self.caller.share.queue(more_work)
 
-    async def _run_later(self, request: Proto, turn: asyncio.Future[None] | None) -> None:
+    async def _plan_later(self, request: Proto, turn: asyncio.Future[None] | None) -> None:
         if turn is not None:
             await turn
         if self.method.needs_token:
             await self.caller.known.confirm()  # the token check may be old by now
-        self._run(request)
+        self._plan(request)
 
-    def _run(self, request: Proto) -> None:
+    def _plan(self, request: Proto) -> None:
         method = self.method
         caller = self.caller
         if method.plan is None:
             assert method.answer is not None, "only a lasting method has neither"
-            self._wait(partial(self._run_long, Later(method.answer, caller, request)))
-        elif isinstance(plan := method.plan(caller, request), Later):
-            self._wait(partial(self._run_long, plan))
+            self._wait(partial(self._answer_without_plan, Later(method.answer, caller, request)))
+            return
+
+        plan = method.plan(caller, request)
+        if isinstance(plan, Later):
+            self._wait(partial(self._answer_without_plan, plan))
         elif plan.change is not None and caller.gateway.log.is_behind():
             self._wait(partial(self._submit_later, plan))
         else:
@@ -148,11 +168,14 @@ class UnaryCall:
             self._writes = self.caller.shared.writes.part_of(self.caller.share)
             self._writes.begin(self)
 
-    async def _run_long(self, later: Later) -> None:
+    async def _answer_without_plan(self, later: Later) -> None:
         """Answer a call with the result of the coroutine function `later`, instead of a `Plan`."""
-        # A call without a plan is more work.
-        if (more_work := CALL_WORK - self._work) and (turn := self._take_turn(more_work)):
-            await turn
+        # Such a call costs `CALL_WORK`. It needs a turn for what its first turn did not cover.
+        more_work = CALL_WORK - self._work
+        if more_work:
+            turn = self._take_turn(more_work)
+            if turn is not None:
+                await turn
         if self.method.needs_token:
             await self.caller.known.confirm()
         self._answer(await later())
@@ -172,7 +195,8 @@ class UnaryCall:
             self.end(outcome)
             return
         try:
-            if isinstance(response := respond(outcome), Later):
+            response = respond(outcome)
+            if isinstance(response, Later):
                 self._wait(partial(self._answer_later, response))
             else:
                 self._answer(response)
@@ -180,6 +204,8 @@ class UnaryCall:
             self.end(error)
 
     async def _answer_later(self, later: Later) -> None:
+        # The call now costs `CALL_WORK` too, but only its response is left. So it doesn't use
+        # `_take_turn`, which admits requests: `_answer` takes a turn for the whole amount.
         self._limits.work += CALL_WORK - self._work
         self._work = CALL_WORK
         self._answer(await later())
@@ -199,7 +225,8 @@ class UnaryCall:
         self._send(response)
 
     def _send(self, response: Proto) -> None:
-        if (rest := self.stream.send_now(response)) is None:
+        rest = self.stream.send_now(response)
+        if rest is None:
             self.end(None)
         else:
             self._stop_running()  # a caller that reads nothing holds no slot
@@ -254,16 +281,16 @@ class UnaryCall:
     def _wait(self, wait: _Wait) -> None:
         self._next_wait = wait
         if self._task is None:
-            self._task = asyncio.create_task(self._run_task())
+            self._task = asyncio.create_task(self._follow_in_own_task())
 
-    async def _run_task(self) -> None:
+    async def _follow_in_own_task(self) -> None:
         try:
-            await self._run_waits()
+            await self._await_steps()
         except (Exception, asyncio.CancelledError) as error:
             self.end(error)
         self._task = None
 
-    async def _run_waits(self) -> None:
+    async def _await_steps(self) -> None:
         while (wait := self._next_wait) is not None:
             self._next_wait = None
             await wait()
@@ -285,7 +312,7 @@ class UnaryCallInTask(UnaryCall):
             while not self._has_ended:
                 self._changed = asyncio.get_running_loop().create_future()
                 await self._changed
-                await self._run_waits()
+                await self._await_steps()
         except (Exception, asyncio.CancelledError) as error:
             self.end(error)
             raise

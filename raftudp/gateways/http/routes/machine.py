@@ -6,7 +6,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from raftudp.gateways.http.caller import Caller
-from raftudp.gateways.http.request_input import Query
+from raftudp.gateways.http.request_input import Query, refuse_parameters
 from raftudp.gateways.http.responses import value_response
 from raftudp.gateways.http.routes.once import once
 from raftudp.gateways.http.routing import route
@@ -15,7 +15,7 @@ from raftudp.limits import CALL_BYTES_MAXIMUM
 
 
 async def _call(request: Request, caller: Caller) -> Response:
-    Query(request)
+    refuse_parameters(request)
     return value_response(await caller.call(await read_body(request, CALL_BYTES_MAXIMUM)))
 
 

@@ -7,7 +7,7 @@ from starlette.responses import Response
 
 from raftudp.gateways.http.caller import Caller
 from raftudp.gateways.http.gateway_settings import sign_in_url
-from raftudp.gateways.http.request_input import Query, json_body, require_known
+from raftudp.gateways.http.request_input import json_body, refuse_parameters, require_known
 from raftudp.gateways.http.routing import (
     WithoutToken,
     caller_of,
@@ -30,7 +30,7 @@ _COPIES_STAY: Final = (
 
 
 async def _new_code(request: Request, caller: Caller) -> Response:
-    Query(request)
+    refuse_parameters(request)
     _require_token(request)
     await caller.wait_for_log(is_urgent=True)
     code = await shared_of(request).sign_in.new_code(caller.identity)
@@ -40,7 +40,7 @@ async def _new_code(request: Request, caller: Caller) -> Response:
 
 
 async def _sign_in(request: Request) -> Response:
-    Query(request)
+    refuse_parameters(request)
     sign_in = shared_of(request).sign_in
     body = await json_body(request, KIB)
     require_known(body, ("code",), "field")
@@ -83,7 +83,7 @@ def _require_token(request: Request) -> None:
 
 
 async def _describe(request: Request, caller: Caller) -> Response:
-    Query(request)
+    refuse_parameters(request)
     name = caller.identity.name
     rights = caller.identity.rights
     is_administrator = Right.ADMINISTER in rights.others

@@ -8,14 +8,14 @@ from starlette.responses import Response
 from raftudp.client.inspection.json_fields import why_fields
 from raftudp.client.inspection.status_fields import status_fields
 from raftudp.gateways.http.caller import Caller
-from raftudp.gateways.http.request_input import Query
+from raftudp.gateways.http.request_input import refuse_parameters
 from raftudp.gateways.http.routing import route
 from raftudp.gateways.shared.access.rights import Right
 from raftudp.gateways.shared.responses import json_response
 
 
 async def _status(request: Request, caller: Caller) -> Response:
-    Query(request)
+    refuse_parameters(request)
     client = caller.client_for(Right.STATUS)
     reports = await client.status()
     with_data = [report.server for report in reports if report.answer and report.answer.cluster]
@@ -25,7 +25,7 @@ async def _status(request: Request, caller: Caller) -> Response:
 
 
 async def _why(request: Request, caller: Caller) -> Response:
-    Query(request)
+    refuse_parameters(request)
     return json_response(why_fields(await caller.client_for(Right.WHY).explain()))
 
 
