@@ -215,7 +215,7 @@ def _only_if_applied(self: UnappliedCommands, index: int) -> bool:
     return self._state_machine.last_applied >= index
 
 
-@bug("early-revision-falls", ["revision"], script=schedules.new_leader_behind_the_old_one)
+@bug("early-revision-falls", ["stale read"], script=schedules.new_leader_behind_the_old_one)
 @replaces(SwitchLookahead, "knows_revision")
 def _always_known(_: SwitchLookahead) -> bool:
     """A new leader that is still switching to the restored data answers with its own revision,
