@@ -57,6 +57,14 @@ async def calls_with_slow_disks(cluster: InMemoryCluster) -> None:
     await put_and_get(cluster, 80)
 
 
+async def long_writes_on_a_long_link(cluster: InMemoryCluster) -> None:
+    delays_s = {"Part": 0.01, "PartsArrived": 0.01, "AppendEntriesResponse": 0.01}
+    cluster.network.delay_s = lambda message: delays_s.get(type(message).__name__, DELAY_S)
+    client = InMemoryAsyncClient(cluster)
+    for _ in range(20):
+        await client.put("a", bytes(10_000))
+
+
 async def calls_with_random_pauses(cluster: InMemoryCluster) -> None:
     random = Random(1)
     cluster.network.delay_s = lambda _: (
@@ -106,6 +114,7 @@ async def many_watches_of_one_client(cluster: InMemoryCluster) -> None:
     "workload",
     [
         calls_with_slow_disks,
+        long_writes_on_a_long_link,
         writes_with_a_follower_down,
         watch_with_a_slow_consumer,
         pytest.param(calls_with_random_pauses, marks=pytest.mark.thorough),

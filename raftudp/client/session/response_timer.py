@@ -33,6 +33,7 @@ class ResponseTimer:
     __slots__ = (
         "_is_held",
         "_on_timeout",
+        "_planned_us",
         "_shared",
         "_timer",
         "_wait_us",
@@ -62,6 +63,8 @@ class ResponseTimer:
         """
         self.checked_us = 0
         """When the request timed out. 0 until then."""
+        self._planned_us = 0
+        """The time from which the early repetition was planned."""
         self._wait_us = wait_us
         self._on_timeout = on_timeout
         self._timer: Timer | None = None
@@ -76,6 +79,7 @@ class ResponseTimer:
             self._end()
 
     def start(self, now_us: int) -> None:
+        self._planned_us = now_us
         early_us = self._shared.early.plan(self.server, self.delivery, now_us)
         if early_us < now_us + self._wait_us:
             self._timer = self._shared.timers.schedule(early_us, self._repeat_early)
@@ -86,6 +90,11 @@ class ResponseTimer:
         server = self.server
         search = self._shared.search
         sent_us = self.delivery.progress_us
+        if sent_us > self._planned_us:
+            # Parts have arrived meanwhile. The usual round trip counts from the last of them.
+            self.start(sent_us)
+            return
+
         if now_us < sent_us + self._wait_us:
             self._shared.early.repeat(server, self.delivery, now_us)
             was_idle = sent_us - (server.answered_us or 0) > IDLE_US
