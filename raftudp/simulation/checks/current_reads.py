@@ -10,7 +10,7 @@ from raftudp.client.requests import ClientOperation, Get, ListKeys, ReadRange
 from raftudp.client.results import Found, Listing, RangeKeys, Value
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError
-from raftudp.limits import LOCK_PREFIX
+from raftudp.limits import LOCK_PREFIX, RIGHTS_PREFIXES
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.epoch_record import is_before
 from raftudp.simulation.checks.violations import Violation
@@ -41,9 +41,9 @@ class CurrentReads:
             return
 
         revision = newest.applied_revision
-        if isinstance(operation, Get) and operation.key.startswith(LOCK_PREFIX):
-            # While it applies a restore, the leader answers for a lock that no later command
-            # changes (`SwitchLookahead`). A follower may have applied those commands already.
+        if isinstance(operation, Get) and operation.key.startswith((LOCK_PREFIX, *RIGHTS_PREFIXES)):
+            # While it applies a restore, the leader answers for those of these keys that stay as
+            # they are (`SwitchLookahead`). A follower may have a higher revision by then.
             revision = newest.leader_revision
         self._begun[handle] = _BegunRead(operation, newest.cluster, revision)
 

@@ -105,9 +105,11 @@ def keeps_rights(present: KeyValueStore, restore: PendingRestore, key: bytes) ->
         return True
     if item is None:
         return saved is None
-    if is_kept(key, restore.begin.source, has_ttl=_has_ttl(present, key)):
-        return saved is None or merged_access(key, item.value, saved) == item.value
-    return saved == item.value
+    if saved == item.value:
+        return True
+    if not is_kept(key, restore.begin.source, has_ttl=_has_ttl(present, key)):
+        return False
+    return saved is None or merged_access(key, item.value, saved) == item.value
 
 
 class Switch:
