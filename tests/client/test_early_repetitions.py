@@ -58,11 +58,11 @@ async def calls_with_slow_disks(cluster: InMemoryCluster) -> None:
 
 
 async def long_writes_on_a_long_link(cluster: InMemoryCluster) -> None:
-    delays_s = {"Part": 0.01, "PartsArrived": 0.01, "AppendEntriesResponse": 0.01}
-    cluster.network.delay_s = lambda message: delays_s.get(type(message).__name__, DELAY_S)
+    distant = ("Part", "PartsArrived", "Write", "WriteAnswer", "AppendEntriesResponse")
+    cluster.network.delay_s = lambda one: 0.01 if type(one).__name__ in distant else DELAY_S
     client = InMemoryAsyncClient(cluster)
     for _ in range(20):
-        await client.put("a", bytes(10_000))
+        await client.put("a", bytes(30_000))
 
 
 async def calls_with_random_pauses(cluster: InMemoryCluster) -> None:
