@@ -86,7 +86,7 @@ async def hold(client: AsyncClient) -> None:
 def test_leases_are_typed_for_asyncio_too(user_python: Path, tmp_path: Path) -> None:
     """The only error is an ID as text."""
     (error,) = errors_in({"lease": ASYNC_LEASE}, user_python, tmp_path).splitlines()
-    assert '"lease" to "put" of "AsyncClient" has incompatible type "str"' in error
+    assert '"lease" to "put" of "AsyncMethods" has incompatible type "str"' in error
 
 
 VIEWS = """
