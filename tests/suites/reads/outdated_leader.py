@@ -14,6 +14,7 @@ from raftudp.core.store.commands import Call, Put
 from raftudp.core.store.keys.commands import DeleteRange, GrantLease, PutKey, Txn
 from raftudp.formats.encoding.stored_tokens import TokenHash
 from raftudp.formats.wire.admin_messages import StartMachine
+from raftudp.formats.wire.client_messages import Watch
 from raftudp.gateways.shared.access.management import rights_from
 from raftudp.gateways.shared.access.tokens import (
     TokenRecord,
@@ -54,10 +55,13 @@ def replace_leader_and_write(cluster: InMemoryCluster) -> None:
         _write_data(cluster, NEW)
 
     def iterate(messages: Sequence[Any], requests: Sequence[Any], now_us: int) -> None:
-        """Time passes until it steps down, so that a gateway's read needs no timeout."""
+        """Time passes until it steps down, so that a gateway's read needs no timeout. A watch must
+        not cause that, or the read that follows it would find no leader here.
+        """
         answer_count = len(former.answers)
         Node.iterate(former, messages, requests, now_us)
-        if requests and len(former.answers) == answer_count:
+        has_read = any(not isinstance(one.request, Watch) for one in requests)
+        if has_read and len(former.answers) == answer_count:
             while former.replica.latest_status.role is Role.LEADER:
                 cluster.run(SETTLING_US)
 

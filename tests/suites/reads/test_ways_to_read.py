@@ -13,6 +13,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, NamedTuple
+from unittest import mock
 
 import pytest
 
@@ -22,7 +23,7 @@ from raftudp.client.inspection import explanation
 from raftudp.gateways.etcd.calls.methods import METHODS
 from raftudp.gateways.http.app import ROUTES
 from raftudp_shell.parsing.command_table import command_tree
-from tests.in_memory_blocking_client import all_clients_at
+from tests.in_memory_blocking_client import STEP_US, TURN, all_clients_at
 from tests.in_memory_cluster import InMemoryCluster
 from tests.suites.features.both_clients import following
 from tests.suites.features.subcommands import subcommand
@@ -105,7 +106,19 @@ async def synced_contents(reader: BlockingReader, source: Any) -> object:
     """The first read opens a mirror, which then follows the first leader."""
     if reader.mirror is None:
         reader.mirror = await settled(source.mirror())
-    await settled(reader.mirror.sync())
+    pause = reader.mirror._pause
+
+    async def pause_in_simulated_time(seconds: float) -> None:
+        """The mirror's watch waits at the former leader, until the cluster's clock ends that."""
+        with TURN:
+            reader.cluster.run(STEP_US)
+        await pause(seconds)
+
+    # Otherwise the watch's overdue answer would make even a stale read avoid the former leader.
+    await settled(reader.client.store(reader.server))
+
+    with mock.patch.object(reader.mirror, "_pause", pause_in_simulated_time):
+        await settled(reader.mirror.sync())
     return reader.mirror.copy()
 
 
