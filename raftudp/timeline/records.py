@@ -198,7 +198,7 @@ def records_of(events: Sequence[Event]) -> tuple[dict[str, Record], list[Leaders
             if event.name == Name.CLUSTER_WHOLE:
                 concerned = list(records)
             elif is_report or event.name == Name.REMOVE:
-                concerned = [event.other]
+                concerned = [event.other] if event.other else []  # a damaged line names nobody
             else:
                 concerned = [event.server]
             for server in concerned:

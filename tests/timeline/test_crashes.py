@@ -97,3 +97,8 @@ def test_many_restarts_take_linear_work() -> None:
 
 def test_the_removal_of_a_dead_member_is_no_sign_of_life() -> None:
     assert crashes(ELECTION, "12 a member_silent -1 c; 30 a remove 2 c") == [("c", 10)]
+
+
+def test_a_damaged_line_that_names_no_member_is_about_nobody() -> None:
+    restart = "1 b follow 3 b; 1 b started"
+    assert crashes(restart, "1 a remove 3") == crashes(restart) == [("b", 1)]
