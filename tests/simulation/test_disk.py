@@ -190,7 +190,7 @@ def test_crashes_while_a_log_is_truncated_or_replaced(monkeypatch: pytest.Monkey
     def write_and_crash(storage: SimulatedDiskStorage, outputs: Outputs) -> bool:
         is_durable = write(storage, outputs)
         if not is_durable and (outputs.truncate_after is not None or outputs.installed):
-            identity, _ = storage.writer.announced
+            identity, _ = storage.simulated_writer.announced
             (process,) = (one for one in world.pods.running() if one.identity == identity)
             process.crash_after = 0
         return is_durable

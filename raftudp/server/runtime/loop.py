@@ -166,7 +166,9 @@ class Loop:
         with closing(StandIn(self._run_in_other_thread, self._waker.wake)) as stand_in:
             while not self._ended:
                 self._run_once()
-                while self._replica.unfinished_writes and (write := disk.take_direct_write()):
+                while self._replica.unfinished_writes and (
+                    write := disk.writer.take_direct_write()
+                ):
                     stand_in.cover(write)
                     self._ended_us = self._clock()
                     self._report_durable(disk, self._ended_us)
@@ -181,7 +183,7 @@ class Loop:
         self._cpu_ns = own_cpu_ns
 
     def _report_durable(self, disk: DiskStorage, now_us: int) -> None:
-        if durable := disk.take_durable():
+        if durable := disk.writer.take_durable():
             self._replica.handle_durable(durable, now_us)
             if self._replica.latest_status is not self._status:
                 self._update_status(now_us)

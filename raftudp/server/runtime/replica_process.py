@@ -143,7 +143,7 @@ def _serve(configuration: Configuration, log_worker: FileWorker, *, has_parent: 
         health=health,
         advise=_advice(configuration, marker, addresses, data.disk),
         site=Site(configuration.servers, _places(configuration)),
-        disk=data.disk,
+        disk=None if data.disk is None else data.disk.writer,
         report_event=pod_events(configuration.name),
         is_data_limit_given=configuration.is_data_limit_given,
     )
@@ -224,7 +224,7 @@ def _advice(
         addresses.heard_us,
         unused,
         has_disk=disk is not None,
-        disk_write_us=lambda: 0 if disk is None else disk.latest_write_us,
+        disk_write_us=lambda: 0 if disk is None else disk.writer.latest_write_us,
     )
 
 

@@ -441,7 +441,8 @@ class Process:
         if self.is_alive:
             self.is_alive = False
             if self._disk_storage is not None:
-                self._disk_storage.writer.stop(with_power=self.environment.random.random() < 0.5)
+                with_power = self.environment.random.random() < 0.5
+                self._disk_storage.simulated_writer.stop(with_power=with_power)
             if self.disk is not None and self.must_lose_data:
                 self.disk.empty()
             self.environment.checks.incomplete_entries.note_end(self.state)

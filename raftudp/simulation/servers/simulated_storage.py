@@ -282,14 +282,14 @@ class SimulatedDiskStorage(DiskStorage):
     ) -> None:
         super().__init__(cast("DiskWriter", writer), life, 0)
         self._process = process
-        self.writer = writer
+        self.simulated_writer = writer
 
     def write(self, outputs: Outputs) -> bool:
         """Write `outputs` like the real storage. The simulated writer is first told which instance
         and outputs the write belongs to.
         """
         self._process.pass_crash_point()
-        self.writer.announced = (self._process.identity, outputs)
+        self.simulated_writer.announced = (self._process.identity, outputs)
         is_durable = super().write(outputs)
         if self._process.environment.extra_sync_us.get(self._process.name):
             self.is_due = False  # each snapshot ends a batch, so a slow disk would never catch up

@@ -28,7 +28,6 @@ from raftudp.formats.wire.recent_figures import TIME_OF_DAY
 from raftudp.formats.wire.replica_states import ReplicaState
 from raftudp.server.replica.replica import Replica
 from raftudp.server.replica.self_report import ROLE_NAMES
-from raftudp.server.runtime.disk_storage import DiskStorage
 from raftudp.server.runtime.log.outage_log import OutageLog
 from raftudp.server.runtime.log.restore_log import RestoreLog, report_of
 from raftudp.server.runtime.log.telemetry import Telemetry
@@ -46,6 +45,7 @@ from raftudp.server.runtime.status.pod_events import (
 from raftudp.server.runtime.stopping.graceful_shutdown import GracefulShutdown
 from raftudp.server.runtime.stopping.wait_reasons import what_it_waits_for
 from raftudp.server.runtime.transport.datagram_transport import DatagramTransport
+from raftudp.system.disk.writer import DiskWriter
 from raftudp.system.network.udp import UdpSocket
 
 QUIET_WAIT_US: Final = 5_000_000
@@ -82,7 +82,7 @@ class StatusPublisher:
         now_us: int,
         advise: Callable[[ReplicaState, ServerStatus], Finding],
         site: Site = NO_SITE,
-        disk: DiskStorage | None = None,
+        disk: DiskWriter | None = None,
         report_event: Callable[[str, str, int], None] = lambda *_: None,
         is_data_limit_given: bool = False,
     ) -> None:

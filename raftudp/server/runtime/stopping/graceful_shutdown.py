@@ -83,14 +83,17 @@ class GracefulShutdown:
         self._keeps_data: Final = keeps_data
         self._is_pod: Final = is_pod
         self._last_copy_until_us: Final = now_us + last_copy_timeout_us
-        self._deadline_us = now_us + stop_timeout_us
+        self.deadline_us = now_us + stop_timeout_us
+        """The time at which the replica ends even without permission. `may_end` postpones it while
+        the cluster needs the replica.
+        """
         self._transferred_us = now_us - TRANSFER_INTERVAL_US
 
     def may_end(self, status: ServerStatus, now_us: int) -> bool:
         """Whether the process may end now. `status` is the server's current status."""
         # Once the cluster no longer needs the replica, the stop timeout begins again.
         later_us = min(now_us + self.timeout_us, self._needed_until_us(status))
-        self._deadline_us = max(self._deadline_us, later_us)
+        self.deadline_us = max(self.deadline_us, later_us)
 
         return self.is_safe_to_end(status) or self.longest_wait_us(status, now_us) == 0
 
@@ -190,13 +193,6 @@ class GracefulShutdown:
         self._transferred_us = now_us
         return True
 
-    @property
-    def deadline_us(self) -> int:
-        """The time at which the replica ends even without permission. `may_end` postpones it while
-        the cluster needs the replica.
-        """
-        return self._deadline_us
-
     def longest_wait_us(self, status: ServerStatus, now_us: int) -> int:
         """How long the replica still waits for the others if nothing changes."""
-        return max(self._deadline_us, self._needed_until_us(status), now_us) - now_us
+        return max(self.deadline_us, self._needed_until_us(status), now_us) - now_us
