@@ -27,7 +27,7 @@ def timeline_events(events: Iterable[TracedEvent]) -> list[timeline.Event]:
                     what.term,
                     what.index,
                     "" if what.other is None else what.other.name,
-                    is_warning=LEVELS[what.action] > logging.INFO,
+                    is_warning=LEVELS.get(what.action, logging.INFO) > logging.INFO,
                 )
             )
         elif isinstance(what, Incident) and what.name != "lost":

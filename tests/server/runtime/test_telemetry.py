@@ -16,7 +16,7 @@ from raftudp.server.replica.received import Origin, RequestReport
 from raftudp.server.runtime.log.log_messages import message_of
 from raftudp.server.runtime.log.loggers import LogOutput, configure_logging, line_writer, new_logger
 from raftudp.server.runtime.log.silent_members import SILENT_US
-from raftudp.server.runtime.log.telemetry import LEVELS, LINES_PER_SECOND, Telemetry, request_id
+from raftudp.server.runtime.log.telemetry import LINES_PER_SECOND, Telemetry, request_id
 from raftudp.server.runtime.status import health
 from raftudp.system.network.paths import PathChange
 from raftudp.system.network.udp import GsoRefusal
@@ -35,12 +35,6 @@ def telemetry() -> Telemetry:
     with capture_logs():
         telemetry.handle_instance(ServerId("ss-0", b"\xcd" * 16), 0)
     return telemetry
-
-
-@pytest.mark.parametrize("action", Action)
-def test_every_trace_event_has_a_level(action: Action) -> None:
-    """Otherwise an event of the core could not be logged."""
-    assert LEVELS[action] in (logging.DEBUG, logging.INFO, logging.WARNING, logging.ERROR)
 
 
 def test_a_transition_is_logged(telemetry: Telemetry) -> None:

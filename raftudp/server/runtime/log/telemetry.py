@@ -46,44 +46,19 @@ LAST_COPY_INTERVAL_US: Final = 60_000_000
 SLOW_DISK_INTERVAL_US: Final = 60_000_000
 """The shortest time between two warnings about a slow disk."""
 LEVELS: Final[Mapping[Action, int]] = {
-    Action.BIND: logging.INFO,
-    Action.RESUME: logging.INFO,
-    Action.DISCOVERY_ANSWERED: logging.INFO,
     Action.DUPLICATE_IDENTITY: logging.ERROR,
-    Action.NEWCOMER: logging.INFO,
-    Action.CAUGHT_UP: logging.INFO,
-    Action.VACATE: logging.INFO,
-    Action.FILL: logging.INFO,
-    Action.ADD: logging.INFO,
-    Action.REMOVE: logging.INFO,
-    Action.ALLOW: logging.INFO,
-    Action.MOVED: logging.INFO,
-    Action.READDRESS: logging.INFO,
     Action.EVICT: logging.ERROR,
     Action.OUTDATED: logging.ERROR,
     Action.OVER: logging.WARNING,
     Action.SKIP: logging.WARNING,
     Action.ADOPT_EPOCH: logging.WARNING,
     Action.QUORUM_LOST: logging.ERROR,
-    Action.QUORUM_NOT_LOST: logging.INFO,
-    Action.SNAPSHOT_INSTALLED: logging.INFO,
-    Action.PRE_CAMPAIGN: logging.INFO,
-    Action.TIMEOUT: logging.INFO,
-    Action.BECOME_LEADER: logging.INFO,
-    Action.STEP_DOWN: logging.INFO,
-    Action.FOLLOW: logging.INFO,
     Action.UPDATE_TERM: logging.DEBUG,
-    Action.GRANT_VOTE: logging.INFO,
     Action.REFUSE_VOTE: logging.DEBUG,
-    Action.TRUNCATE: logging.INFO,
     Action.QUORUM_UNHEARD: logging.WARNING,
-    Action.MEMBERSHIP: logging.INFO,
-    Action.OPEN: logging.INFO,
-    Action.TRANSFER: logging.INFO,
     Action.TRANSFER_ENDED: logging.WARNING,
-    Action.MEMBER_STOPPING: logging.INFO,
 }
-"""The log level of each event of the core."""
+"""The log level of each event of the core that is not logged as information."""
 MAKE_ROOM: Final = (
     "delete keys that are not needed, or restart all replicas with more memory"
     " (or a higher --data-bytes-maximum, if they have enough); `raftudp du` shows the largest"
@@ -258,7 +233,7 @@ class Telemetry:
             return logging.WARNING
         if event.action is Action.MEMBERSHIP and event.detail:
             return logging.DEBUG  # only a past membership has a detail
-        return LEVELS[event.action]
+        return LEVELS.get(event.action, logging.INFO)
 
     def handle_pause(self, pause_us: int, now_us: int) -> None:
         """Log and record a pause of the event loop, if it was long enough to cause an election."""
