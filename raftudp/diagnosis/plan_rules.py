@@ -1,10 +1,9 @@
 """Objects to a repair plan that could lose data, or that does not fit the cluster's state."""
 
 from collections.abc import Collection, Sequence
-from typing import assert_never
 
 from raftudp.common.sentences import Names
-from raftudp.diagnosis import advice, plans, versions
+from raftudp.diagnosis import advice, versions
 from raftudp.diagnosis.cluster_rules.silent_servers import (
     add_changed_addresses,
     at_addresses,
@@ -24,30 +23,11 @@ from raftudp.formats.wire import replica_states
 from raftudp.system.marker.content import MarkerContent, MarkerState
 
 
-def find_objection(evidence: Evidence, plan: plans.RepairPlan) -> Finding | None:
-    """Return the reason not to carry out `plan`, or None if there is none."""
-    if isinstance(plan, plans.InitAfterLoss | plans.Recover | plans.FinishRecovery):
-        if found := versions.objection_to_new_epoch(evidence):
-            return found
-
-    match plan:
-        case plans.Init(site, in_memory):
-            return _init(evidence, site, in_memory=in_memory)
-        case plans.InitAfterLoss(site):
-            return _init_after_loss(evidence, site)
-        case plans.Recover(survivor):
-            return _recover(evidence, survivor)
-        case plans.FinishRecovery(survivor):
-            return _finish_recovery(evidence, survivor)
-        case plans.Wipe(servers):
-            return _wipe(evidence, servers)
-        case plans.SkipIndex(index):
-            return _skip(evidence, index)
-        case _:
-            assert_never(plan)
-
-
-def _init(evidence: Evidence, site: Site, *, in_memory: bool) -> Finding | None:
+def objection_to_init(evidence: Evidence, site: Site, *, in_memory: bool = False) -> Finding | None:
+    """Return the objection to creating a cluster of the servers in `site`, or to finishing or
+    opening the one that the marker file records. With `in_memory`, a first cluster may have servers
+    without a data directory.
+    """
     marker = evidence.marker
     answers = evidence.answers
     if marker is None:  # another member may have the data of a cluster
@@ -108,10 +88,13 @@ def _failed_creation(evidence: Evidence, site: Site, marker: MarkerContent) -> F
     return found
 
 
-def _init_after_loss(evidence: Evidence, site: Site) -> Finding | None:
+def objection_to_init_after_loss(evidence: Evidence, site: Site) -> Finding | None:
     """Return the objection to replacing a lost cluster, or None. All servers in `site` must answer
     and be empty. Other members can be declared gone.
     """
+    if too_old := versions.objection_to_new_epoch(evidence):
+        return too_old
+
     marker = evidence.marker
     assert marker is not None, "the marker file names the lost cluster"
     if evidence.joined:
@@ -170,10 +153,13 @@ def _unchanged(found: Finding | None) -> Finding | None:
     return advice.UNCHANGED.found().then(found)
 
 
-def _recover(evidence: Evidence, survivor: str) -> Finding | None:
+def objection_to_recovery(evidence: Evidence, survivor: str) -> Finding | None:
     """Return the objection to a recovery from `survivor`, or None. The quorum must be lost, each
     known server must answer or be gone, and none may have newer data than `survivor`.
     """
+    if too_old := versions.objection_to_new_epoch(evidence):
+        return too_old
+
     site = evidence.site
     marker = evidence.marker
     gone = sorted(evidence.gone)
@@ -240,13 +226,16 @@ def _silent_may_have_data(evidence: Evidence, silent: Sequence[str], survivor: s
     return found._replace(footnote=str(last))
 
 
-def _finish_recovery(evidence: Evidence, survivor: str) -> Finding | None:
+def objection_to_finishing_recovery(evidence: Evidence, survivor: str) -> Finding | None:
     """Return the objection to finishing an interrupted recovery, or None.
 
     `survivor` must match the marker file, and no majority may have come back to serve clients in
     the previous epoch. Silent servers might be such a majority, so they must be gone.
     The new epoch is not open yet, so it has no writes to lose.
     """
+    if too_old := versions.objection_to_new_epoch(evidence):
+        return too_old
+
     marker = evidence.marker
     assert marker is not None, "the marker file names the recovery"
     chosen = marker.survivor.name
@@ -271,7 +260,7 @@ def _outside_new_epoch(evidence: Evidence, marker: MarkerContent) -> Evidence:
     return Evidence(reports)
 
 
-def _skip(evidence: Evidence, index: int) -> Finding | None:
+def objection_to_skip(evidence: Evidence, index: int) -> Finding | None:
     """Return the objection to skipping the command at log index `index`, or None.
 
     A majority must answer, and no server that answers may have applied the command. Replicas that
@@ -289,7 +278,7 @@ def _skip(evidence: Evidence, index: int) -> Finding | None:
     return None
 
 
-def _wipe(evidence: Evidence, names: Collection[str]) -> Finding | None:
+def objection_to_wipe(evidence: Evidence, names: Collection[str]) -> Finding | None:
     """Return a warning if wiping the servers in `names` would lose the quorum or all data, or else
     None.
     """

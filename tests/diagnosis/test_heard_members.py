@@ -6,8 +6,7 @@ import pytest
 
 from raftudp.diagnosis.cluster_rules.order import diagnose_cluster
 from raftudp.diagnosis.evidence import Evidence
-from raftudp.diagnosis.plan_rules import find_objection
-from raftudp.diagnosis.plans import InitAfterLoss, Recover
+from raftudp.diagnosis.plan_rules import objection_to_init_after_loss, objection_to_recovery
 from raftudp.errors import NotDone
 from raftudp.operations.administration.quorum_recovery import recover
 from tests.diagnosis.situation import Situation
@@ -19,8 +18,11 @@ def test_no_advice_gives_up_a_member_that_is_heard(first: str, heard_us: int) ->
     it = Situation(f"{first} silent silent,heard_us={heard_us}")
     diagnoses = it.ask_diagnosis([it.addresses["ss-0"]])
     evidence = Evidence(it.status(), it.places, diagnoses, marker=it.read())
-    plan = Recover("ss-0") if evidence.newest else InitAfterLoss(evidence.site)
-    for found in (diagnose_cluster(evidence), find_objection(evidence, plan)):
+    if evidence.newest:
+        objection = objection_to_recovery(evidence, "ss-0")
+    else:
+        objection = objection_to_init_after_loss(evidence, evidence.site)
+    for found in (diagnose_cluster(evidence), objection):
         assert ("--gone" in str(found)) == (heard_us > 1_000_000)
 
 

@@ -8,8 +8,12 @@ import pytest
 from raftudp.diagnosis.cluster_rules.order import diagnose_cluster
 from raftudp.diagnosis.evidence import Evidence, LocalProcesses
 from raftudp.diagnosis.finding import Finding
-from raftudp.diagnosis.plan_rules import find_objection
-from raftudp.diagnosis.plans import InitAfterLoss, Recover, SkipIndex, Wipe
+from raftudp.diagnosis.plan_rules import (
+    objection_to_init_after_loss,
+    objection_to_recovery,
+    objection_to_skip,
+    objection_to_wipe,
+)
 from raftudp.diagnosis.server_lines import explanation_of
 from tests.diagnosis.situation import Situation
 
@@ -135,9 +139,9 @@ def test_a_new_recovery_is_advised_only_from_the_last_copy(examples: list[Exampl
 @pytest.mark.thorough
 def test_a_cluster_may_be_replaced_only_if_all_servers_are_empty(examples: list[Example]) -> None:
     for it in examples:
-        plan = InitAfterLoss(it.evidence.site)
+        site = it.evidence.site
 
-        if it.evidence.marker and find_objection(it.evidence, plan) is None:
+        if it.evidence.marker and objection_to_init_after_loss(it.evidence, site) is None:
             assert len(it.empty) == len(it.servers), it.line
             assert "empty=quorum-lost" not in it.servers, it.line
 
@@ -145,7 +149,7 @@ def test_a_cluster_may_be_replaced_only_if_all_servers_are_empty(examples: list[
 @pytest.mark.thorough
 def test_a_recovery_is_allowed_only_if_the_other_copies_are_lost(examples: list[Example]) -> None:
     for it in examples:
-        if it.evidence.marker and find_objection(it.evidence, Recover("ss-0")) is None:
+        if it.evidence.marker and objection_to_recovery(it.evidence, "ss-0") is None:
             assert it.with_data == {"ss-0"}, it.line
             assert it.lost == {"ss-1", "ss-2"}, it.line
 
@@ -154,7 +158,7 @@ def test_a_recovery_is_allowed_only_if_the_other_copies_are_lost(examples: list[
 def test_an_applied_command_may_not_be_skipped(examples: list[Example]) -> None:
     for it in examples:
         if it.with_data:
-            objection = find_objection(it.evidence, SkipIndex(4))
+            objection = objection_to_skip(it.evidence, 4)
 
             assert "already applied" in str(objection), it.line
 
@@ -166,7 +170,7 @@ def test_a_skip_needs_a_majority_in_one_epoch(examples: list[Example]) -> None:
             is_one_epoch = it.line.count("epoch=2") in (0, len(it.with_data))
             may_skip = len(it.with_data) > 1 and is_one_epoch
 
-            objection = find_objection(it.evidence, SkipIndex(5))
+            objection = objection_to_skip(it.evidence, 5)
 
             assert (objection is None) == may_skip, it.line
 
@@ -176,7 +180,7 @@ def test_wiping_one_of_the_last_two_copies_gets_a_warning(examples: list[Example
     for it in examples:
         if len(it.keeping) < 3:
             for name in it.keeping:
-                assert find_objection(it.evidence, Wipe([name])), it.line
+                assert objection_to_wipe(it.evidence, [name]), it.line
 
 
 @pytest.mark.parametrize("difference", [{"cluster_id": b"x" * 16}, {"epoch": 2}])
@@ -188,7 +192,7 @@ def test_skip_counts_no_majority_of_another_cluster(difference: dict[str, object
     other = other._replace(server="127.0.0.1:7000", answer=answer)
     evidence = Evidence([*Situation("silent leader silent").status(), other])
 
-    objection = find_objection(evidence, SkipIndex(5))
+    objection = objection_to_skip(evidence, 5)
 
     assert "different clusters or recovery epochs" in str(objection)
 
@@ -198,7 +202,7 @@ def test_a_removed_server_may_be_wiped_unless_it_has_more(index: int, is_safe: b
     """The cluster has no majority, but that server is no member."""
     situation = Situation(f"data silent data,removed,index={index} | members=2")
 
-    assert (find_objection(Evidence(situation.status()), Wipe(["ss-2"])) is None) == is_safe
+    assert (objection_to_wipe(Evidence(situation.status()), ["ss-2"]) is None) == is_safe
 
 
 def test_the_line_of_an_outdated_member_has_its_plain_version() -> None:

@@ -17,11 +17,9 @@ from raftudp.diagnosis import advice
 from raftudp.diagnosis.commands import Site
 from raftudp.diagnosis.environment import places_of, programs_directory
 from raftudp.diagnosis.evidence import Evidence
-from raftudp.diagnosis.finding import Template
+from raftudp.diagnosis.finding import Finding, Template
 from raftudp.diagnosis.known_servers import with_known_servers
 from raftudp.diagnosis.places import Prompt
-from raftudp.diagnosis.plan_rules import find_objection
-from raftudp.diagnosis.plans import RepairPlan
 from raftudp.diagnosis.reports import ServerReport
 from raftudp.errors import ClientError, NameNotResolved, NoAnswer, OutcomeUnknown
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer
@@ -283,11 +281,9 @@ class AdministrativeCommand:
         diagnoses = self._replicas.ask_diagnosis(answering, timeout=ASK_TIMEOUT_S)
         return replace(evidence, diagnoses=diagnoses)
 
-    def _check(self, evidence: Evidence, plan: RepairPlan) -> None:
-        """Raise `_error` if the diagnosis finds a reason in `evidence` not to carry out the planned
-        repair.
-        """
-        if (objection := find_objection(evidence, plan)) is not None:
+    def _check(self, objection: Finding | None) -> None:
+        """Raise `_error` if the diagnosis objects to the planned repair."""
+        if objection is not None:
             raise self._error(str(objection))
 
     def _note_unresolved(self, outcomes: Iterable[Reported | ClientError]) -> None:

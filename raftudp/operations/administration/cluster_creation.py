@@ -24,8 +24,12 @@ from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.failed_request import with_errors
 from raftudp.diagnosis.finding import for_prompt
 from raftudp.diagnosis.places import Prompt
-from raftudp.diagnosis.plan_rules import find_objection, has_moved, nothing_to_replace
-from raftudp.diagnosis.plans import Init, InitAfterLoss
+from raftudp.diagnosis.plan_rules import (
+    has_moved,
+    nothing_to_replace,
+    objection_to_init,
+    objection_to_init_after_loss,
+)
 from raftudp.diagnosis.voters import SAFE_MEMBERS
 from raftudp.errors import ClientError, FoundingError
 from raftudp.formats.wire.client_messages import StatusAnswer
@@ -197,8 +201,8 @@ class _Creation(AdministrativeCommand):
         answers = self._wait_for_all()
         if any(answer.cluster is not None for answer in answers.values()):
             return self._marker.read() or self._write_lost_marker(answers)
-        plan = Init(self._site, self._settings.in_memory)
-        if objection := find_objection(self._evidence(answers, None), plan):
+        evidence = self._evidence(answers, None)
+        if objection := objection_to_init(evidence, self._site, in_memory=self._settings.in_memory):
             if (earlier := self._marker.read()) is None:
                 raise FoundingError(str(objection))
             return earlier
@@ -290,7 +294,8 @@ class _Creation(AdministrativeCommand):
             self._say(f"waiting for {silent}")
             if not self._pause():
                 if lost is not None and answers:
-                    self._check(self._evidence(answers, lost), InitAfterLoss(self._site))
+                    evidence = self._evidence(answers, lost)
+                    self._check(objection_to_init_after_loss(evidence, self._site))
                 if unsent := with_errors(self._send_errors):
                     raise self._refusal(advice.INIT_CANT_SEND, unsent=unsent)
                 unresolved = f" (can't resolve {self._unresolved})" if self._unresolved else ""
@@ -349,7 +354,7 @@ class _Creation(AdministrativeCommand):
         answers = self._wait_for_all(content)
         evidence = self._evidence_of_known(answers, content)
         self._replace_stuck(evidence.silent)
-        self._check(evidence, InitAfterLoss(self._site))
+        self._check(objection_to_init_after_loss(evidence, self._site))
         return answers, evidence
 
     def _confirmation_lines(self, content: MarkerContent, evidence: Evidence) -> list[str]:
@@ -389,7 +394,7 @@ class _Creation(AdministrativeCommand):
             if view.is_committed:
                 return view
 
-            self._check(view.evidence, Init(self._site))
+            self._check(objection_to_init(view.evidence, self._site))
             if view.joined or not (view.gone or view.silent):
                 for member in view.waiting:
                     self._tell(content, member)
@@ -461,7 +466,7 @@ class _Creation(AdministrativeCommand):
             if known.foreign:  # otherwise the advice would list the other cluster's address
                 evidence = known
 
-        self._check(evidence, Init(self._site))
+        self._check(objection_to_init(evidence, self._site))
         assert content.state is not MarkerState.RECOVERING, "only `recover` finishes a recovery"
         error = self._open_again(content.cluster)
         notices = () if error is None else (self._why_closed(evidence, error),)
@@ -471,7 +476,7 @@ class _Creation(AdministrativeCommand):
         """Why the cluster does not work now, and what to do."""
         why = str(error) if error.finding is None else for_prompt(error.finding, self._places)
         empty = Names(() if evidence.joined else evidence.answers)
-        if empty and (found := find_objection(evidence, InitAfterLoss(self._site))):
+        if empty and (found := objection_to_init_after_loss(evidence, self._site)):
             why = str(found._replace(problem=f"{empty} {empty:is|are} empty."))
         return f"The cluster exists, but does not work now. {why}"
 

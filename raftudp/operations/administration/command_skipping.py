@@ -5,8 +5,7 @@ to execute.
 from raftudp.client.blocking_client import Client
 from raftudp.client.steps import AdminSteps
 from raftudp.diagnosis.evidence import Evidence
-from raftudp.diagnosis.plan_rules import find_objection
-from raftudp.diagnosis.plans import SkipIndex
+from raftudp.diagnosis.plan_rules import objection_to_skip
 from raftudp.diagnosis.stopped_machine import stopped_machine
 from raftudp.errors import NotDone
 from raftudp.formats.wire.client_messages import StatusAnswer
@@ -49,6 +48,6 @@ def _ask(client: Client, index: int, timeout_s: float) -> dict[str, StatusAnswer
     answers = {report.server: report.answer for report in reports if report.answer is not None}
     if not answers:
         raise NotDone(f"nothing was changed: {reports[0].error}")
-    if objection := find_objection(Evidence(reports), SkipIndex(index)):
+    if objection := objection_to_skip(Evidence(reports), index):
         raise NotDone(str(objection))
     return answers

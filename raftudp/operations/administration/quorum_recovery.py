@@ -25,8 +25,7 @@ from raftudp.diagnosis import advice
 from raftudp.diagnosis.cluster_rules.silent_servers import about_namesakes, plainly_silent
 from raftudp.diagnosis.evidence import Evidence, log_end
 from raftudp.diagnosis.places import Prompt
-from raftudp.diagnosis.plan_rules import find_objection
-from raftudp.diagnosis.plans import FinishRecovery, Recover
+from raftudp.diagnosis.plan_rules import objection_to_finishing_recovery, objection_to_recovery
 from raftudp.diagnosis.scaled_down import with_missing_pods
 from raftudp.diagnosis.voters import Voters
 from raftudp.errors import ClientError, RecoveryError
@@ -195,7 +194,7 @@ class _Recovery(AdministrativeCommand):
             self._say(f"an earlier recovery from {member.name} was interrupted before it began")
             return False
 
-        self._check(evidence, FinishRecovery(self._survivor))
+        self._check(objection_to_finishing_recovery(evidence, self._survivor))
         return True
 
     def _is_finished(self, seen: MarkerContent, evidence: Evidence) -> bool:
@@ -210,7 +209,7 @@ class _Recovery(AdministrativeCommand):
     def _open_recovered(self, seen: MarkerContent, evidence: Evidence) -> Recovered:
         """Open the recovered cluster to clients, in case an earlier run ended before that step."""
         if self._open_again(seen.cluster) is not None:
-            raise RecoveryError(str(find_objection(evidence, Recover(self._survivor))))
+            raise RecoveryError(str(objection_to_recovery(evidence, self._survivor)))
         return Recovered(
             seen.cluster, self._survivor, is_new=False, notices=self._stay_off(evidence.silent)
         )
@@ -220,7 +219,7 @@ class _Recovery(AdministrativeCommand):
         recovery from that server is not allowed.
         """
         name = self._survivor
-        self._check(evidence, Recover(name))
+        self._check(objection_to_recovery(evidence, name))
 
         # An old and a new machine can both answer under this name.
         answer = evidence.answers[name]

@@ -12,8 +12,7 @@ from raftudp.common.user_text import split_list
 from raftudp.diagnosis import advice, commands
 from raftudp.diagnosis.commands import Site, Subject
 from raftudp.diagnosis.places import Places, Prompt
-from raftudp.diagnosis.plan_rules import find_objection
-from raftudp.diagnosis.plans import Wipe
+from raftudp.diagnosis.plan_rules import objection_to_wipe
 from raftudp.errors import NotDone
 from raftudp_shell.parsing.arguments import YES, WrongUsage
 from raftudp_shell.printing.command_results import (
@@ -36,7 +35,7 @@ def forget(context: CommandContext, *typed_names: str, yes: bool = False) -> Com
     names = Names(dict.fromkeys(context.servers.resolve(each) for each in typed_names))
     assert context.processes is not None, "only a shell that manages processes has this command"
     where = "in memory and on disk" if context.processes.has_disks else "in memory"
-    risk = find_objection(evidence_of(context), Wipe(names))
+    risk = objection_to_wipe(evidence_of(context), names)
     if risk is not None:
         warning = f"'forget' deletes the data of {names} {where}. {risk}"
         context.confirm(warning, f"forget {' '.join(names)}", is_given=yes)

@@ -8,8 +8,7 @@ from raftudp.common.sentences import Names, listed
 from raftudp.diagnosis.advice import WOULD_STOP
 from raftudp.diagnosis.commands import start_command
 from raftudp.diagnosis.evidence import Evidence
-from raftudp.diagnosis.plan_rules import find_objection
-from raftudp.diagnosis.plans import Wipe
+from raftudp.diagnosis.plan_rules import objection_to_wipe
 from raftudp.diagnosis.voters import SAFE_MEMBERS
 from raftudp.errors import NotDone, OutcomeUnknown
 from raftudp_shell.printing.command_results import CommandResult, failed_action, server_action
@@ -83,7 +82,7 @@ def confirm_stop(
     """
     command = " ".join((*context.words, *names))
     if in_memory:
-        risk = find_objection(evidence_of(context), Wipe(in_memory))
+        risk = objection_to_wipe(evidence_of(context), in_memory)
         if risk is not None:
             they = f"{in_memory[0]} stops" if len(in_memory) == 1 else "they stop"
             warning = f"The data of {listed(in_memory)} is in memory, and is lost if {they}. {risk}"
