@@ -9,6 +9,7 @@ data.
 
 import shlex
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from raftudp.core.store.keys.records import KeyValue, key_value_of, record_of
@@ -56,40 +57,37 @@ class ProgramPlan(NamedTuple):
         return any(not prefix.endswith(b"/") for prefix in self.names)
 
 
+@dataclass(frozen=True)
 class ProgramKeys:
     """Plans how the restore of a backup treats the keys of known programs, such as Patroni. The
     methods raise BackupError.
     """
 
-    def __init__(
-        self, backup: CheckedBackup, chosen: tuple[bytes, ...], included: tuple[str, ...]
-    ) -> None:
-        """Prepare the planning. `chosen` has the values of --keep, and `included` those of
-        --include.
-        """
-        self._backup = backup
-        self._chosen = chosen
-        self._included = included
+    backup: CheckedBackup
+    chosen: tuple[bytes, ...]
+    """The values of --keep."""
+    included: tuple[str, ...]
+    """The values of --include."""
 
     def plan(self, source: Source, present: CheckedBackup) -> ProgramPlan:
         """Make the plan for a cluster whose current data is `present`."""
         running = present.facts.folders
         # A program that only etcd's snapshot has is moving here, and needs its keys.
-        found = running if source is Source.ETCD else {**self._backup.facts.folders, **running}
+        found = running if source is Source.ETCD else {**self.backup.facts.folders, **running}
         still_guarded = set(_still_guarded(running, present))
         # --include must not replace the guard of an earlier restore with old keys.
-        renewed = {folder for folder in still_guarded if running[folder].option in self._included}
+        renewed = {folder for folder in still_guarded if running[folder].option in self.included}
         lost = {
             folder: one
             for folder, one in found.items()
             if one.guard and (folder not in running or folder in renewed)
         }
 
-        unused = _without_keys(present, self._chosen) if lost else ()
+        unused = _without_keys(present, self.chosen) if lost else ()
         needed = {key for folder, one in lost.items() for key in _written(folder, one)}
         # Where --keep has nothing to keep, it must not open the store without the guard.
         yielding = tuple(one for one in unused if any(key.startswith(one) for key in needed))
-        chosen = tuple(one for one in self._chosen if one not in yielding)
+        chosen = tuple(one for one in self.chosen if one not in yielding)
         guarded = {
             folder: one
             for folder, one in lost.items()
@@ -98,14 +96,14 @@ class ProgramKeys:
 
         edits = self._guards(guarded)
         if yielding:
-            narrower, left_out = _around(needed, yielding, self._backup)
+            narrower, left_out = _around(needed, yielding, self.backup)
             chosen = (*chosen, *narrower)
             edits = edits | dict.fromkeys(left_out)
 
         kept = {
             folder: one
             for folder, one in found.items()
-            if one.option not in self._included and folder not in guarded
+            if one.option not in self.included and folder not in guarded
         }
         all_data = self._edited(edits), present
         of_programs, inseparable = prefixes_for(kept, all_data, chosen)
@@ -131,18 +129,18 @@ class ProgramKeys:
         if not edits:
             return {}
         left_out: dict[str, list[bytes]] = {}
-        for key, record in records_of(self._backup):
+        for key, record in records_of(self.backup):
             if key not in edits:
                 continue
             new = edits[key]
             if new is None or key_value_of(key, new).value != key_value_of(key, record).value:
                 one = next((one for folder, one in found.items() if key.startswith(folder)), None)
-                if one is not None and one.option not in self._included:
+                if one is not None and one.option not in self.included:
                     left_out.setdefault(one.name, []).append(key)
         return left_out
 
     def _edited(self, edits: Edits) -> CheckedBackup:
-        return EditedBackup(self._backup, {**edits}) if edits else self._backup
+        return EditedBackup(self.backup, {**edits}) if edits else self.backup
 
     def _guards(self, folders: Folders) -> dict[bytes, bytes | None]:
         """Return the backup edits that write each installation's `identity` and `guard` keys. The
@@ -150,7 +148,7 @@ class ProgramKeys:
         """
         if not folders:
             return {}
-        revision = max(1, self._backup.facts.revision)
+        revision = max(1, self.backup.facts.revision)
         all_folders = tuple(folders)
 
         def new(key: bytes, value: bytes) -> bytes:
@@ -160,14 +158,14 @@ class ProgramKeys:
         for folder, one in folders.items():
             for name, value in ((one.identity, b""), *one.guard):
                 edits[folder + name] = new(folder + name, value)
-        for key, record in records_of(self._backup):
+        for key, record in records_of(self.backup):
             if not key.startswith(all_folders):
                 continue
             for folder in filter(key.startswith, folders):
                 one = folders[folder]
                 if key == folder + one.identity:
                     edits[key] = new(key, key_value_of(key, record).value)
-                elif one.option not in self._included and one.owns(key[len(folder) :]):
+                elif one.option not in self.included and one.owns(key[len(folder) :]):
                     edits.setdefault(key, None)
         return edits
 
@@ -179,14 +177,14 @@ class ProgramKeys:
             if not folders:
                 continue
 
-            undecided = [one for one in folders if not one.startswith(self._chosen)]
+            undecided = [one for one in folders if not one.startswith(self.chosen)]
             shown = ", ".join(map(shown_key, undecided[:EXAMPLES]))
             if len(undecided) > EXAMPLES:
                 shown += " and others"
             what = f"keys of {program.name} below {shown}"
             if not undecided:
                 yield f"Found keys of {program.name}. Because of --keep, they are not restored."
-            elif program.option in self._included:
+            elif program.option in self.included:
                 yield f"Warning: --include restores the {what}. Old ones can {program.harm}."
             else:
                 yield (
@@ -205,7 +203,7 @@ class ProgramKeys:
     def _lines_on_moves(self, found: Folders, prefixes: tuple[bytes, ...]) -> list[str]:
         moving = {
             program: shown_key(folder)
-            for folder, program in self._backup.facts.folders.items()
+            for folder, program in self.backup.facts.folders.items()
             if folder not in found and not folder.startswith(prefixes)
         }
         return [

@@ -6,6 +6,7 @@ messages long after that, both are running, and their votes and acknowledgements
 raftudp/system/disk/README.md#old-copies-of-a-data-directory.
 """
 
+from dataclasses import dataclass
 from typing import Final
 
 from raftudp.core.consensus.vocabulary import ServerId
@@ -17,17 +18,15 @@ heard. A later message is taken to mean that both are running.
 """
 
 
+@dataclass(slots=True)
 class _Processes:
     """The latest two processes that sent messages as one instance."""
 
-    __slots__ = ("first_heard_us", "is_reported", "newer", "older")
-
-    def __init__(self, process: bytes, now_us: int) -> None:
-        self.older = b""
-        self.newer = process
-        self.first_heard_us = now_us
-        """When the newer process was first heard."""
-        self.is_reported = False
+    newer: bytes
+    first_heard_us: int
+    """When the newer process was first heard."""
+    older: bytes = b""
+    is_reported: bool = False
 
 
 class DuplicateProcessWatch:

@@ -1,6 +1,7 @@
 """What the prompt suggests for an unfinished command: its remaining arguments, and completions."""
 
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Final
 
 from prompt_toolkit.completion import Completion
@@ -28,24 +29,16 @@ parsing a very long line after each keystroke.
 """
 
 
+@dataclass
 class Suggestions:
     """Hints and completions for the prompt. Each method takes the line up to the cursor."""
 
-    def __init__(
-        self,
-        root: Node,
-        lookups: Lookups,
-        choices: WordChoices = lambda _: None,
-        *,
-        loses_keys: bool = False,
-    ) -> None:
-        """Create the suggestions for a tree of commands. `loses_keys` says that the cluster's data
-        is lost when this shell exits.
-        """
-        self._loses_keys = loses_keys
-        self._root = root
-        self.lookups = lookups
-        self._choices = choices
+    root: Node
+    """The root of the tree of commands."""
+    lookups: Lookups
+    choices: WordChoices = lambda _: None
+    loses_keys: bool = False
+    """Whether the cluster's data is lost when this shell exits."""
 
     def hint(self, line: str) -> str:
         """Return a hint with the subcommands, arguments and options that can still follow `line`.
@@ -67,7 +60,7 @@ class Suggestions:
         if node.children:
             following = "|".join(node.children)
             parts = [f"[{following}]" if node.command else following]
-        elif self._loses_keys and node.commands()[0].full_words == ("exit",):
+        elif self.loses_keys and node.commands()[0].full_words == ("exit",):
             parts = ["(deletes all keys, because they are only in memory)"]
         else:
             parts = [position.pending.value or ""] if position.pending else []
@@ -93,8 +86,8 @@ class Suggestions:
         """
         lookups = self.lookups
         before, word = last_word(line)
-        if (choices := self._choices(line)) is None:
-            start, texts = complete(self._root, line, lookups.names, lookups.keys, lookups.leases)
+        if (choices := self.choices(line)) is None:
+            start, texts = complete(self.root, line, lookups.names, lookups.keys, lookups.leases)
         else:
             start = word.start
             texts = [as_typed(text, word.raw) for text in choices]
@@ -104,7 +97,7 @@ class Suggestions:
             return []
         if position.argument and position.argument.kind is ArgumentKind.TOPIC:
             position = self._locate(list(position.values)) or position
-        if position.node is self._root:
+        if position.node is self.root:
             texts.sort()
 
         labels = {name: (name, _help(node)) for name, node in position.node.children.items()}
@@ -126,7 +119,7 @@ class Suggestions:
 
     def _locate(self, texts: list[str]) -> LinePosition | None:
         try:
-            return locate(self._root, texts, has_more_words=True)
+            return locate(self.root, texts, has_more_words=True)
         except WrongUsage:
             return None
 
