@@ -103,7 +103,7 @@ class WatchedFiles:
         loaded; ConfigurationError is then raised if any other file has changed.
         """
         # To open a pipe again could block the gateway.
-        pipes = list(filter(_is_pipe, self._paths))
+        pipes = [path for path in self._paths if path.is_fifo()]
         if not pipes:
             self._load()
             return
@@ -132,10 +132,3 @@ def _digest_of(path: Path) -> bytes | None:
             return hashlib.file_digest(file, "sha256").digest()
     except OSError:
         return None
-
-
-def _is_pipe(path: Path) -> bool:
-    try:
-        return path.is_fifo()
-    except OSError:
-        return False

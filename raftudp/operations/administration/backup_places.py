@@ -476,12 +476,11 @@ def source_at(
 ) -> BackupSource:
     """The backup at a path; standard input if the path is `-`. Raises BackupError."""
     if str(path) != STANDARD_STREAM:
-        with suppress(OSError):  # the first reader says why
-            if path.is_fifo():
-                raise BackupError(
-                    f"{path} is a pipe. Give {STANDARD_STREAM} in its place, and send the backup to"
-                    " standard input."
-                )
+        if path.is_fifo():
+            raise BackupError(
+                f"{path} is a pipe. Give {STANDARD_STREAM} in its place, and send the backup to"
+                " standard input."
+            )
         return path
 
     stream = standard_input()

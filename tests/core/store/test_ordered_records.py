@@ -53,16 +53,6 @@ def test_it_is_a_dict_in_order(changed: list[tuple[bytes, bytes | None]], absent
     assert list(records.items()) == sorted(model.items())
 
 
-@given(changes, keys, st.booleans())
-def test_keys_from_any_place(
-    changed: list[tuple[bytes, bytes | None]], key: bytes, inclusive: bool
-):
-    """Iteration can begin at or after any key, whether the key exists or not."""
-    records, model = filled(changed)
-    expected = [each for each in sorted(model) if each > key or (inclusive and each == key)]
-    assert list(records.keys_from(key, inclusive=inclusive)) == expected
-
-
 @given(changes)
 def test_following_pages_contain_everything(changed: list[tuple[bytes, bytes | None]]):
     """No page is empty while keys are left, and together the pages contain each key once."""

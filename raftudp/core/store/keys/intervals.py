@@ -7,7 +7,6 @@ from raftudp.limits import KEY_BYTES_MAXIMUM
 type Interval = tuple[bytes, bytes]
 
 ABOVE_ALL_KEYS: Final = b"\xff" * (KEY_BYTES_MAXIMUM + 1)
-ALL: Final[Interval] = (b"", ABOVE_ALL_KEYS)
 NO_END: Final = b"\0"
 """The special range end with which etcd's API asks for all keys from the start key on."""
 

@@ -114,18 +114,6 @@ class OrderedRecords:
         self.key_count += len(keys)
         self.size_bytes += sum(map(len, keys)) + sum(map(len, records))
 
-    def keys_from(self, key: bytes, *, inclusive: bool) -> Iterator[bytes]:
-        """All keys from `key` on, in order. Nothing may change during the iteration."""
-        first = bisect_right(self.lower_bounds, key) - 1
-        for position in range(first, len(self.blocks)):
-            block = self.blocks[position]
-            if position > first:
-                yield from sorted(block)
-            elif inclusive:
-                yield from sorted([each for each in block if each >= key])
-            else:
-                yield from sorted([each for each in block if each > key])
-
     def keys_between(self, start: bytes, end: bytes) -> Iterator[bytes]:
         """The keys from `start` up to before `end`, in order. Nothing may change meanwhile."""
         first, last = self._positions(start, end)
