@@ -513,8 +513,7 @@ class World:
             for i in range(CLIENTS)
         ]
         self._watchers = [
-            Watcher(f"watcher-{i}", self._new_environment(names), checks=self.checks)
-            for i in range(WATCHERS)
+            Watcher(f"watcher-{i}", self._new_environment(names)) for i in range(WATCHERS)
         ]
         self._lockers = [
             Locker(f"locker-{i}", self._new_environment(names), resource=self._resource)
@@ -522,7 +521,7 @@ class World:
         ]
         kinds = (KeyspaceUser, KeyspaceUser, KeyspaceWatcher, LeaseKeeper, LateLeaseKeeper)
         self._keyspace_users = [
-            kind(f"etcd-{i}", self._new_environment(names), self.checks, self._observations)
+            kind(f"etcd-{i}", self._new_environment(names), self._observations)
             for i, kind in enumerate(kinds if self.drawn_faults.wants_keyspace else ())
         ]
 
@@ -535,7 +534,7 @@ class World:
             self.start_lone_reader(names)
         if "crowds" in self.drawn_faults.faults:
             for i in range(CROWDS):
-                crowd = Crowd(f"crowd-{i}", self._new_environment(names), self.checks)
+                crowd = Crowd(f"crowd-{i}", self._new_environment(names))
                 self._callers[crowd.name] = crowd
                 self.crowds.append(crowd)
 
@@ -548,7 +547,7 @@ class World:
         """Start a client for each way to renew a lock."""
         names = NAMES if "scaling" in self.drawn_faults.faults else tuple(self.pods.wanted)
         holders: list[RenewingUser] = [
-            kind(f"holder-{i}", self._new_environment(names), self.checks, self._observations)
+            kind(f"holder-{i}", self._new_environment(names), self._observations)
             for i, kind in enumerate(HOLDERS)
         ]
         self._keyspace_users += holders

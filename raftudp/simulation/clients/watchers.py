@@ -8,7 +8,6 @@ from raftudp.client.requests import ListKeys
 from raftudp.client.results import Change, Changes, Listing, Value
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.errors import ChangesLost, ClientError
-from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients.clients import TIMEOUT_US, CallerEnvironment, SimulatedCaller
 
@@ -49,9 +48,8 @@ class Watched:
 class Watcher(SimulatedCaller):
     """A simulated client that watches a key prefix. It starts a new watch after `ChangesLost`."""
 
-    def __init__(self, name: str, environment: CallerEnvironment, *, checks: Checks) -> None:
+    def __init__(self, name: str, environment: CallerEnvironment) -> None:
         super().__init__(name, environment)
-        self._checks = checks
         self._prefix = self._random.choice(PREFIXES)
         self._progress = WatchProgress(self._prefix, None)
         self._cluster: Cluster | None = None

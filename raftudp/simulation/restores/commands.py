@@ -31,7 +31,6 @@ from raftudp.operations.administration.backup_places import InMemory
 from raftudp.operations.administration.lease_modes import LeaseMode
 from raftudp.operations.administration.restore_plan import RestoreOptions, RestorePlanner
 from raftudp.operations.administration.restored_tokens import TOKENS
-from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.instance_state import Moment
 from raftudp.simulation.clients.clients import TIMEOUT_US, CallerEnvironment
 from raftudp.simulation.clients.coroutine_caller import CoroutineCaller, suspend
@@ -66,9 +65,8 @@ class SentCommand:
 class SimulatedCommand(CoroutineCaller):
     """The process of one administrator's command. It can be killed or paused at each step."""
 
-    def __init__(self, name: str, environment: CallerEnvironment, checks: Checks) -> None:
+    def __init__(self, name: str, environment: CallerEnvironment) -> None:
         super().__init__(name, environment)
-        self._checks = checks
         self.steps = 0
         """The number of steps that the process has passed. A step is a point at which the process
         can be killed or paused.
@@ -214,11 +212,10 @@ class RestoreCommand(SimulatedCommand):
         self,
         name: str,
         environment: CallerEnvironment,
-        checks: Checks,
         file: SimulatedBackup,
         options: CommandOptions,
     ) -> None:
-        super().__init__(name, environment, checks)
+        super().__init__(name, environment)
         self.file = file
         self.options = options
         self.restore_id = 1 + self._random.getrandbits(62)

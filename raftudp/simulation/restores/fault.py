@@ -89,17 +89,17 @@ class Restores:
 
     def start_user[UserT: RestoreUser](self, kind: type[UserT]) -> UserT:
         """Start a client that runs until `stop`."""
-        user = kind(f"user-{len(self._users)}", self._new_environment(), self._checks)
+        user = kind(f"user-{len(self._users)}", self._new_environment())
         self._callers[user.name] = user
         self._users.append(user)
         return user
 
     def run[CommandT: SimulatedCommand](
-        self, kind: Callable[[str, CallerEnvironment, Checks], CommandT]
+        self, kind: Callable[[str, CallerEnvironment], CommandT]
     ) -> CommandT:
         """Start an administrator's command of the class `kind`."""
         environment = self._new_environment()
-        command = kind(f"command-{len(self.commands)}", environment, self._checks)
+        command = kind(f"command-{len(self.commands)}", environment)
         self._callers[command.name] = command
         self.commands.append(command)
         return command

@@ -14,7 +14,6 @@ from raftudp.core.store.commands import Delete, Put, PutWithTtl
 from raftudp.core.store.keys.commands import Failure, GetRange
 from raftudp.errors import ClientError, RestoreInProgress
 from raftudp.limits import ETCD_GATEWAY_PREFIX, TOKEN_MARK_PREFIX, TTL_MS_MINIMUM
-from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients.clients import KEYS, CallerEnvironment
 from raftudp.simulation.clients.coroutine_caller import CoroutineCaller
@@ -31,9 +30,8 @@ class RestoreUser(CoroutineCaller):
 
     _pause_us: int
 
-    def __init__(self, name: str, environment: CallerEnvironment, checks: Checks) -> None:
+    def __init__(self, name: str, environment: CallerEnvironment) -> None:
         super().__init__(name, environment)
-        self._checks = checks
         self._answered_by: Cluster | None = None
         self.answer_checks: list[tuple[Cluster, Callable[[Model], None]]] = []
 

@@ -41,7 +41,6 @@ from raftudp.formats.wire.client_messages import (
     TxnRequest,
     renewal_of,
 )
-from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients.clients import TIMEOUT_US, CallerEnvironment, SimulatedCaller
 from raftudp.simulation.models.keyspace_model import select
@@ -86,9 +85,8 @@ class Rush(Enum):
 class Crowd(SimulatedCaller):
     """A client process that overloads the replicas with bursts of requests."""
 
-    def __init__(self, name: str, environment: CallerEnvironment, checks: Checks) -> None:
+    def __init__(self, name: str, environment: CallerEnvironment) -> None:
         super().__init__(name, environment)
-        self._checks = checks
         self._open: dict[int, ClientOperation] = {}
         self._written = 0
         self._written_at: dict[Cluster | None, int] = {}

@@ -33,7 +33,6 @@ from raftudp.core.store.keys.counters import from_receipt
 from raftudp.core.store.keys.records import KeyValue
 from raftudp.errors import ClientError, LeaseNotFound
 from raftudp.limits import LEASE_MARGIN_US, TTL_MS_MINIMUM
-from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.instance_state import Moment
 from raftudp.simulation.checks.rising_revisions import Told
 from raftudp.simulation.checks.violations import Violation
@@ -106,11 +105,8 @@ class KeyspaceUser(CoroutineCaller):
 
     _timeout_s = TIMEOUT_S
 
-    def __init__(
-        self, name: str, environment: CallerEnvironment, checks: Checks, seen: Observations
-    ) -> None:
+    def __init__(self, name: str, environment: CallerEnvironment, seen: Observations) -> None:
         super().__init__(name, environment)
-        self._checks = checks
         self._seen = seen
         self._space = Keyspace(self._result_of, self._timeout_s, lambda: self.cluster)
         self._is_finishing = False

@@ -206,7 +206,7 @@ class ScriptedWorld(World):
     def start_watcher(self, server: str) -> None:
         """Add a watcher that is given only this server."""
         name = f"watcher-{len(self._watchers)}"
-        watcher = Watcher(name, self._new_environment((server,)), checks=self.checks)
+        watcher = Watcher(name, self._new_environment((server,)))
         self._callers[name] = watcher
         self._watchers.append(watcher)
 
