@@ -6,6 +6,7 @@ a sequence number instead: see `writes`.
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
+from dataclasses import dataclass
 from typing import Final
 
 from raftudp.client.results import Value
@@ -141,17 +142,15 @@ class PendingRequests:
             self.search.want(now_us)
 
 
+@dataclass(slots=True, eq=False)
 class Submission:
     """The context of a submitted operation: its session's pending requests, its handle, and the
     time of submission.
     """
 
-    __slots__ = ("handle", "requests", "time_us")
-
-    def __init__(self, requests: PendingRequests, handle: int, time_us: int) -> None:
-        self.requests = requests
-        self.handle = handle
-        self.time_us = time_us
+    requests: PendingRequests
+    handle: int
+    time_us: int
 
 
 class PendingOperation(ABC):

@@ -1,6 +1,7 @@
 """Timers for answers: a request is repeated if its answer does not come in time."""
 
 from collections.abc import Callable
+from dataclasses import dataclass
 from random import Random
 from typing import Final, NamedTuple
 
@@ -27,52 +28,30 @@ class SentRequest(NamedTuple):
     delivery: Delivery
 
 
+@dataclass(slots=True, eq=False)
 class ResponseTimer:
     """Waits for the answers to one request."""
 
-    __slots__ = (
-        "_is_held",
-        "_on_timeout",
-        "_planned_us",
-        "_shared",
-        "_timer",
-        "_wait_us",
-        "checked_us",
-        "delivery",
-        "server",
-        "unanswered",
-    )
-
-    def __init__(
-        self,
-        shared: ResponseTimers,
-        server: KnownServer,
-        delivery: Delivery,
-        wait_us: int,
-        on_timeout: Callable[[], None],
-        *,
-        is_held: bool,
-    ) -> None:
-        self._shared = shared
-        self._is_held = is_held
-        self.server = server
-        self.delivery = delivery
-        self.unanswered = 1
-        """The number of requests in the message that still wait for an answer. The timer is
-        cancelled when it reaches 0.
-        """
-        self.checked_us = 0
-        """When the request timed out. 0 until then."""
-        self._planned_us = 0
-        """The time from which the early repetition was planned."""
-        self._wait_us = wait_us
-        self._on_timeout = on_timeout
-        self._timer: Timer | None = None
+    shared: ResponseTimers
+    server: KnownServer
+    delivery: Delivery
+    wait_us: int
+    on_timeout: Callable[[], None]
+    is_held: bool
+    unanswered: int = 1
+    """The number of requests in the message that still wait for an answer. The timer is
+    cancelled when it reaches 0.
+    """
+    checked_us: int = 0
+    """When the request timed out. 0 until then."""
+    _planned_us: int = 0
+    """The time from which the early repetition was planned."""
+    _timer: Timer | None = None
 
     def cancel(self) -> None:
         """Stop waiting, and send no more parts of the request."""
         self.delivery.cancel()
-        self._shared.early.note_end(self.server, self.delivery)
+        self.shared.early.note_end(self.server, self.delivery)
         self.delivery.request = None
         if self._timer is not None:
             self._timer.cancel()
@@ -80,23 +59,23 @@ class ResponseTimer:
 
     def start(self, now_us: int) -> None:
         self._planned_us = now_us
-        early_us = self._shared.early.plan(self.server, self.delivery, now_us)
-        if early_us < now_us + self._wait_us:
-            self._timer = self._shared.timers.schedule(early_us, self._repeat_early)
+        early_us = self.shared.early.plan(self.server, self.delivery, now_us)
+        if early_us < now_us + self.wait_us:
+            self._timer = self.shared.timers.schedule(early_us, self._repeat_early)
         else:
-            self.wait_until(now_us + self._wait_us)
+            self.wait_until(now_us + self.wait_us)
 
     def _repeat_early(self, now_us: int) -> None:
         server = self.server
-        search = self._shared.search
+        search = self.shared.search
         sent_us = self.delivery.progress_us
         if sent_us > self._planned_us:
             # Parts have arrived meanwhile. The usual round trip counts from the last of them.
             self.start(sent_us)
             return
 
-        if now_us < sent_us + self._wait_us:
-            self._shared.early.repeat(server, self.delivery, now_us)
+        if now_us < sent_us + self.wait_us:
+            self.shared.early.repeat(server, self.delivery, now_us)
             was_idle = sent_us - (server.answered_us or 0) > IDLE_US
             # The budget of early repetitions limits this too. A large request has none.
             is_late = server.repeated_us == now_us or self.delivery.is_under_way
@@ -106,12 +85,12 @@ class ResponseTimer:
 
     def wait_until(self, when_us: int) -> None:
         """Schedule the next check of the request's timeout for `when_us`."""
-        self._timer = self._shared.timers.schedule(when_us, self._check)
+        self._timer = self.shared.timers.schedule(when_us, self._check)
 
     def _check(self, now_us: int) -> None:
         delivery = self.delivery
         server = self.server
-        wait_us = self._wait_us
+        wait_us = self.wait_us
         due_us = delivery.progress_us + wait_us
 
         if due_us > now_us:
@@ -124,13 +103,13 @@ class ResponseTimer:
         # A request in parts may wait behind others, whose acknowledgements show that all is well.
         since_us = now_us - wait_us if delivery.is_under_way else delivery.progress_us
         if (server.answered_us or 0) <= since_us:
-            self._shared.search.doubt(server, now_us)
+            self.shared.search.doubt(server, now_us)
 
         # The leader needs about as long for each follower as this client needed for the leader.
         if delivery.is_under_way or now_us < due_us + 2 * delivery.duration_us:
             self.wait_until(now_us + wait_us)
         else:
-            on_timeout = self._on_timeout
+            on_timeout = self.on_timeout
             self.checked_us = now_us
             delivery.request = None
             self._end()
@@ -144,11 +123,9 @@ class ResponseTimer:
         But a watch would move to another replica.
         """
         return (
-            self._is_held
+            self.is_held
             and now_us < self.delivery.progress_us + TRANSFER_SILENCE_US
-            and self._shared.transport.is_receiving_from(
-                self.server.address, now_us - self._wait_us
-            )
+            and self.shared.transport.is_receiving_from(self.server.address, now_us - self.wait_us)
         )
 
     def _end(self) -> None:
@@ -156,7 +133,7 @@ class ResponseTimer:
         could free both.
         """
         self._timer = None
-        self._on_timeout = _already_ended
+        self.on_timeout = _already_ended
 
 
 def _already_ended() -> None:

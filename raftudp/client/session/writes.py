@@ -11,6 +11,7 @@ another process is not, because the addressed process may have accepted the orig
 
 from collections import OrderedDict, deque
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 from functools import partial
 from itertools import count
 from random import Random
@@ -274,21 +275,19 @@ class PendingWrite(PendingOperation):
             self.window.add(self, self.submitted_us)
 
 
+@dataclass(eq=False)
 class Attempt:
     """One Write message."""
 
-    def __init__(
-        self, number: int, process: bytes, delivery: Delivery, writes: dict[int, PendingWrite]
-    ) -> None:
-        self.number = number
-        self.process = process
-        """The ID of the server process to which this message is addressed. No other process accepts
-        it.
-        """
-        self.delivery = delivery
-        self.writes = writes
-        """The writes in this attempt that have no outcome yet, by sequence number."""
-        self.response_timer: ResponseTimer | None = None
+    number: int
+    process: bytes
+    """The ID of the server process to which this message is addressed. No other process accepts
+    it.
+    """
+    delivery: Delivery
+    writes: dict[int, PendingWrite]
+    """The writes in this attempt that have no outcome yet, by sequence number."""
+    response_timer: ResponseTimer | None = None
 
     def drop(self, write: PendingWrite) -> None:
         """Remove a write that can't get an outcome from this attempt."""

@@ -9,6 +9,7 @@ raftudp/core/congestion/README.md explains the rules.
 This module has no clock and no I/O. All times are microseconds.
 """
 
+from dataclasses import dataclass
 from typing import Final
 
 from raftudp.limits import DATAGRAM_BYTES_MINIMUM, GSO_BYTES_MAXIMUM, IN_FLIGHT_BYTES_MAXIMUM
@@ -84,28 +85,19 @@ both would grow for ever.
 """
 
 
+@dataclass(slots=True, eq=False)
 class Sent:
     """A run of datagrams in flight, or a single one."""
 
-    __slots__ = ("delivered_bytes", "in_flight_bytes", "measures_base", "sent_us", "size_bytes")
-
-    def __init__(
-        self,
-        size_bytes: int,
-        sent_us: int,
-        delivered_bytes: int,
-        in_flight_bytes: int,
-        measures_base: bool,
-    ) -> None:
-        self.size_bytes = size_bytes
-        self.sent_us = sent_us
-        self.delivered_bytes = delivered_bytes
-        self.in_flight_bytes = in_flight_bytes
-        """The path's `delivered_bytes` and `in_flight_bytes` just after the run was sent."""
-        self.measures_base = measures_base
-        """Whether the round trip of this run measures the path without this sender's queue: its
-        first datagram left while nothing was in flight, or after the queue was drained.
-        """
+    size_bytes: int
+    sent_us: int
+    delivered_bytes: int
+    in_flight_bytes: int
+    """The path's `delivered_bytes` and `in_flight_bytes` just after the run was sent."""
+    measures_base: bool
+    """Whether the round trip of this run measures the path without this sender's queue: its
+    first datagram left while nothing was in flight, or after the queue was drained.
+    """
 
     def split_off(self, size_bytes: int) -> Sent:
         """Remove `size_bytes` from the end of the run, and return them as a new run."""

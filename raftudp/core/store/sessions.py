@@ -5,6 +5,7 @@ All decisions depend only on the log, so all replicas keep and drop the same ses
 
 from collections import OrderedDict
 from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
 
 from raftudp.core.store.commands import Command, Outcome, Result
 from raftudp.core.store.slices import CallResultsSlice, FrozenSession, SessionsSlice
@@ -24,29 +25,27 @@ assert all(outcome == position for position, outcome in enumerate(_OUTCOMES))
 assert len(_OUTCOMES) <= _OUTCOME_MASK + 1
 
 
+@dataclass(slots=True, eq=False)
 class StoredSession:
     """One client's session."""
 
-    __slots__ = ("first_incomplete", "freeze", "opened_at", "results")
+    opened_at: int
+    freeze: int
+    """The copy-on-write marker: the serial number of the latest freeze (`Sessions.freeze`) that
+    has saved or read this session, or began before it existed. During a later freeze, the
+    session is copied before it changes.
+    """
+    first_incomplete: int = 1
+    """The lowest sequence number whose result the client may still need. The results below it
+    were dropped.
+    """
+    results: dict[int, int] = field(default_factory=dict)
+    """Results by sequence. All are less than SESSION_OUTSTANDING_MAXIMUM above
+    `first_incomplete`.
 
-    def __init__(self, opened_at: int, freeze: int) -> None:
-        self.opened_at = opened_at
-        self.first_incomplete = 1
-        """The lowest sequence number whose result the client may still need. The results below it
-        were dropped.
-        """
-        self.results: dict[int, int] = {}
-        """Results by sequence. All are less than SESSION_OUTSTANDING_MAXIMUM above
-        `first_incomplete`.
-
-        Each is one number: the revision, with the outcome in the lowest four bits. A million
-        results as objects would slow down every full garbage collection.
-        """
-        self.freeze = freeze
-        """The copy-on-write marker: the serial number of the latest freeze (`Sessions.freeze`) that
-        has saved or read this session, or began before it existed. During a later freeze, the
-        session is copied before it changes.
-        """
+    Each is one number: the revision, with the outcome in the lowest four bits. A million
+    results as objects would slow down every full garbage collection.
+    """
 
     def sorted_results(self) -> Iterator[tuple[int, int, int]]:
         """Sequence, outcome and revision of all results, in order of sequence."""
@@ -60,10 +59,8 @@ class StoredSession:
 
     def copy(self) -> StoredSession:
         """Return an independent copy."""
-        copied = StoredSession(self.opened_at, self.freeze)
-        copied.first_incomplete = self.first_incomplete
-        copied.results = self.results.copy()
-        return copied
+        results = self.results.copy()
+        return StoredSession(self.opened_at, self.freeze, self.first_incomplete, results)
 
 
 class Sessions:

@@ -13,6 +13,7 @@ import json
 import secrets
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import Any, Final, NamedTuple, NoReturn
 
 from starlette.responses import Response
@@ -80,18 +81,13 @@ def raise_for_all_attempts(error: HttpError) -> NoReturn:
     raise unknown from error.__cause__ or error
 
 
+@dataclass(eq=False)
 class RequestRecords:
     """The records of all requests that have an `Idempotency-Key`."""
 
-    def __init__(
-        self,
-        client: AsyncClient,
-        timeout_s: float,
-        start_task: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]],
-    ) -> None:
-        self._client = client
-        self._timeout_s = timeout_s
-        self._start_task = start_task
+    client: AsyncClient
+    timeout_s: float
+    start_task: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]]
 
     async def begin(self, attempt: RequestArrival) -> Response | None:
         """Create the request's idempotency record, or return the response of an earlier attempt.
@@ -100,7 +96,7 @@ class RequestRecords:
         request, and call `finish` or `withdraw`. Raises HttpError or StoreFull.
         """
         try:
-            async with asyncio.timeout(self._timeout_s * 2):
+            async with asyncio.timeout(self.timeout_s * 2):
                 while not await self._claim(attempt):
                     if answer := await self._wait_for_answer(attempt):
                         return answer
@@ -120,12 +116,10 @@ class RequestRecords:
     async def _claim(self, attempt: RequestArrival) -> bool:
         key, _, claim = attempt
         try:
-            swapped = await self._client.compare_and_set(
-                key, None, claim, ttl=HTTP_REQUEST_RECORD_S
-            )
+            swapped = await self.client.compare_and_set(key, None, claim, ttl=HTTP_REQUEST_RECORD_S)
         except OutcomeUnknown, asyncio.CancelledError:
             # A leftover claim would block all retries.
-            self._start_task(self._replace(attempt, None))
+            self.start_task(self._replace(attempt, None))
             raise
         return bool(swapped)
 
@@ -133,7 +127,7 @@ class RequestRecords:
         """Wait for the response that another attempt stores in the idempotency record. Returns None
         if the record is gone. Raises HttpError if it belongs to a different request.
         """
-        while item := await self._client.get(attempt.key):
+        while item := await self.client.get(attempt.key):
             record = json.loads(item.value)
             if record["request"] != attempt.request:
                 raise HttpError(
@@ -159,22 +153,22 @@ class RequestRecords:
             },
             "body": base64.b64encode(answer.body).decode(),
         }
-        replacing = self._start_task(self._replace(attempt, json.dumps(record)))
+        replacing = self.start_task(self._replace(attempt, json.dumps(record)))
         await asyncio.wait([replacing], timeout=SETTLE_S)
 
     async def withdraw(self, attempt: RequestArrival) -> None:
         """Delete the attempt's idempotency record, so that the next attempt executes the request.
         Call this only if the attempt has changed nothing, and never will.
         """
-        await asyncio.wait([self._start_task(self._replace(attempt, None))], timeout=SETTLE_S)
+        await asyncio.wait([self.start_task(self._replace(attempt, None))], timeout=SETTLE_S)
 
     async def _replace(self, attempt: RequestArrival, record: str | None) -> None:
         key, _, claim = attempt
         with suppress(ClientError):  # the claim then stays, which is safe
             if record is None:
-                await self._client.delete(key, expected=claim, timeout=BACKGROUND_S)
+                await self.client.delete(key, expected=claim, timeout=BACKGROUND_S)
             else:
-                await self._client.compare_and_set(
+                await self.client.compare_and_set(
                     key, claim, record, ttl=HTTP_REQUEST_RECORD_S, timeout=BACKGROUND_S
                 )
 

@@ -1,6 +1,7 @@
 """Represents an authenticated caller: rechecks its token, and writes audit lines for its writes."""
 
 import asyncio
+from dataclasses import dataclass
 from typing import Final, Never, Self
 
 from starlette.requests import ClientDisconnect
@@ -155,36 +156,25 @@ class KnownCaller:
         gateway.log.audit_change((name, self.address, operation, outcome), keys, size_bytes, leases)
 
 
+@dataclass(slots=True, eq=False)
 class AuditedWrite:
     """The context manager of `KnownCaller.audited`. It writes an audit line when it exits."""
 
-    __slots__ = ("_caller", "_has_waited", "_keys", "_operation", "_size_bytes", "leases")
-
-    def __init__(
-        self,
-        caller: KnownCaller,
-        operation: str,
-        keys: tuple[bytes, ...],
-        size_bytes: int,
-        leases: tuple[int, ...],
-        *,
-        has_waited: bool,
-    ) -> None:
-        self._caller = caller
-        self._operation = operation
-        self._keys = keys
-        self._size_bytes = size_bytes
-        self._has_waited = has_waited
-        self.leases = leases
-        """The leases for the audit line. A grant sets this when it learns the ID."""
+    caller: KnownCaller
+    operation: str
+    keys: tuple[bytes, ...]
+    size_bytes: int
+    leases: tuple[int, ...]
+    """The leases for the audit line. A grant sets this when it learns the ID."""
+    has_waited: bool
 
     async def __aenter__(self) -> Self:
         """Wait for the audit log if necessary, before the write begins. Raises ClientDisconnect if
         the caller has gone.
         """
-        caller = self._caller
-        if not self._has_waited:
-            await caller.wait_for_log(is_urgent=self._operation == "renew")
+        caller = self.caller
+        if not self.has_waited:
+            await caller.wait_for_log(is_urgent=self.operation == "renew")
         # A caller that has gone may have repeated its request elsewhere, and made later changes. So
         # its change does not begin, and one that has begun is not sent to the cluster again.
         if not caller._connection.is_connected():
@@ -197,8 +187,8 @@ class AuditedWrite:
     async def __aexit__(
         self, _kind: object, error: BaseException | None, _traceback: object
     ) -> None:
-        self._caller._connection.task_to_cancel = None
-        self._caller.audit_change(self._operation, self._keys, self._size_bytes, self.leases, error)
+        self.caller._connection.task_to_cancel = None
+        self.caller.audit_change(self.operation, self.keys, self.size_bytes, self.leases, error)
 
 
 def _outcome_after(error: BaseException) -> str:

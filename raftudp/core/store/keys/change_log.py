@@ -8,6 +8,7 @@ an index that nobody uses.
 from array import array
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
+from dataclasses import dataclass
 from operator import attrgetter
 from typing import Final, NamedTuple
 
@@ -40,50 +41,37 @@ class ChangesMissing(Exception):  # an answer, not a fault
         self.index = index
 
 
+@dataclass(slots=True, eq=False)
 class Block:
     """A batch of consecutive changes in a `ChangeLog`. The changes of one revision may span several
     blocks. A full block stores its changes in tuples, which the garbage collector does not visit.
     """
 
-    __slots__ = (
-        "_order",
-        "_sorted_keys",
-        "first",
-        "keys",
-        "last_revision",
-        "previous",
-        "previous_bytes",
-        "ranges",
-        "records",
-        "size_bytes",
-    )
+    first: int
+    """The position of the block's first change. Positions count all changes that were ever
+    added to the `ChangeLog`, from 0.
+    """
+    keys: Sequence[bytes]
+    records: Sequence[bytes]
+    previous: Sequence[bytes] | None
+    """The record of each key before its change; an empty record means that the key was absent.
+    None after these records were dropped to save memory.
+    """
 
-    def __init__(
-        self, first: int, keys: Sequence[bytes], records: Sequence[bytes], previous: Sequence[bytes]
-    ) -> None:
-        self.first = first
-        """The position of the block's first change. Positions count all changes that were ever
-        added to the `ChangeLog`, from 0.
-        """
-        self.keys = keys
-        self.records = records
-        self.previous: Sequence[bytes] | None = previous
-        """The record of each key before its change; an empty record means that the key was absent.
-        None after these records were dropped to save memory.
-        """
+    ranges: tuple[int, ...] = ()
+    """The positions in `keys` of the entries that stand for a whole deleted range. A search
+    returns them whichever keys it asks for.
+    """
+    last_revision: int = 0
+    size_bytes: int = 0
+    previous_bytes: int = 0
+    """The block's last revision, its memory without previous records, and the size of those
+    records. All three are set when the block is complete.
+    """
 
-        self.ranges: tuple[int, ...] = ()
-        """The positions in `keys` of the entries that stand for a whole deleted range. A search
-        returns them whichever keys it asks for.
-        """
-        self.last_revision = self.size_bytes = self.previous_bytes = 0
-        """The block's last revision, its memory without previous records, and the size of those
-        records. All three are set when the block is complete.
-        """
-
-        self._sorted_keys: tuple[bytes, ...] = ()
-        self._order: Sequence[int] = ()
-        """The position in `keys` of each key of `_sorted_keys`."""
+    _sorted_keys: tuple[bytes, ...] = ()
+    _order: Sequence[int] = ()
+    """The position in `keys` of each key of `_sorted_keys`."""
 
     def search(self, first: int, start: bytes, end: bytes) -> tuple[list[int], int]:
         """Find the changes of keys in [start, end), from the position `first` in this block on.

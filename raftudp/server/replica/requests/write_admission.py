@@ -1,5 +1,6 @@
 """Decides whether the leader proposes a new command now, later or not at all."""
 
+from dataclasses import dataclass
 from typing import Final
 from unicodedata import ucd_3_2_0
 
@@ -32,25 +33,16 @@ requests are refused as OVERLOADED. The reads of tokens and rights may use this 
 """
 
 
+@dataclass(eq=False)
 class WriteAdmission:
     """The limits that a new command must pass before it enters the log."""
 
-    def __init__(
-        self,
-        state_machine: ReplicatedState,
-        data_limit: DataLimit,
-        *,
-        keyspace: KeyspaceRequests,
-        ttl_expiry: TtlExpiry,
-        log_work: LogWork,
-        budget: WorkBudget,
-    ) -> None:
-        self._state_machine = state_machine
-        self.data_limit: Final = data_limit
-        self.keyspace: Final = keyspace
-        self._ttl_expiry = ttl_expiry
-        self.log_work: Final = log_work
-        self._budget = budget
+    state_machine: ReplicatedState
+    data_limit: DataLimit
+    keyspace: KeyspaceRequests
+    ttl_expiry: TtlExpiry
+    log_work: LogWork
+    budget: WorkBudget
 
     def refusal_of(
         self, key: CommandKey, operation: Operation, pending_count: int
@@ -61,7 +53,7 @@ class WriteAdmission:
         declaration = DECLARATIONS[type(operation)]
         reserve = RENEWALS_RESERVE if declaration.is_renewal else 0
         if pending_count >= PENDING_WRITES_MAXIMUM + reserve:
-            self._budget.dropped += 1
+            self.budget.dropped += 1
             return RefusalReason.OVERLOADED
 
         if declaration.of_leaders:
@@ -70,8 +62,8 @@ class WriteAdmission:
             return RefusalReason.INVALID
 
         # The store would refuse the command too. But in the log it would delay the restore.
-        if self._state_machine.restore is not None and self.keyspace.is_current_leader:
-            if self._state_machine.refuses(operation):
+        if self.state_machine.restore is not None and self.keyspace.is_current_leader:
+            if self.state_machine.refuses(operation):
                 return RefusalReason.RESTORING
 
         if self.data_limit.is_near or declaration.may_add_many_keys:
@@ -87,7 +79,7 @@ class WriteAdmission:
         characters printable. Two kinds of name are safe: those within Unicode 3.2, and that of the
         class which the replicas have loaded. A restore for any other class would fail anyway.
         """
-        own = self._state_machine.own_machine.latest
+        own = self.state_machine.own_machine.latest
         is_own = own is not None and own.name == name
         return is_own or all(ucd_3_2_0.category(character) != "Cn" for character in name)
 
@@ -95,10 +87,10 @@ class WriteAdmission:
         """Whether the expiry of keys or leases has a backlog, and this command would create another
         key or lease that must expire.
         """
-        if not (self._ttl_expiry.is_late(now_us) or self.keyspace.expiry.is_late(now_us)):
+        if not (self.ttl_expiry.is_late(now_us) or self.keyspace.expiry.is_late(now_us)):
             return False
         match operation:
             case PutWithTtl(key, ttl_ms=ttl_ms) | Increment(key, ttl_ms=ttl_ms):
-                return ttl_ms > 0 and self._state_machine.ttls.get(key) is None
+                return ttl_ms > 0 and self.state_machine.ttls.get(key) is None
             case _:
                 return True
