@@ -24,9 +24,8 @@ from raftudp.core.consensus.server import Server
 from raftudp.core.consensus.state import NEVER
 from raftudp.core.consensus.trace import TraceEvent
 from raftudp.core.consensus.vocabulary import Index, Role
-from raftudp.core.store.keys.history import HistoryReach
 from raftudp.core.store.state_machine import ReplicatedState
-from raftudp.formats.wire.replica_states import Durability, ReplicaState
+from raftudp.formats.wire.replica_states import ReplicaState
 from raftudp.limits import ITERATION_SHARE_WORK
 from raftudp.server.replica.committed_entries import CommittedEntries
 from raftudp.server.replica.event_history import EventHistory
@@ -55,21 +54,6 @@ class Instance(NamedTuple):
 
     server: Server
     state_machine: ReplicatedState
-
-
-class _InstanceSettings(NamedTuple):
-    """The arguments of `Replica` from which the components of each instance are made."""
-
-    start_instance: Callable[[int], Instance]
-    make_state_machine: Callable[[], ReplicatedState]
-    identity: Identity
-    durability: Durability
-    random_bytes: Callable[[int], bytes]
-    time_of_day_us: Callable[[], int]
-    client_body_bytes: Callable[[Origin], int]
-    compaction: Compaction
-    snapshot_files: SnapshotFiles | None
-    data_bytes_maximum: int
 
 
 class Replica:
@@ -104,18 +88,17 @@ class Replica:
         administrative requests, and `time_of_day_us` is used for fencing tokens. See `DataLimit`
         for `data_bytes_maximum`, and `WorkBudget` for `share_work`.
         """
-        self._settings = _InstanceSettings(
-            start_instance=start_instance,
-            make_state_machine=make_state_machine,
-            identity=identity,
-            durability=storage.durability,
-            random_bytes=random_bytes,
-            time_of_day_us=time_of_day_us,
-            client_body_bytes=client_body_bytes or (lambda _: body_bytes),
-            compaction=compaction,
-            snapshot_files=snapshot_files,
-            data_bytes_maximum=data_bytes_maximum,
-        )
+        self._start_instance = start_instance
+        self._make_state_machine = make_state_machine
+        self._identity = identity
+        self.durability: Final = storage.durability
+        """Where the data is kept: "memory" or "disk"."""
+        self._random_bytes = random_bytes
+        self._time_of_day_us = time_of_day_us
+        self._client_body_bytes = client_body_bytes or (lambda _: body_bytes)
+        self._compaction = compaction
+        self._snapshot_files = snapshot_files
+        self._data_bytes_maximum = data_bytes_maximum
 
         self._transport = transport
         self._observer = observer
@@ -141,11 +124,11 @@ class Replica:
 
     def _begin_instance(self) -> None:
         """Start an instance. Nothing of the previous one is kept."""
-        settings = self._settings
         inputs = self._inputs
-        server, state = settings.start_instance(self._now_us)
+        server, state = self._start_instance(self._now_us)
         self._server = server
-        self._state_machine = state
+        self.state_machine = state
+        """The applied state of this instance. Callers only read it."""
         self.instances_started += 1
         inputs.clear()
         self._facts.repeat()
@@ -160,9 +143,9 @@ class Replica:
             server,
             state,
             inputs,
-            make_state_machine=settings.make_state_machine,
-            compaction=settings.compaction,
-            files=settings.snapshot_files,
+            make_state_machine=self._make_state_machine,
+            compaction=self._compaction,
+            files=self._snapshot_files,
             report=lambda fault: self._observer.handle_format_fault(fault, self._now_us),
         )
         schedule.loading.add(snapshots.load_alarm, lambda allowance, _: snapshots.load(allowance))
@@ -170,8 +153,8 @@ class Replica:
         self.self_report = SelfReport(
             server,
             state,
-            identity=settings.identity,
-            durability=settings.durability,
+            identity=self._identity,
+            durability=self.durability,
             events=self._events,
             digests=snapshots.digests,
             expects_cluster=lambda: self.expects_cluster,
@@ -184,14 +167,14 @@ class Replica:
             transport=self._transport,
             observer=self._observer,
             self_report=self.self_report,
-            random_bytes=settings.random_bytes,
+            random_bytes=self._random_bytes,
             server=server,
             status=self.latest_status,
-            body_bytes=settings.client_body_bytes,
+            body_bytes=self._client_body_bytes,
             backups=snapshots.backups,
-            data_limit=DataLimit(settings.data_bytes_maximum, state, server),
+            data_limit=DataLimit(self._data_bytes_maximum, state, server),
             budget=self.budget,
-            time_of_day_us=settings.time_of_day_us,
+            time_of_day_us=self._time_of_day_us,
         )
 
         self._housekeeping = Housekeeping(state, self.service, snapshots, schedule, inputs)
@@ -268,12 +251,12 @@ class Replica:
 
     def limit_data(self, bytes_maximum: int) -> None:
         """Change the data limit, also for later instances."""
-        self._settings = self._settings._replace(data_bytes_maximum=bytes_maximum)
+        self._data_bytes_maximum = bytes_maximum
         self.service.writes.data_limit.bytes_maximum = bytes_maximum
 
     def limit_history(self, bytes_maximum: int) -> None:
         """Change the memory limit for the present store's history of changes."""
-        self._state_machine.store.history.resize(bytes_maximum)
+        self.state_machine.store.history.resize(bytes_maximum)
         self._housekeeping.schedule_clean_up()
 
     def transfer_leadership(self, now_us: int) -> None:
@@ -505,7 +488,7 @@ class Replica:
     @property
     def last_applied(self) -> Index:
         """The index of the last log entry that was applied to the store."""
-        return self._state_machine.last_applied
+        return self.state_machine.last_applied
 
     @property
     def load(self) -> Load:
@@ -522,22 +505,6 @@ class Replica:
         return self._server.log_bytes
 
     @property
-    def history_reach(self) -> HistoryReach:
-        """How far back the history of changes reaches."""
-        return self._state_machine.store.history_reach
-
-    @property
-    def keys_count(self) -> int:
-        return self._state_machine.keys_count
-
-    @property
-    def machine_differs_at(self) -> Index:
-        """The log index at which the user's own state machine differed from that of the leader; 0
-        if it did not.
-        """
-        return self._state_machine.own_machine.differs_at
-
-    @property
     def machine_stopped_at(self) -> Index:
         """The log index of the command for which the user's state machine lacks memory; or 0."""
         return self._committed.stopped_at
@@ -545,23 +512,8 @@ class Replica:
     @property
     def machine_name(self) -> str:
         """The name of the class of the user's own state machine; empty if there is none."""
-        machine = self._state_machine.own_machine.latest
+        machine = self.state_machine.own_machine.latest
         return "" if machine is None else machine.name
-
-    @property
-    def state_machine(self) -> ReplicatedState:
-        """The applied state of this instance. Callers only read it."""
-        return self._state_machine
-
-    @property
-    def data_memory_bytes(self) -> int:
-        """An estimate of the memory that the data takes. The data limit applies to this size."""
-        return self._state_machine.memory_bytes
-
-    @property
-    def durability(self) -> Durability:
-        """Where the data is kept: "memory" or "disk"."""
-        return self._settings.durability
 
     def status(self, now_us: int) -> ServerStatus:
         return self._server.status(now_us)

@@ -9,4 +9,4 @@ LEASED = k.Txn((), tuple(k.PutKey(key, b"", 7, False, False) for key in (b"a", b
 
 
 def keys_count(cluster: InMemoryCluster) -> int:
-    return cluster.leader().replica.keys_count
+    return cluster.leader().replica.state_machine.keys_count

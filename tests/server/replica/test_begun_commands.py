@@ -155,7 +155,7 @@ def test_a_former_leader_does_not_keep_a_restore_that_was_skipped(returns: str) 
 
     for node in scene.nodes.values():
         assert node.replica.state(scene.cluster.now_us) == "ready"
-        assert node.replica.keys_count == 0
+        assert node.replica.state_machine.keys_count == 0
     scene.assert_equal_data()
 
 
@@ -176,7 +176,7 @@ def test_a_leader_accepts_no_skip_during_a_retry_that_succeeds() -> None:
 
     for node in scene.nodes.values():
         assert node.replica.instances_started == 1
-        assert node.replica.keys_count == len(KEYS)
+        assert node.replica.state_machine.keys_count == len(KEYS)
     scene.assert_equal_data()
 
 
@@ -199,7 +199,7 @@ def test_a_survivor_that_would_drop_its_data_refuses_a_recovery() -> None:
     epoch = scene.cluster.identity._replace(epoch=2, epoch_id=b"r" * 16)
     answer = InMemoryClient(scene.cluster).command(survivor, RecoverEpoch(epoch))
     scene.cluster.run(ELECTION_US)
-    assert survivor.replica.keys_count == len(KEYS)
+    assert survivor.replica.state_machine.keys_count == len(KEYS)
     assert answer.reason is RefusalReason.UNSAFE
 
 

@@ -988,13 +988,13 @@ def test_a_snapshot_is_made_loaded_and_freed(start: Start) -> None:
     crowd.add_keys(names(b"n", MANY // 5), lease=1)
     crowd.add_times([lease_name(1)], HOUR_MS, are_leases=True)
     behind = follower(crowd).replica
-    old_store = behind._state_machine.store
+    old_store = behind.state_machine.store
     crowd.cluster.cut_off.add(behind.latest_status.identity.name)
     crowd.execute([commands.Put(one, b"") for one in names(b"o", CROWD)])
     crowd.run(SECOND)
     crowd.cluster.cut_off.clear()
     crowd.run_until(lambda: not old_store.records.blocks)
-    assert behind.keys_count == len(crowd.store)
+    assert behind.state_machine.keys_count == len(crowd.store)
 
 
 @row(key_commands.Txn, wire.TxnRequest, wire.RenewLeases)

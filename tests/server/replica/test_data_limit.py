@@ -70,7 +70,7 @@ class Writer:
 
     @property
     def used(self) -> int:
-        return self.leader.replica.data_memory_bytes
+        return self.leader.replica.state_machine.memory_bytes
 
 
 def test_a_full_store_takes_only_what_adds_no_data() -> None:

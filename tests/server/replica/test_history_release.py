@@ -66,7 +66,7 @@ def test_compact_frees_what_it_gives_up(store: Store) -> None:
     assert 8 <= store.changes_mib <= 10
     store.cluster.run(6 * SECOND)
     assert store.changes_mib < 2
-    assert store.leader.replica.history_reach.oldest_revision == store.keys.revision
+    assert store.leader.state.store.history_reach.oldest_revision == store.keys.revision
 
 
 def test_a_jump_of_the_revisions_frees_nothing(store: Store) -> None:

@@ -57,7 +57,7 @@ def test_a_lease_lasts_as_long_as_in_etcd(cluster: InMemoryCluster, client: InMe
     cluster.run(10 * SECOND)
     assert keys_count(cluster) == 2
     cluster.run(SECOND // 2)
-    assert {(n.replica.keys_count, n.replica.last_applied) for n in cluster.nodes.values()} == {
+    assert {(n.state.keys_count, n.replica.last_applied) for n in cluster.nodes.values()} == {
         (0, applied + 1)
     }
     assert receipt(client, k.KeepLease(7)).failure is k.Failure.LEASE_NOT_FOUND

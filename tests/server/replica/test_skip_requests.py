@@ -64,10 +64,10 @@ def test_a_write_that_was_refused_needs_force(cluster: InMemoryCluster, value: b
     assert idle.result(Put(b"k", value)).outcome is Outcome.SESSION_EXPIRED
     lose_leader(cluster)
     refusal = skip(cluster, admin_wire.SkipCommand(index))
-    assert cluster.leader().replica.keys_count == 0
+    assert cluster.leader().replica.state_machine.keys_count == 0
     assert refusal is w.RefusalReason.CHANGES_KEYS
     assert skip(cluster, admin_wire.ForceSkip(index)) is None
-    assert cluster.leader().replica.keys_count == 1
+    assert cluster.leader().replica.state_machine.keys_count == 1
 
 
 def test_an_acknowledged_write_is_lost_only_by_force(cluster: InMemoryCluster) -> None:
@@ -81,7 +81,7 @@ def test_an_acknowledged_write_is_lost_only_by_force(cluster: InMemoryCluster) -
     lose_leader(cluster)
     assert skip(cluster, admin_wire.SkipCommand(index)) is w.RefusalReason.CHANGES_KEYS
     assert skip(cluster, admin_wire.ForceSkip(index)) is None
-    assert cluster.leader().replica.keys_count == 0
+    assert cluster.leader().replica.state_machine.keys_count == 0
 
 
 def test_a_safe_skip_keeps_the_keys_and_reports_no_difference(
@@ -97,8 +97,8 @@ def test_a_safe_skip_keeps_the_keys_and_reports_no_difference(
         client.execute(operation)
     lose_leader(cluster)
     assert skip(cluster, admin_wire.SkipCommand(index)) is None
-    assert cluster.leader().replica.keys_count == 3
-    assert cluster.leader().replica.machine_differs_at == 0
+    assert cluster.leader().replica.state_machine.keys_count == 3
+    assert cluster.leader().replica.state_machine.own_machine.differs_at == 0
 
 
 @pytest.mark.parametrize("method", ["copy", "keep_call_result"])

@@ -42,7 +42,7 @@ def resizer(
         run()
         cluster.leader().check_announced(cluster.now_us)
         cluster.run(SETTLING_US)
-        telemetry.handle_data(replica.data_memory_bytes, replica.service.writes.data_limit)
+        telemetry.handle_data(replica.state_machine.memory_bytes, replica.service.writes.data_limit)
         return telemetry.is_store_full
 
     return resize
@@ -135,5 +135,5 @@ def test_the_history_shrinks_too_unless_the_user_has_set_its_limit(
         resize(memory_bytes)
         for _ in range(200):
             cluster.write(Put(b"a", VALUE))
-    assert (cluster.leader().replica.history_reach.size_bytes > 4 * MIB) == bool(settings)
+    assert (cluster.leader().state.store.history_reach.size_bytes > 4 * MIB) == bool(settings)
     assert (cluster.leader().state.store.history.deletions.bytes_maximum > MIB) == bool(settings)

@@ -147,7 +147,7 @@ class StatusPublisher:
         self._transport.figures = (
             self._figures(status, now_us) | level_figure(status.level) | path_figures(status)
         )
-        self._telemetry.handle_data(replica.data_memory_bytes, service.writes.data_limit)
+        self._telemetry.handle_data(replica.state_machine.memory_bytes, service.writes.data_limit)
 
         what_to_do = self._explain_wait(shutdown, status, found.line, now_us) or found.line
         refused = self._transport.refused + service.refusals
@@ -232,8 +232,9 @@ class StatusPublisher:
         """
         replica = self._replica
         limit_bytes = replica.service.writes.data_limit.bytes_maximum
+        data_bytes = replica.state_machine.memory_bytes
 
-        shortage = self._memory_check.shortage(state, replica.data_memory_bytes, limit_bytes)
+        shortage = self._memory_check.shortage(state, data_bytes, limit_bytes)
         if shortage:
             self._report_event(TOO_LITTLE_MEMORY, shortage, now_us)
         return shortage
@@ -270,8 +271,8 @@ class StatusPublisher:
             rare |= restore.figures()
         if self._transport.cluster is None:
             rare |= machine_figure(store.own_machine.latest)
-        if replica.machine_differs_at:
-            rare["machine_differs_at"] = replica.machine_differs_at
+        if differs_at := store.own_machine.differs_at:
+            rare["machine_differs_at"] = differs_at
 
         return {
             "pause_us": max(self._longest_iteration.value, self._longest_delay.value),
@@ -348,7 +349,7 @@ class StatusPublisher:
         }
 
     def _history_gauges(self, now_us: int) -> dict[str, int]:
-        reach = self._replica.history_reach
+        reach = self._replica.state_machine.store.history_reach
         applied = self._replica.last_applied
         return {
             "history_bytes": reach.size_bytes,
