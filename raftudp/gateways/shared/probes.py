@@ -23,7 +23,6 @@ from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response
 from starlette.routing import Route
 
-from raftudp.gateways.shared.certificate import Certificate
 from raftudp.gateways.shared.gateway import CLUSTER_TOO_OLD, Gateway
 from raftudp.gateways.shared.gateway_log import STALLED
 from raftudp.gateways.shared.quota import Memory
@@ -102,25 +101,8 @@ class Answers(Collector):
         yield durations
 
 
-class _Expiries(Collector):
-    """Collects the metric with the expiry times of the certificates in use."""
-
-    def __init__(self, certificate: Certificate) -> None:
-        self._certificate = certificate
-
-    def collect(self) -> Iterator[Metric]:
-        family = GaugeMetricFamily(
-            "raftudp_http_certificate_expiry_timestamp_seconds",
-            "When the first certificate of the file expires.",
-            labels=("file",),
-        )
-        for file, expiry in self._certificate.expiries.items():
-            family.add_metric((file,), expiry.expires_s)
-        yield family
-
-
-class _Refusals(Collector):
-    """Collects the metrics of refused configuration files and refused TLS clients."""
+class _FilesAndTls(Collector):
+    """Collects the metrics of refused files, refused TLS clients and expiring certificates."""
 
     def __init__(self, gateway: Gateway) -> None:
         self._gateway = gateway
@@ -131,12 +113,21 @@ class _Refusals(Collector):
         for each in self._gateway.watched:
             files.add_metric((each.name,), bool(each.error))
         yield files
+
         text = "Clients that were refused because of TLS or their certificate."
         clients = CounterMetricFamily("raftudp_http_tls_refusals", text, labels=("reason",))
         if self._gateway.certificate is not None:
             for reason, count in self._gateway.tls_refusals.counts.items():
                 clients.add_metric((reason.value,), count)
         yield clients
+
+        if self._gateway.certificate is not None:
+            name = "raftudp_http_certificate_expiry_timestamp_seconds"
+            text = "When the first certificate of the file expires."
+            expiries = GaugeMetricFamily(name, text, labels=("file",))
+            for file, expiry in self._gateway.certificate.expiries.items():
+                expiries.add_metric((file,), expiry.expires_s)
+            yield expiries
 
 
 class Probes:
@@ -152,9 +143,7 @@ class Probes:
         registry.register(self.answers)
         registry.register(gateway.closed_connections)
         registry.register(gateway.authenticator.used_tokens)
-        registry.register(_Refusals(gateway))
-        if gateway.certificate is not None:
-            registry.register(_Expiries(gateway.certificate))
+        registry.register(_FilesAndTls(gateway))
 
         text = "Always 1. It names the version of raftudp."
         build = Gauge("raftudp_http_build_info", text, ["version"], registry=registry)

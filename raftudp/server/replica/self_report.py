@@ -81,9 +81,7 @@ class SelfReport:
             return "quorum-lost"
         if status.is_left_behind:
             return replica_states.OUTDATED
-        return self._state_by_raft(status)
 
-    def _state_by_raft(self, status: ServerStatus) -> ReplicaState:
         if status.cluster is None:
             if status.is_everyone_empty and self.expects_cluster():
                 return "total-loss"

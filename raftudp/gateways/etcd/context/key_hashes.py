@@ -10,7 +10,7 @@ from raftudp.client.async_client import AsyncClient
 from raftudp.client.client_base import keyspace_of
 from raftudp.client.requests import ReadRange
 from raftudp.core.store.keys.commands import GetRange, Page
-from raftudp.gateways.etcd.protocol.key_ranges import NO_END
+from raftudp.core.store.keys.intervals import NO_END
 
 _ALL_KEYS: Final = GetRange(b"\0", NO_END)
 

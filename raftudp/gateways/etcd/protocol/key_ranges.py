@@ -1,12 +1,8 @@
 """Ranges of keys as etcd writes them: a start, and an end that is not included."""
 
-from typing import Final
-
 from raftudp.core.store.keys import intervals as key_intervals
+from raftudp.core.store.keys.intervals import NO_END
 from raftudp.gateways.shared.access.rights import KeySet
-
-NO_END: Final = b"\0"
-"""The end of a range that includes all keys from its start on."""
 
 
 def prefix_end(prefix: bytes) -> bytes:

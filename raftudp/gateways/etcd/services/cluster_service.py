@@ -2,11 +2,11 @@
 
 from typing import Final, NamedTuple
 
+from raftudp.core.store.keys.intervals import NO_END
 from raftudp.diagnosis.cluster_rules.state_machines import is_full
 from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.gateways.etcd.context.etcd_caller import MEMBER_ID, EtcdCaller
 from raftudp.gateways.etcd.protocol.failures import Code, EtcdError
-from raftudp.gateways.etcd.protocol.key_ranges import NO_END
 from raftudp.gateways.etcd.protocol.messages import Proto, pb
 from raftudp.gateways.shared.access.rights import Right
 

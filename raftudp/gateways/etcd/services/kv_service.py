@@ -23,13 +23,13 @@ from raftudp.core.store.keys.commands import (
     Step,
     Txn,
 )
+from raftudp.core.store.keys.intervals import NO_END
 from raftudp.core.store.keys.visibility import USER_KEYS
 from raftudp.errors import Compacted, FutureRevision
 from raftudp.gateways.etcd.context.etcd_caller import EtcdCaller
 from raftudp.gateways.etcd.protocol import failures
 from raftudp.gateways.etcd.protocol.answer_formats import fill_item
 from raftudp.gateways.etcd.protocol.failures import Code, EtcdError
-from raftudp.gateways.etcd.protocol.key_ranges import NO_END
 from raftudp.gateways.etcd.protocol.messages import Proto, pb
 from raftudp.gateways.etcd.services import kubernetes_compactor
 from raftudp.gateways.etcd.services.audit import change_of, note_outcomes

@@ -27,11 +27,9 @@ from raftudp.core.consensus.inputs import (
 )
 from raftudp.core.consensus.outputs import Proposal, ServerStatus
 from raftudp.core.consensus.vocabulary import Role, Term
-from raftudp.core.store.commands import Command
 from raftudp.core.store.restores.commands import PLACEHOLDER
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.feature_level import LEVEL_SUPPORTED
-from raftudp.formats.encoding.records import encode_command
 from raftudp.formats.wire.admin_messages import (
     AddMember,
     Admin,
@@ -53,12 +51,11 @@ from raftudp.formats.wire.admin_messages import (
 )
 from raftudp.formats.wire.client_messages import LeaderHint, RefusalReason, RequestRefused
 from raftudp.limits import CHALLENGES_MAXIMUM, IDENTIFIER_BYTES
-from raftudp.server.replica.admin.machine_comparison import NO_CLIENT
 from raftudp.server.replica.expiry.ttl_expiry import leader_command
+from raftudp.server.replica.guards.availability import NOBODY
 from raftudp.server.replica.received import Origin, RequestReport
 from raftudp.server.replica.response_batcher import ResponseBatcher
 
-_NOBODY: Final = LeaderHint("", "")
 CHALLENGE_VALID_US: Final = 10_000_000
 """How long a client has to use a challenge, the random token for one administrative request."""
 _OPENINGS: Final = (OpenCluster, OpenForRestore)
@@ -210,11 +207,11 @@ class Administration:
             self._end(known, None)
             if is_latest:
                 return []
-        command = b"" if machine is None else encode_command(Command(NO_CLIENT, 0, 0, 0, machine))
+        command = b"" if machine is None else leader_command(machine)
         return [MachineRequested(token if used is None else None, command)]
 
     def handle_core_answer(
-        self, proposal: Proposal, leader: LeaderHint = _NOBODY, member: LeaderHint | None = None
+        self, proposal: Proposal, leader: LeaderHint = NOBODY, member: LeaderHint | None = None
     ) -> None:
         """Answer an administrative request that the core has accepted or refused. An accepted
         request to open the cluster is answered later, by `opened`. `member` is the member that

@@ -5,15 +5,13 @@
 from typing import Final
 
 from raftudp.core.consensus.inputs import CommandsProposed
-from raftudp.core.store.commands import Command, CompareMachines
+from raftudp.core.store.commands import CompareMachines
 from raftudp.core.store.state_machine import ReplicatedState
-from raftudp.formats.encoding.records import encode_command
-from raftudp.limits import IDENTIFIER_BYTES, MACHINE_COMPARED_BYTES_MAXIMUM
+from raftudp.limits import MACHINE_COMPARED_BYTES_MAXIMUM
+from raftudp.server.replica.expiry.ttl_expiry import leader_command
 
 INTERVAL_US: Final = 5_000_000
 """The shortest time between two proposals to compare the user's state machine across replicas."""
-NO_CLIENT: Final = bytes(IDENTIFIER_BYTES)
-"""The client ID in a command that the leader proposes by itself."""
 
 
 class MachineComparison:
@@ -35,4 +33,4 @@ class MachineComparison:
         # All replicas save their state at once, so a large one would stop the cluster for a moment.
         with_state = machine.size_bytes <= MACHINE_COMPARED_BYTES_MAXIMUM
         comparison = CompareMachines(*machine.compared, with_state)
-        return [CommandsProposed(None, [encode_command(Command(NO_CLIENT, 0, 0, 0, comparison))])]
+        return [CommandsProposed(None, [leader_command(comparison)])]
