@@ -37,7 +37,7 @@ class SkipCheck(ReplicatedState):
         """Start a check of `store`, whose next entry is the call to skip."""
         super().__init__(store._decode)
         self.level = LEVEL_SUPPORTED  # each later command counts, also a large one
-        self.load(store._parts_slice())
+        self.load(store._parts.frozen())
         self.last_applied = store.last_applied
         self._smallest = store.copy_sessions()
         self._largest = store.copy_sessions()

@@ -447,7 +447,7 @@ class ReplicatedState:
         for later in (*self._restore_slices(), *self._clock_slices()):
             digest.add(later)
         digest.add(RevisionsSlice(self.store.revisions, self.store.changed_at))
-        digest.add(self._parts_slice())
+        digest.add(self._parts.frozen())
         return digest.finish(self.last_applied, self.level)
 
     def freeze(self, *, only_data: bool = False) -> FrozenState:
@@ -464,7 +464,7 @@ class ReplicatedState:
             self.store,
             self._sessions,
             iter(self.own_machine.slices()) if only_data else self._machine_slices(),
-            self._parts_slice(),
+            self._parts.frozen(),
             () if only_data else (*self._restore_slices(), *self._clock_slices()),
             only_data=only_data,
             index=self.last_applied,
@@ -487,9 +487,6 @@ class ReplicatedState:
     def _clock_slices(self) -> Sequence[ClockSlice]:
         clock = self.store.clock
         return [ClockSlice(clock.reading_us, clock.recovered_us)] if clock.reading_us else []
-
-    def _parts_slice(self) -> PartsSlice:
-        return self._parts.frozen()
 
     def load(self, loaded: Slice) -> None:
         """Load one slice of another state machine.

@@ -247,14 +247,12 @@ class Authenticator:
         """The login token that a user sends in place of its password. It becomes invalid when the
         password changes.
         """
-        return self._logins(user.name, user.sha256)[0]
-
-    def _logins(self, name: str, fingerprint: bytes) -> list[str]:
-        return self.users.keys.logins(name, fingerprint)
+        return self.users.keys.logins(user.name, user.sha256)[0]
 
     async def _find_login(self, name: str, login: str) -> ValidToken:
         def matches(fingerprint: bytes) -> bool:
-            return any(hmac.compare_digest(login, one) for one in self._logins(name, fingerprint))
+            valid = self.users.keys.logins(name, fingerprint)
+            return any(hmac.compare_digest(login, one) for one in valid)
 
         return await self._find_user(name, matches)
 

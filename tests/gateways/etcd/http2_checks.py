@@ -33,7 +33,7 @@ class Echo:
             changed = http2.take_changed()
             for stream in changed:
                 self._serve(stream)
-            part = http2.take_output()
+            part = http2.sender.take()
             output += part
             if not (part or changed):
                 return output

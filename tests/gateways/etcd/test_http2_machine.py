@@ -124,7 +124,7 @@ def feed(http2: Http2Connection, *frames: bytes) -> bytes:
     http2.receive(b"".join(frames))
     while http2.has_frames:
         http2.parse(0.0)
-    return http2.take_output()
+    return http2.sender.take()
 
 
 def test_what_was_read_is_given_back_while_other_streams_wait() -> None:

@@ -175,8 +175,7 @@ class MachineRunner:
             self._report("load", error)
             return CallAnswer(CallStatus.FAILED, b"MachineError")
 
-        self._object = new._object
-        self._journal = new._journal
+        self.continue_with(new)
         return CallAnswer(CallStatus.DONE, RESTORED)
 
     def is_new(self, version: UseMachine) -> bool:

@@ -383,7 +383,7 @@ class Http2Socket:
         if self.http2.owes_ping and self.http2.sender.sent_bytes != self._sent_bytes_at_ping:
             self._sent_bytes_at_ping = self.http2.sender.sent_bytes
             self.http2.answer_ping()
-        if data := self.http2.take_output():
+        if data := self.http2.sender.take():
             self._transport.write(data)
         if self.http2.changed:
             self._handle_changes()

@@ -5,7 +5,7 @@ while connection.has_frames:
     connection.parse(now_s)
 for stream in connection.take_changed():
     ...  # it is new, has more bytes, has sent all, or was reset
-socket.send(connection.take_output())
+socket.send(connection.sender.take())
 """
 
 from typing import Final
@@ -160,10 +160,6 @@ class Http2Connection:
         changed = list(self.changed)
         self.changed.clear()
         return changed
-
-    def take_output(self) -> bytes:
-        """The next bytes for the socket. More may follow if `sender.has_data`."""
-        return self.sender.take()
 
     # -- the application --------------------------------------------------------------------------
 

@@ -114,7 +114,7 @@ class Sender:
         return bool(self._frames or self._ready)
 
     def take(self) -> bytes:
-        """The next bytes for the socket."""
+        """The next bytes for the socket. More may follow if `has_data`."""
         while self._ready and (room := min(self._window, OUTPUT_BYTES - self._data_bytes)) > 0:
             stream, _ = self._ready.popitem(last=False)
             if stream.send_window > 0:
