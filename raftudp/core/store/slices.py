@@ -16,20 +16,6 @@ from raftudp.core.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
 from raftudp.core.store.machine_slice import MachineSlice
 from raftudp.core.store.restores.commands import BeginRestore, RestoreBlock
 
-__all__ = [
-    "CallResultsSlice",
-    "ClockSlice",
-    "FrozenSession",
-    "LeasesSlice",
-    "MachineSlice",
-    "PartsSlice",
-    "RestoreSlice",
-    "RevisionsSlice",
-    "SessionsSlice",
-    "Slice",
-    "slice_work",
-]
-
 
 class FrozenSession(NamedTuple):
     """One client's session."""

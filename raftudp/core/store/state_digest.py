@@ -10,14 +10,13 @@ from itertools import chain
 from typing import Final, assert_never
 
 from raftudp.common.old_data.formats import format_at
-from raftudp.core.store.keys.slices import RecordsSlice, TtlsSlice
+from raftudp.core.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
+from raftudp.core.store.machine_slice import MachineSlice
 from raftudp.core.store.restores.commands import RestoreBlock
 from raftudp.core.store.slices import (
     CallResultsSlice,
     ClockSlice,
     FrozenSession,
-    LeasesSlice,
-    MachineSlice,
     PartsSlice,
     RestoreSlice,
     RevisionsSlice,

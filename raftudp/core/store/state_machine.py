@@ -35,9 +35,10 @@ from raftudp.core.store.keys.executor import KeyspaceExecutor
 from raftudp.core.store.keys.history import ChangeHistory, HistoryLimits
 from raftudp.core.store.keys.items import Item
 from raftudp.core.store.keys.key_value_store import KeyValueStore
-from raftudp.core.store.keys.slices import RecordsSlice, TtlsSlice
+from raftudp.core.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
 from raftudp.core.store.keys.times_to_live import TimesToLive
 from raftudp.core.store.keys.visibility import RESTORE_LOCK
+from raftudp.core.store.machine_slice import MachineSlice
 from raftudp.core.store.old_data.entries import CommandParts, raise_level
 from raftudp.core.store.restores.commands import (
     RESTORE_OPERATIONS,
@@ -57,8 +58,6 @@ from raftudp.core.store.short_commands import is_short
 from raftudp.core.store.slices import (
     CallResultsSlice,
     ClockSlice,
-    LeasesSlice,
-    MachineSlice,
     PartsSlice,
     RestoreSlice,
     RevisionsSlice,

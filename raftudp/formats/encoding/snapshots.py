@@ -38,15 +38,14 @@ from raftudp.core.consensus.vocabulary import SnapshotHead
 from raftudp.core.store.commands import CallStatus, Outcome
 from raftudp.core.store.keys.records import LONG_HEAD_BYTES, head_bytes, long_start
 from raftudp.core.store.keys.revisions import Revisions
-from raftudp.core.store.keys.slices import RecordsSlice, TtlsSlice
+from raftudp.core.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
 from raftudp.core.store.keys.times_to_live import PLAIN_TTL_BYTES, WHOLE_TTL_BYTES, ttl_from
+from raftudp.core.store.machine_slice import MachineSlice
 from raftudp.core.store.restores.commands import RestoreBlock
 from raftudp.core.store.slices import (
     CallResultsSlice,
     ClockSlice,
     FrozenSession,
-    LeasesSlice,
-    MachineSlice,
     PartsSlice,
     RestoreSlice,
     RevisionsSlice,

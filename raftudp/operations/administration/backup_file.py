@@ -19,8 +19,9 @@ from raftudp.common.old_data import backups
 from raftudp.core.consensus.vocabulary import Cluster, SnapshotHead
 from raftudp.core.store.keys.items import Item
 from raftudp.core.store.keys.records import key_value_of, page_bytes
-from raftudp.core.store.keys.slices import RecordsSlice, TtlsSlice
-from raftudp.core.store.slices import LeasesSlice, MachineSlice, RevisionsSlice, Slice
+from raftudp.core.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
+from raftudp.core.store.machine_slice import MachineSlice
+from raftudp.core.store.slices import RevisionsSlice, Slice
 from raftudp.errors import BackupError, DecodeError
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.formats.encoding.snapshots import SnapshotDecoder, keys_and_leases, times_to_live

@@ -25,7 +25,7 @@ from raftudp.core.store.keys.records import (
     page_bytes,
 )
 from raftudp.core.store.keys.revisions import ETCD_LEAD, STEP
-from raftudp.core.store.keys.slices import RecordsSlice
+from raftudp.core.store.keys.slices import LeasesSlice, RecordsSlice
 from raftudp.core.store.keys.visibility import RESTORE_LOCK
 from raftudp.core.store.restores.commands import NOTHING_KEPT, Keeping, LeaseRule, Source
 from raftudp.core.store.restores.kept_keys import (
@@ -34,7 +34,6 @@ from raftudp.core.store.restores.kept_keys import (
     merged_access,
     returns_with_lease,
 )
-from raftudp.core.store.slices import LeasesSlice
 from raftudp.limits import ACCESS_PREFIX, KEY_MEMORY_BYTES, RESERVED_PREFIX
 from raftudp.operations.administration import omissions
 from raftudp.operations.administration.backup_file import BackupFacts, CheckedBackup

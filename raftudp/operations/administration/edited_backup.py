@@ -6,8 +6,8 @@ from functools import cached_property
 from typing import Final
 
 from raftudp.core.store.keys.records import page_bytes
-from raftudp.core.store.keys.slices import RecordsSlice
-from raftudp.core.store.slices import LeasesSlice, Slice
+from raftudp.core.store.keys.slices import LeasesSlice, RecordsSlice
+from raftudp.core.store.slices import Slice
 from raftudp.limits import KEY_MEMORY_BYTES
 from raftudp.operations.administration.backup_file import BackupFacts, CheckedBackup
 

@@ -3,8 +3,10 @@
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from raftudp.core.store.keys.slices import LeasesSlice
+from raftudp.core.store.machine_slice import MachineSlice
 from raftudp.core.store.restores.commands import BeginRestore, DataSlice, RestoreBlock
-from raftudp.core.store.slices import LeasesSlice, MachineSlice, Slice
+from raftudp.core.store.slices import Slice
 from raftudp.limits import (
     MIB,
     RESTORE_BLOCK_RECORDS_MAXIMUM,

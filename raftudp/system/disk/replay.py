@@ -10,7 +10,8 @@ from typing import Final
 from raftudp.core.consensus.log import Log
 from raftudp.core.consensus.vocabulary import Entry, EntryKind, Index, SnapshotHead
 from raftudp.core.store.keys.history import HistoryLimits
-from raftudp.core.store.slices import MachineSlice, RestoreSlice, Slice
+from raftudp.core.store.machine_slice import MachineSlice
+from raftudp.core.store.slices import RestoreSlice, Slice
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.core.store.user_machine.runner import MachineRunner
 from raftudp.formats.encoding.records import decode_command

@@ -15,13 +15,12 @@ from raftudp.core.store.commands import CallStatus, Outcome
 from raftudp.core.store.keys.ordered_records import BLOCK_KEYS_MAXIMUM
 from raftudp.core.store.keys.records import LONG_HEAD_BYTES, long_start
 from raftudp.core.store.keys.revisions import Revisions
-from raftudp.core.store.keys.slices import RecordsSlice, TtlsSlice
+from raftudp.core.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
+from raftudp.core.store.machine_slice import MachineSlice
 from raftudp.core.store.slices import (
     CallResultsSlice,
     ClockSlice,
     FrozenSession,
-    LeasesSlice,
-    MachineSlice,
     PartsSlice,
     RevisionsSlice,
     SessionsSlice,

@@ -9,7 +9,8 @@ from raftudp.common.old_data.levels import MACHINES
 from raftudp.core.consensus.vocabulary import Cluster, Member, Membership, SnapshotHead
 from raftudp.core.store.keys.items import Item
 from raftudp.core.store.keys.slices import RecordsSlice, TtlsSlice
-from raftudp.core.store.slices import MachineSlice, PartsSlice
+from raftudp.core.store.machine_slice import MachineSlice
+from raftudp.core.store.slices import PartsSlice
 from raftudp.errors import ClientError
 from raftudp.formats.encoding.snapshots import SnapshotEncoder
 from raftudp.formats.wire.client_messages import BackupBlock

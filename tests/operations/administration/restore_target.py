@@ -14,10 +14,11 @@ from raftudp.core.store.keys.items import Item
 from raftudp.core.store.keys.leases import lease_name
 from raftudp.core.store.keys.records import KeyValue, key_value_of, record_of
 from raftudp.core.store.keys.revisions import STEP, Revisions
-from raftudp.core.store.keys.slices import RecordsSlice, TtlsSlice
+from raftudp.core.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
+from raftudp.core.store.machine_slice import MachineSlice
 from raftudp.core.store.restores import commands
 from raftudp.core.store.restores.commands import BeginRestore, RestoreBlock, SwitchRestore
-from raftudp.core.store.slices import LeasesSlice, MachineSlice, PartsSlice, RevisionsSlice, Slice
+from raftudp.core.store.slices import PartsSlice, RevisionsSlice, Slice
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.errors import BackupError, ClientError, LockHeld, LockLost, NoAnswer, RestoreInProgress
 from raftudp.feature_level import LEVEL_SUPPORTED

@@ -11,6 +11,7 @@ from raftudp.core.store.keys.items import Item
 from raftudp.core.store.keys.revisions import STEP
 from raftudp.core.store.keys.slices import RecordsSlice
 from raftudp.core.store.login_record import LoginRecord, encode_logins
+from raftudp.core.store.machine_slice import MachineSlice
 from raftudp.core.store.restores import commands
 from raftudp.core.store.restores.commands import (
     BeginRestore,
@@ -18,7 +19,6 @@ from raftudp.core.store.restores.commands import (
     RestoreBlock,
     SwitchRestore,
 )
-from raftudp.core.store.slices import MachineSlice
 from raftudp.errors import BackupError, FoundingError, NoAnswer, NotDone, OutcomeUnknown
 from raftudp.feature_level import FLOOR
 from raftudp.limits import (

@@ -10,8 +10,8 @@ from raftudp import LocalCluster
 from raftudp.cli.inspect import inspect_command
 from raftudp.client.restore_requests import RestoreRequests
 from raftudp.client.steps import AdminSteps
+from raftudp.core.store.machine_slice import MachineSlice
 from raftudp.core.store.restores.commands import BeginRestore, CancelRestore, Source
-from raftudp.core.store.slices import MachineSlice
 from raftudp.limits import MIB
 from raftudp.operations.administration import member_backup
 from raftudp.operations.administration.backup_file import OwnBackup, items, verify

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from raftudp import LocalCluster
-from raftudp.core.store.slices import MachineSlice
+from raftudp.core.store.machine_slice import MachineSlice
 from raftudp.errors import BackupError
 from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.operations.administration.offsite_backup import UploadSettings, back_up_offsite

@@ -15,9 +15,8 @@ import pytest
 from raftudp.core.consensus.vocabulary import EntryKind, Membership
 from raftudp.core.store.keys.items import Item
 from raftudp.core.store.keys.leases import lease_name
-from raftudp.core.store.keys.slices import TtlsSlice
+from raftudp.core.store.keys.slices import LeasesSlice, TtlsSlice
 from raftudp.core.store.keys.times_to_live import ttl_from
-from raftudp.core.store.slices import LeasesSlice
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.errors import DecodeError
 from raftudp.formats.encoding.records import decode_command

@@ -13,7 +13,8 @@ from raftudp.core.consensus.vocabulary import Entry, EntryKind, HardState
 from raftudp.core.store.commands import Command, OpenSession, Put, Transaction, UseMachine
 from raftudp.core.store.keys.commands import DeletePrefix
 from raftudp.core.store.keys.slices import RecordsSlice
-from raftudp.core.store.slices import MachineSlice, PartsSlice
+from raftudp.core.store.machine_slice import MachineSlice
+from raftudp.core.store.slices import PartsSlice
 from raftudp.formats.encoding.records import encode_command
 from raftudp.formats.encoding.snapshots import SnapshotEncoder
 from raftudp.system.disk.files import RealFiles

@@ -20,7 +20,7 @@ from raftudp.core.store.commands import (
     RestoreMachine,
     UseMachine,
 )
-from raftudp.core.store.slices import MachineSlice
+from raftudp.core.store.machine_slice import MachineSlice
 from raftudp.core.store.user_machine.runner import MachineOutOfMemory, MachineRunner, described
 from raftudp.errors import MachineError
 from raftudp.limits import DIGEST_BYTES

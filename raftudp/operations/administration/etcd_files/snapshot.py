@@ -20,8 +20,7 @@ from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.keys.intervals import prefix_end
 from raftudp.core.store.keys.leases import lease_name
 from raftudp.core.store.keys.records import LONG_HEAD_BYTES, KeyValue, long_heads, record_of
-from raftudp.core.store.keys.slices import RecordsSlice
-from raftudp.core.store.slices import LeasesSlice
+from raftudp.core.store.keys.slices import LeasesSlice, RecordsSlice
 from raftudp.errors import BackupError, DecodeError
 from raftudp.feature_level import BACKUP_LEVEL
 from raftudp.limits import (
