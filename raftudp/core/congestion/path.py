@@ -9,7 +9,7 @@ raftudp/core/congestion/README.md explains the rules.
 This module has no clock and no I/O. All times are microseconds.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 from raftudp.limits import DATAGRAM_BYTES_MINIMUM, GSO_BYTES_MAXIMUM, IN_FLIGHT_BYTES_MAXIMUM
@@ -107,6 +107,7 @@ class Sent:
         return rest
 
 
+@dataclass(slots=True, eq=False)
 class Path:
     """The congestion control state of the network path to one receiver. All transfers to that
     receiver share one `Path`.
@@ -114,121 +115,94 @@ class Path:
     Senders ask `may_send` and `next_send_us`, and report their datagrams through a `Flight`.
     """
 
-    __slots__ = (
-        "_base_rtt_us",
-        "_batch_bytes",
-        "_batch_us",
-        "_ceiling_bytes",
-        "_ceiling_cycles",
-        "_ceiling_us",
-        "_clean_cycles",
-        "_counted",
-        "_cycle",
-        "_datagram_bytes",
-        "_drain_us",
-        "_excused_cycles",
-        "_is_draining",
-        "_is_starting",
-        "_latest_rtt_us",
-        "_lowest_rtt_us",
-        "_measures_base",
-        "_paced_us",
-        "_pipe_bytes",
-        "_previous",
-        "_regained_bytes",
-        "_run_bytes",
-        "_silent_since_us",
-        "_timeouts",
-        "_unanswered_bytes",
-        "_variation_us",
-        "arrived_count",
-        "delivered_bytes",
-        "in_flight_bytes",
-        "loss",
-        "lost_count",
-        "may_probe",
-        "rtt_us",
-        "window_bytes",
-    )
+    _datagram_bytes: int = DATAGRAM_BYTES_MINIMUM
+    """A full datagram's size, as the sender counts it."""
 
-    def __init__(self, datagram_bytes: int = DATAGRAM_BYTES_MINIMUM) -> None:
-        """Create a path. `datagram_bytes` is a full datagram's size, as the sender counts it."""
-        self._datagram_bytes = datagram_bytes
+    rtt_us: int = 0
+    """The smoothed round-trip time (RFC 9002, section 5.3); 0 until one was measured."""
+    _variation_us: int = 0
+    _latest_rtt_us: int = 0
+    _base_rtt_us: int = 0
+    """The round-trip time without the queueing delay that this sender causes; 0 until
+    measured.
+    """
+    _lowest_rtt_us: int = NEVER
 
-        self.rtt_us = 0
-        """The smoothed round-trip time (RFC 9002, section 5.3); 0 until one was measured."""
-        self._variation_us = self._latest_rtt_us = 0
-        self._base_rtt_us = 0
-        """The round-trip time without the queueing delay that this sender causes; 0 until
-        measured.
-        """
-        self._lowest_rtt_us = NEVER
+    loss: float = 0.0
+    """The share of the latest datagrams that counted as lost, from 0 to 1."""
+    _counted: int = 0
+    arrived_count: int = 0
+    lost_count: int = 0
 
-        self.loss = 0.0
-        """The share of the latest datagrams that counted as lost, from 0 to 1."""
-        self._counted = 0
-        self.arrived_count = self.lost_count = 0
+    in_flight_bytes: int = 0
+    delivered_bytes: int = 0
+    """The total number of bytes that the receiver has acknowledged."""
 
-        self.in_flight_bytes = 0
-        self.delivered_bytes = 0
-        """The total number of bytes that the receiver has acknowledged."""
+    _paced_us: float = 0.0
+    """The time at which pacing allows the next datagram: all earlier datagrams would have left
+    by then at an even rate.
+    """
 
-        self._paced_us = 0.0
-        """The time at which pacing allows the next datagram: all earlier datagrams would have left
-        by then at an even rate.
-        """
+    _timeouts: int = 0
+    """Timeouts since a datagram last arrived."""
+    may_probe: bool = False
+    """Whether one datagram may leave even if the window is full. A timeout sets this flag."""
 
-        self._timeouts = 0
-        """Timeouts since a datagram last arrived."""
-        self.may_probe = False
-        """Whether one datagram may leave even if the window is full. A timeout sets this flag."""
+    window_bytes: int = field(init=False)
+    """The bytes that may be in flight."""
+    _pipe_bytes: int = field(init=False)
+    _cycle: _Cycle = field(init=False)
+    _previous: _Cycle = field(init=False)
+    _batch_us: int = 0
+    _batch_bytes: int = 0
+    """The time of the latest acknowledgement, and the bytes acknowledged at that time."""
 
-        self.window_bytes = FIRST_WINDOW_DATAGRAMS * datagram_bytes
-        """The bytes that may be in flight."""
+    _is_starting: bool = True
+    """Whether the path is in slow start: the window doubles in each round trip, because the
+    path seems to have spare capacity.
+    """
+
+    _ceiling_bytes: int = 0
+    _ceiling_us: int = 0
+    _ceiling_cycles: int = 0
+    """The upper limit for the window that the latest congestion has set (0 if there is none),
+    the time of that congestion, and the number of cycles with a full window since then.
+    """
+    _clean_cycles: int = 0
+    """The number of consecutive measurement cycles with a full window and no loss."""
+    _excused_cycles: int = 0
+
+    _run_bytes: int = 1
+    """The minimum that `room_bytes` returns when the window and the pace allow sending, except
+    directly after a timeout.
+    """
+
+    _silent_since_us: int = 0
+    """The time since which the sender has been waiting for an acknowledgement."""
+    _unanswered_bytes: int = 0
+    """The bytes that were still in flight when an acknowledgement ended a long silence
+    (`SILENT_TIMEOUTS`). The loss of more than half that amount means persistent congestion.
+    Reset to 0 when the measurement cycle ends.
+    """
+    _regained_bytes: int = 0
+    """The target for regrowing the estimated bandwidth-delay product (`_pipe_bytes`) after
+    persistent congestion has reset it. Acknowledged retransmissions raise the estimate until it
+    reaches this value. The target lasts one measurement cycle, and is 0 otherwise.
+    """
+
+    _drain_us: int = NEVER
+    _is_draining: bool = False
+    """Whether the sender is emptying the path's queue, to measure `_base_rtt_us` again. For
+    this one measurement cycle, the window is half of the bandwidth-delay product
+    (`_pipe_bytes`).
+    """
+    _measures_base: bool = False
+
+    def __post_init__(self) -> None:
+        self.window_bytes = FIRST_WINDOW_DATAGRAMS * self._datagram_bytes
         self._pipe_bytes = self.window_bytes // 2
         self._cycle = _Cycle(0, self._pipe_bytes)
         self._previous = _Cycle(0, self._pipe_bytes)
-        self._batch_us = self._batch_bytes = 0
-        """The time of the latest acknowledgement, and the bytes acknowledged at that time."""
-
-        self._is_starting = True
-        """Whether the path is in slow start: the window doubles in each round trip, because the
-        path seems to have spare capacity.
-        """
-
-        self._ceiling_bytes = self._ceiling_us = self._ceiling_cycles = 0
-        """The upper limit for the window that the latest congestion has set (0 if there is none),
-        the time of that congestion, and the number of cycles with a full window since then.
-        """
-        self._clean_cycles = 0
-        """The number of consecutive measurement cycles with a full window and no loss."""
-        self._excused_cycles = 0
-
-        self._run_bytes = 1
-        """The minimum that `room_bytes` returns when the window and the pace allow sending, except
-        directly after a timeout.
-        """
-
-        self._silent_since_us = 0
-        """The time since which the sender has been waiting for an acknowledgement."""
-        self._unanswered_bytes = 0
-        """The bytes that were still in flight when an acknowledgement ended a long silence
-        (`SILENT_TIMEOUTS`). The loss of more than half that amount means persistent congestion.
-        Reset to 0 when the measurement cycle ends.
-        """
-        self._regained_bytes = 0
-        """The target for regrowing the estimated bandwidth-delay product (`_pipe_bytes`) after
-        persistent congestion has reset it. Acknowledged retransmissions raise the estimate until it
-        reaches this value. The target lasts one measurement cycle, and is 0 otherwise.
-        """
-
-        self._drain_us = NEVER
-        self._is_draining = False
-        """Whether the sender is emptying the path's queue, to measure `_base_rtt_us` again. For
-        this one measurement cycle, the window is half of the bandwidth-delay product
-        (`_pipe_bytes`).
-        """
-        self._measures_base = False
 
     def resize(self, datagram_bytes: int) -> None:
         """Set the size of a full datagram. Once the path has been measured, the window keeps its
