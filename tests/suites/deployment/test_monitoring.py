@@ -11,7 +11,13 @@ import yaml
 
 from tests.suites.deployment.chart import templated
 from tests.suites.deployment.manifests import ROOT, find
-from tests.suites.deployment.promtool import GROUP, MONITORING, check_with_promtool, needs_promtool
+from tests.suites.deployment.promtool import (
+    GROUP,
+    MONITORING,
+    check_with_promtool,
+    needs_promtool,
+    side_by_side,
+)
 
 ALERTS = [rule for rule in GROUP["rules"] if "alert" in rule]
 PANELS = json.loads((MONITORING / "dashboard.json").read_text())["panels"]
@@ -217,13 +223,17 @@ def until_half_an_hour(values: str) -> list[str]:
 
 
 def then_all_die(case: dict[str, Any]) -> dict[str, Any]:
-    """The case goes on: all processes die. Its alerts must fire in each of the next minutes."""
+    """The case goes on: all processes die. Its alerts must fire in each of the next minutes.
+
+    Its `job` must be its name.
+    """
     for series in case["input_series"]:
         end = "0x20" if series["series"].startswith("up{") else "stale"
         series["values"] = " ".join([*until_half_an_hour(series["values"]), end])
 
     (test,) = case["promql_expr_test"]
-    test["expr"] = test["expr"].replace("{", '{alertname!~"RaftudpNo(Leader|ServerReady)",')
+    own = f'job="{case["name"]}",alertname!~"RaftudpNo(Leader|ServerReady)",'
+    test["expr"] = test["expr"].replace("{", "{" + own)
     case["promql_expr_test"] = [test | {"eval_time": f"{minute}m"} for minute in range(30, 50)]
     return case
 
@@ -231,16 +241,16 @@ def then_all_die(case: dict[str, Any]) -> dict[str, Any]:
 @needs_promtool
 def test_no_alert_resolves_when_all_processes_die(tmp_path: Path) -> None:
     cases = [
-        promtool_case(name, 'job="store",instance="a:1"')
+        then_all_die(promtool_case(name, f'job="{name}",instance="a:1"'))
         for name, (time, _, alerts) in CASES.items()
         if time == "30m" and alerts not in ([], ["NoLeader"])
     ]
     cases += [
-        server_case(name, 'job="gateway"')
+        then_all_die(server_case(name, f'job="{name}"'))
         for name, (_, alerts) in SERVER_CASES.items()
         if alerts not in ([], ["NoServerReady"])
     ]
-    check_with_promtool(tmp_path, {"groups": [GROUP]}, [then_all_die(case) for case in cases])
+    check_with_promtool(tmp_path, {"groups": [GROUP]}, side_by_side(cases))
 
 
 @needs_promtool
