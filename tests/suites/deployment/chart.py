@@ -2,6 +2,7 @@
 
 import json
 import shutil
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -10,6 +11,7 @@ from tests.suites.deployment.manifests import DEPLOY, objects, run
 CHART = DEPLOY / "chart"
 IN_MEMORY = "--set=persistence.enabled=false"
 """Sets the only value that the chart requires. A later `--set` replaces it."""
+_run_once = cache(run)
 
 
 def templated(
@@ -17,7 +19,8 @@ def templated(
 ) -> list[dict[str, Any]]:
     """The objects of a release, for this version of Kubernetes."""
     options = (f"--kube-version={version}", *(f"--set={each}" for each in values))
-    done = run("helm", "template", release, str(chart), IN_MEMORY, *options)
+    helm = _run_once if chart == CHART else run
+    done = helm("helm", "template", release, str(chart), IN_MEMORY, *options)
     assert done.returncode == 0, done.stderr
     return objects(done.stdout)
 

@@ -1,5 +1,6 @@
 """The manifests, as kustomize and the script render them."""
 
+import os
 import subprocess
 from pathlib import Path
 from typing import Any
@@ -10,8 +11,10 @@ ROOT = Path(__file__).resolve().parents[3]
 DEPLOY = ROOT / "deploy"
 
 
-def run(*words: str, environment: dict[str, str] | None = None) -> subprocess.CompletedProcess[str]:
+def run(*words: str) -> subprocess.CompletedProcess[str]:
     """Run a command that may fail."""
+    # Helm, kubectl and promtool would spend a fifth of their short lives collecting garbage.
+    environment = os.environ | {"GOGC": "800", "GOMAXPROCS": "1"}
     return subprocess.run(
         words, capture_output=True, text=True, check=False, cwd=ROOT, env=environment
     )
