@@ -6,6 +6,7 @@ its server ends, and the server ends with the tests. The fork server of `multipr
 live as long as its children, and they would skip Python's normal exit.
 """
 
+import fcntl
 import gc
 import importlib
 import json
@@ -16,6 +17,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import termios
 import threading
 import time
 from collections.abc import Mapping, Sequence
@@ -32,6 +34,8 @@ _PRELOADED = {
     "etcd": ["cli.etcd", "gateways.shared.running", "gateways.etcd.etcd_connection"],
     "command": ["client.blocking_client", "client.connection.link", "cli.administration"],
 }
+_OF_THE_SHELL = ["program.shell_program", "shell", "reading.prompt.session", "printing.rendering"]
+"""The server for commands also imports these modules of `raftudp_shell`."""
 _READ_AT_START = ("PYTHON", "LD_", "MALLOC_", "LANG", "LC_", "TZ", "PROMETHEUS_")
 """Prefixes of the environment variables that come too late for a fork."""
 _REQUEST_BYTES_MAXIMUM = 2**20
@@ -181,7 +185,7 @@ class Launcher:
             streams = [stack.enter_context(tempfile.TemporaryFile("w+")) for _ in range(3)]
             streams[0].write(given)
             streams[0].seek(0)
-            process = self._server(("command", "")).fork(command, environment, directory, streams)
+            process = self.for_commands().fork(command, environment, directory, streams)
             stack.callback(process.kill)
             status = process.wait()
             for stream in streams:
@@ -189,6 +193,9 @@ class Launcher:
             return subprocess.CompletedProcess(
                 command, status, streams[1].read(), streams[2].read()
             )
+
+    def for_commands(self) -> ForkServer:
+        return self._server(("command", ""))
 
     def _server_for(
         self, command: Sequence[str], environment: Mapping[str, str], directory: Path
@@ -269,6 +276,9 @@ def _prepare_fork(
     os.setsid()
     for number, stream in enumerate(streams):
         os.dup2(stream, number)
+    if os.isatty(0):
+        fcntl.ioctl(0, termios.TIOCSCTTY)  # for Ctrl-C
+        sys.stdout.reconfigure(line_buffering=True)
     os.chdir(directory)
     os.environ.clear()
     os.environ.update(environment)
@@ -283,6 +293,9 @@ def _main(subcommand: str) -> None:
     gc.disable()  # as in `raftudp.common.start`
     for module in ("cli.dispatch", "cli.main", *_PRELOADED[subcommand]):
         importlib.import_module(f"raftudp.{module}")
+    if subcommand == "command":
+        for module in _OF_THE_SHELL:
+            importlib.import_module(f"raftudp_shell.{module}")
     with socket.socket(fileno=os.dup(0)) as requests:
         _serve(requests)
     runpy.run_module("raftudp", run_name="__main__")

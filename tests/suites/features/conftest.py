@@ -11,7 +11,7 @@ from tests.suites.features.both_clients import NOTES
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def real(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealCluster]:
     with RealCluster(tmp_path_factory.mktemp("shared"), 1, options=["--machine", NOTES]) as cluster:
         yield cluster

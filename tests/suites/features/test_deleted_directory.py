@@ -66,7 +66,7 @@ def test_a_command_that_needs_the_directory_says_so(tmp_path: Path, words: str) 
 
 @pytest.mark.parametrize(
     "words",
-    [UP, f"{UP} --machine bank:Bank", "simulate --seeds 1", "keygen ../key"],
+    [UP, f"{UP} --machine bank:Bank", "simulate --seeds 1 --seconds 1", "keygen ../key"],
 )
 def test_a_command_that_does_not_need_the_directory_works(tmp_path: Path, words: str) -> None:
     (tmp_path / "bank.py").write_text(block("guides/python/state-machines.md", "class Bank").text)

@@ -16,8 +16,9 @@ import pytest
 from raftudp import Client
 from raftudp_shell.printing.answers import read_answer
 from tests.marks import thorough
+from tests.suites.fork_server import LAUNCHER
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, clean_environment
-from tests.suites.terminal_process import TerminalProcess
+from tests.suites.terminal_process import ForkedTerminal, TerminalProcess
 
 OWN_SHELL = """
 import sys
@@ -88,10 +89,11 @@ def test_json_asks_nothing_at_a_terminal(other: Client, settings: dict[str, str]
         assert terminal.wait() == 0 and other.get("app/a") is None
 
 
-def terminal_with(settings: dict[str, str], *arguments: str) -> TerminalProcess:
+def terminal_with(settings: dict[str, str], *arguments: str) -> TerminalProcess | ForkedTerminal:
     """Run `raftudp` with one terminal for all streams, as `kubectl exec -ti` does."""
     environment = settings | {"TERM": "xterm", "RAFTUDP_HISTORY_FILE": ""}
-    return TerminalProcess(
+    kind = ForkedTerminal if LAUNCHER.may_fork else TerminalProcess
+    return kind(
         sys.executable, ["-m", "raftudp", *arguments], env=environment, timeout=4 * TIMEOUT_S
     )
 
@@ -138,7 +140,7 @@ def test_pasted_commands_wait_for_the_answer(
 
         terminal.send(paste.format(DELETE + PUTS))
         terminal.expect_exact("type yes")
-        terminal.sendintr()
+        terminal.send("\x03")
         terminal.expect_exact("nothing was changed")
         terminal.send("exit\r")
         terminal.expect(pexpect.EOF)
