@@ -1,10 +1,10 @@
 """Calls while Python shuts down. The client's thread does not run any more then."""
 
-import subprocess
 import sys
 
 import pytest
 
+from tests.child_programs import run_program
 from tests.marks import thorough
 
 PROGRAM = """
@@ -27,9 +27,7 @@ cache = Cache()
 def output_of(call: str, server: str) -> str:
     """The output of a program with an object that does this when Python collects it at the end."""
     program = PROGRAM.replace("{call}", call).replace("{server}", server)
-    done = subprocess.run(
-        [sys.executable, "-c", program], capture_output=True, text=True, timeout=60, check=True
-    )
+    done = run_program([sys.executable, "-c", program], timeout=60, check=True)
     assert done.stderr == ""
     return done.stdout
 

@@ -7,6 +7,7 @@ import sys
 
 import pytest
 
+from tests.child_programs import run_program
 from tests.marks import thorough
 
 PROGRAM = """
@@ -40,9 +41,7 @@ def run(
     text = PROGRAM.format(package=package, at_import=at_import, at_end=at_end, arguments=arguments)
     before = signal.signal(signal.SIGINT, signal.SIG_IGN if is_ignored else signal.SIG_DFL)
     try:
-        return subprocess.run(
-            [sys.executable, "-c", text], capture_output=True, text=True, timeout=60, check=False
-        )
+        return run_program([sys.executable, "-c", text], timeout=60)
     finally:
         signal.signal(signal.SIGINT, before)
 
@@ -104,9 +103,7 @@ def test_a_program_starts_again_unless_it_is_told_to_stop(
 ) -> None:
     """The restart uses the same process. A SIGTERM in between ends the new program."""
     text = AGAIN.format(is_told=is_told, is_late=is_late)
-    done = subprocess.run(
-        [sys.executable, "-c", text], capture_output=True, text=True, timeout=60, check=False
-    )
+    done = run_program([sys.executable, "-c", text], timeout=60)
     assert (done.returncode, done.stderr) == (status, "")
     assert done.stdout.startswith(output)
 

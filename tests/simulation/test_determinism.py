@@ -2,7 +2,6 @@
 
 import json
 import os
-import subprocess
 import sys
 
 import pytest
@@ -10,6 +9,7 @@ import pytest
 from raftudp.simulation.runner import Report, run_seeds
 from raftudp.simulation.settings import Settings
 from raftudp.simulation.world import World
+from tests.child_programs import run_program
 from tests.simulation.schedules.service_schedules import ServiceWorld
 
 SHORT = Settings(seconds=3)
@@ -46,11 +46,9 @@ def test_the_client_for_asyncio_gives_the_same_run_twice() -> None:
 @pytest.mark.parametrize("hash_seed", ["1", pytest.param("4242", marks=pytest.mark.release)])
 def test_a_run_does_not_depend_on_the_hash_seed(hash_seed: str) -> None:
     """The command runs in a process of its own, as for a user."""
-    done = subprocess.run(
+    done = run_program(
         [sys.executable, "-m", "raftudp", "simulate", "--seeds", "3", "--seconds", "3", "--json"],
         env={**os.environ, "PYTHONHASHSEED": hash_seed},
-        capture_output=True,
-        text=True,
         check=True,
     )
     report = Report()

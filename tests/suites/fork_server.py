@@ -26,6 +26,7 @@ from pathlib import Path
 from typing import IO, Any
 
 from raftudp.server.runtime.stopping.parent_death_signal import PARENT_VARIABLE, kill_after
+from tests.child_programs import run_program
 
 ROOT = Path(__file__).resolve().parents[2]
 _PRELOADED = {
@@ -172,15 +173,7 @@ class Launcher:
         """Run `raftudp WORDS` to its end, with this input."""
         command = [sys.executable, "-m", "raftudp", *words]
         if not self.may_fork:
-            return subprocess.run(
-                command,
-                input=given,
-                capture_output=True,
-                text=True,
-                cwd=directory,
-                env=environment,
-                check=False,
-            )
+            return run_program(command, input=given, cwd=directory, env=environment)
         with ExitStack() as stack:
             streams = [stack.enter_context(tempfile.TemporaryFile("w+")) for _ in range(3)]
             streams[0].write(given)

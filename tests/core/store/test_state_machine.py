@@ -1,7 +1,6 @@
 """The state machine does the same as a simple model for any log."""
 
 import os
-import subprocess
 import sys
 
 import pytest
@@ -28,6 +27,7 @@ from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.errors import DecodeError
 from raftudp.formats.encoding.records import decode_command, encode_command
 from raftudp.limits import COMMAND_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
+from tests.child_programs import run_program
 from tests.core.store.applying import apply, changes_of, machine_with_session, write
 from tests.core.store.random_logs import (
     CLIENTS,
@@ -197,12 +197,8 @@ print(machine.digest().hex())
 def test_the_digest_is_the_same_under_every_hash_seed():
     """The state does not depend on the order of a set or on string hashes."""
     digests = {
-        subprocess.run(
-            [sys.executable, "-c", SCRIPT],
-            env={**os.environ, "PYTHONHASHSEED": seed},
-            capture_output=True,
-            text=True,
-            check=True,
+        run_program(
+            [sys.executable, "-c", SCRIPT], env={**os.environ, "PYTHONHASHSEED": seed}, check=True
         ).stdout
         for seed in ("1", "2", "3")
     }

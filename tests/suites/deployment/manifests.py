@@ -7,6 +7,8 @@ from typing import Any
 
 import yaml
 
+from tests.child_programs import run_program
+
 ROOT = Path(__file__).resolve().parents[3]
 DEPLOY = ROOT / "deploy"
 
@@ -15,9 +17,7 @@ def run(*words: str) -> subprocess.CompletedProcess[str]:
     """Run a command that may fail."""
     # Helm, kubectl and promtool would spend a fifth of their short lives collecting garbage.
     environment = os.environ | {"GOGC": "800", "GOMAXPROCS": "1"}
-    return subprocess.run(
-        words, capture_output=True, text=True, check=False, cwd=ROOT, env=environment
-    )
+    return run_program(words, cwd=ROOT, env=environment)
 
 
 def kustomized(layer: str) -> list[dict[str, Any]]:

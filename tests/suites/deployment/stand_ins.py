@@ -5,6 +5,7 @@ import subprocess
 from pathlib import Path
 from shlex import quote
 
+from tests.child_programs import run_program
 from tests.suites.deployment.manifests import ROOT
 
 # A script starts these dozens of times, and sh starts ten times as fast as Python.
@@ -51,13 +52,8 @@ class StandIns:
             (self._home / name).write_text("")
         environment = {**os.environ, "PATH": f"{self._home / 'bin'}:{os.environ['PATH']}"}
         environment.pop("DOCKER_BUILD_OPTIONS", None)
-        return subprocess.run(
-            [str(ROOT / "deploy" / script), *words],
-            capture_output=True,
-            text=True,
-            check=False,
-            env=environment,
-            stdin=subprocess.DEVNULL,
+        return run_program(
+            [str(ROOT / "deploy" / script), *words], env=environment, stdin=subprocess.DEVNULL
         )
 
     @property

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from raftudp.common.working_directory import explaining_deleted_directory
+from tests.child_programs import run_program
 from tests.marks import thorough
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, clean_environment, free_ports
 from tests.suites.manual import block
@@ -29,15 +30,12 @@ def run_without_directory(tmp_path: Path, words: str) -> subprocess.CompletedPro
 
     (port,) = free_ports(1)
     command = ["sh", "-c", 'rmdir "$PWD" && exec "$@"', "sh", sys.executable, "-m", "raftudp"]
-    return subprocess.run(
+    return run_program(
         [*command, *shlex.split(words.format(port=port))],
         input="put a 1\n",
         cwd=directory,
         env=environment,
-        capture_output=True,
-        text=True,
         timeout=4 * TIMEOUT_S,
-        check=False,
     )
 
 

@@ -1,12 +1,12 @@
 """The fixtures of `raftudp.testing`, in a project of a user."""
 
-import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
 from raftudp import Client
+from tests.child_programs import run_program
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, clean_environment
 
 TESTS = """
@@ -125,14 +125,11 @@ pytest_plugins = ["raftudp.testing"]
 
 
 def run_pytest(folder: Path, variables: dict[str, str], *options: str) -> str:
-    done = subprocess.run(
+    done = run_program(
         [sys.executable, "-m", "pytest", *options, "--basetemp", "temporary"],
         cwd=folder,
         env=clean_environment() | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"} | variables,
-        capture_output=True,
-        text=True,
         timeout=4 * TIMEOUT_S,
-        check=False,
     )
     return done.stdout + done.stderr
 

@@ -35,6 +35,7 @@ from raftudp.client.queues.task_workers import EXPIRED_TIMEOUT_S
 from raftudp.client.queues.worker import GIVE_BACK_S, QueueWorker
 from raftudp.client.requests import ReadChanges
 from raftudp.core.store.keys.commands import Txn
+from tests.child_programs import run_program
 from tests.marks import thorough
 from tests.suites.features.both_clients import LONG_S
 from tests.suites.features.tried import tries
@@ -866,9 +867,7 @@ def test_only_a_later_signal_cuts_off_a_job(
 ) -> None:
     other.put("q/waiting/a", "1")
     command = [sys.executable, "-c", SIGNALLED_WORKER, real.servers, str(real.key_file)]
-    ended = subprocess.run(
-        [*command, style, same_stop_s], capture_output=True, text=True, check=False, timeout=60
-    )
+    ended = run_program([*command, style, same_stop_s], timeout=60)
     for lease in other.leases():
         other.revoke_lease(lease)
     assert (ended.returncode, ended.stdout.split()) == (status, lines.split()), ended.stderr

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.child_programs import run_program
 from tests.suites.integration.http_gateway.callers import Http
 from tests.suites.integration.up_process import (
     DEADLINE_S,
@@ -63,13 +64,10 @@ def test_a_pipeline(tmp_path: Path) -> None:
     ids=["script", "closed", "nohup"],
 )
 def test_without_input_it_says_why_it_ends(ending: str, status: int, tmp_path: Path) -> None:
-    done = subprocess.run(
+    done = run_program(
         ["/bin/sh", "-c", f'"$@" {ending}', "sh", *command("--replicas=1", "--gateway-port=0")],
         env=environment(tmp_path),
-        capture_output=True,
-        text=True,
         timeout=DEADLINE_S,
-        check=False,
     )
     assert (done.returncode, done.stdout) == (status, "")
     assert "no input" in done.stderr and "--no-shell" in done.stderr.splitlines()[-1]

@@ -19,6 +19,7 @@ from typing import Any
 
 import pytest
 
+from tests.child_programs import run_program
 from tests.gateways.shared.authority import Authority
 from tests.suites.integration.replicas import free_ports, wait_until
 from tests.suites.manual import CodeBlock, blocks
@@ -127,13 +128,8 @@ class S3Store:
     def run(self, script: str, **variables: str) -> str:
         """The output of the user's commands, which must succeed."""
         environment = {"PATH": os.environ["PATH"], "HOME": str(self.home), **variables}
-        done = subprocess.run(
-            ["bash", "-eo", "pipefail", "-c", script],
-            cwd=self.home,
-            env=environment,
-            capture_output=True,
-            text=True,
-            check=False,
+        done = run_program(
+            ["bash", "-eo", "pipefail", "-c", script], cwd=self.home, env=environment
         )
         assert done.returncode == 0, f"{script}: {done.stdout}{done.stderr}"
         return done.stdout

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from raftudp import Client, LocalCluster, NotDone
+from tests.child_programs import run_program
 from tests.suites.integration.released_version import released_source
 from tests.suites.integration.replicas import TIMEOUT_S, clean_environment
 from tests.suites.released.sources import PREVIOUS
@@ -15,14 +16,11 @@ REFUSED = "application key does not allow"
 
 
 def python(*arguments: object, cwd: Path) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(
+    return run_program(
         [sys.executable, *map(str, arguments)],
         cwd=cwd,
         env=clean_environment(),
         stdin=subprocess.DEVNULL,
-        capture_output=True,
-        text=True,
-        check=False,
         timeout=TIMEOUT_S,
     )
 

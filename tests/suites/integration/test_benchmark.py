@@ -6,6 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+from tests.child_programs import run_program
 from tests.suites.integration.replicas import ROOT, TIMEOUT_S, RealCluster, clean_environment
 
 
@@ -17,15 +18,12 @@ def command(cluster: RealCluster, *words: str) -> list[str]:
 
 
 def run(cluster: RealCluster, *words: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(
+    return run_program(
         command(cluster, *words),
         stdin=subprocess.DEVNULL,
-        capture_output=True,
-        text=True,
         cwd=ROOT,
         env=clean_environment(),
         timeout=4 * TIMEOUT_S,
-        check=False,
     )
 
 

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.child_programs import run_program
 from tests.suites.integration.up_process import DEADLINE_S, environment, files_left, free_base_port
 
 FULL = "standard output can't be written (No space left on device)"
@@ -66,13 +67,10 @@ interrupt just after the write.
 def run(directory: Path, line: str, **settings: str) -> subprocess.CompletedProcess[str]:
     """Run one of our modules in a POSIX shell, which redirects the streams."""
     line = line.format(port=free_base_port(1))
-    return subprocess.run(
+    return run_program(
         ["/bin/sh", "-c", f'"{sys.executable}" -m {line}'],
         env={**environment(directory), **settings},
-        capture_output=True,
-        text=True,
         timeout=DEADLINE_S,
-        check=False,
     )
 
 

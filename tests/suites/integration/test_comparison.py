@@ -9,6 +9,7 @@ from threading import Event, Thread
 import pytest
 
 from raftudp import AsyncClient, LocalCluster
+from tests.child_programs import run_program
 from tests.suites.integration.up_process import DEADLINE_S
 
 DIFFERENT = "ss-1"
@@ -64,12 +65,8 @@ def shell(cluster: LocalCluster) -> subprocess.CompletedProcess[str]:
     """The command of the shell."""
     servers = ",".join(cluster.addresses.values())
     command = (sys.executable, "-m", "raftudp_shell", "--servers", servers)
-    return subprocess.run(
-        [*command, "--key-file", str(cluster.key_file), "-c", "compare"],
-        capture_output=True,
-        text=True,
-        timeout=DEADLINE_S,
-        check=False,
+    return run_program(
+        [*command, "--key-file", str(cluster.key_file), "-c", "compare"], timeout=DEADLINE_S
     )
 
 

@@ -16,6 +16,7 @@ from raftudp.core.store.commands import Put
 from raftudp.core.store.keys.commands import Compare, PutKey, Relation, Target, Txn
 from raftudp.limits import SECTOR_BYTES, SNAPSHOT_LOG_WORK
 from raftudp.system.disk.sectors import to_sectors
+from tests.child_programs import run_program
 from tests.suites.integration.commands import call
 from tests.suites.integration.failing_disk import (
     FailingCalls,
@@ -91,14 +92,11 @@ def serve(directory: Path, *options: str, name: str = "ss-0") -> subprocess.Comp
     """Start one replica that should refuse to run."""
     (port,) = free_ports(1)
     address = f"127.0.0.1:{port}"
-    return subprocess.run(
+    return run_program(
         [
             *(sys.executable, "-m", "raftudp", "serve", "--name", name, "--listen", address),
             *("--servers", f"{name}={address}", "--data-directory", str(directory), *options),
         ],
-        check=False,
-        capture_output=True,
-        text=True,
         timeout=TIMEOUT_S,
         cwd=ROOT,
         env=clean_environment(),

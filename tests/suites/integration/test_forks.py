@@ -1,12 +1,12 @@
 """A client works in a forked process, also if C code forks. What the parent holds stays there."""
 
 import shutil
-import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
+from tests.child_programs import run_program
 from tests.suites.integration.replicas import RealCluster, clean_environment
 
 FORKS = {"os.fork": "os.fork", "in C": "ctypes.PyDLL(None).fork"}
@@ -236,7 +236,7 @@ def test_a_program_that_forks(real: RealCluster, name: str, fork: str, tmp_path:
         "RAFTUDP_KEY_FILE": shutil.copy(real.key_file, str(tmp_path)),
     }
     command = [sys.executable, "-Wignore", "-c", HEAD.replace("FORK", function) + PROGRAMS[name]]
-    ended = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+    ended = run_program(command, env=environment)
     assert (ended.returncode, ended.stderr) == (0, ""), ended.stderr
 
 
@@ -245,5 +245,5 @@ def test_nothing_is_imported_once_a_client_has_a_thread(real: RealCluster) -> No
     variables = {"RAFTUDP_SERVERS": real.servers, "RAFTUDP_KEY_FILE": str(real.key_file)}
     command = [sys.executable, "-Wignore", "-c", FIRST_CALLS]
     environment = clean_environment() | variables
-    ended = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+    ended = run_program(command, env=environment)
     assert (ended.returncode, ended.stderr) == (0, ""), ended.stderr

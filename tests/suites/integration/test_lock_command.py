@@ -19,6 +19,7 @@ import pytest
 from raftudp import Client
 from raftudp.cli import command_processes
 from raftudp.cli.command_processes import _all_processes
+from tests.child_programs import run_program
 from tests.suites.integration.replicas import ROOT, TIMEOUT_S, clean_environment, until_timeout
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 from tests.suites.terminal_process import TerminalProcess
@@ -281,7 +282,7 @@ def test_files_in_the_working_directory_are_not_imported(locker: Locker, tmp_pat
 def test_a_command_runs_as_without_a_lock(locker: Locker, tmp_path: Path) -> None:
     """It ignores no signal, has the open files, and needs no `#!`."""
     ignored = ["grep", "SigIgn", "/proc/self/status"]
-    expected = subprocess.run(ignored, capture_output=True, text=True, check=True).stdout
+    expected = run_program(ignored, check=True).stdout
     assert locker.run("nightly", *ignored) == (0, expected, "")
     script = tmp_path / "script"
     script.write_text("cat /dev/fd/$1")
@@ -393,9 +394,7 @@ from raftudp.cli.supervisor import SupervisedCommand, Supervisor
 job = SupervisedCommand(("echo", "ran"), "raftudp lock", "the lock", 1.0, lambda _: {}, True)
 print(Supervisor(job).run(1, lambda: 1))
 """
-    done = subprocess.run(
-        [sys.executable, "-c", program], capture_output=True, text=True, check=True
-    )
+    done = run_program([sys.executable, "-c", program], check=True)
     assert done.stdout == "125\n" and "not started" in done.stderr
 
 

@@ -10,6 +10,7 @@ import pytest
 
 from raftudp import Client, LocalCluster
 from raftudp.common.connection import recorded
+from tests.child_programs import run_program
 from tests.suites.integration.recipes import RECIPES
 from tests.suites.integration.replicas import ROOT, TIMEOUT_S, clean_environment
 from tests.suites.manual import DOCS, block, blocks
@@ -54,13 +55,8 @@ def adapted(program: str, cluster: LocalCluster) -> str:
 
 def ended(program: str, *options: str) -> list[str]:
     """Run a program to its end, and return the lines that it prints."""
-    done = subprocess.run(
-        [sys.executable, *options, "-c", program],
-        capture_output=True,
-        text=True,
-        env=clean_environment(),
-        timeout=4 * TIMEOUT_S,
-        check=False,
+    done = run_program(
+        [sys.executable, *options, "-c", program], env=clean_environment(), timeout=4 * TIMEOUT_S
     )
     assert (done.stderr, done.returncode) == ("", 0)
     return done.stdout.splitlines()

@@ -13,6 +13,7 @@ import pytest
 
 from raftudp import LocalCluster
 from raftudp.common.connection import recorded
+from tests.child_programs import run_program
 from tests.suites.manual import block
 from tests.suites.terminal_process import TerminalProcess
 
@@ -37,16 +38,7 @@ def environment() -> dict[str, str]:
 
 
 def run(line: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(
-        line,
-        shell=True,
-        env=environment(),
-        input="",
-        capture_output=True,
-        text=True,
-        timeout=DEADLINE_S,
-        check=False,
-    )
+    return run_program(line, shell=True, env=environment(), input="", timeout=DEADLINE_S)
 
 
 @pytest.mark.parametrize(
@@ -229,6 +221,6 @@ def test_the_tab_key_of_fish_is_quiet_without_raftudp() -> None:
     command = [path, "--no-config", "-c", f"{script}\n__raftudp_completion"]
     inactive = environment() | {"PATH": os.defpath}
 
-    done = subprocess.run(command, env=inactive, capture_output=True, text=True, check=False)
+    done = run_program(command, env=inactive)
 
     assert done.stderr == ""

@@ -12,6 +12,7 @@ from raftudp import LocalCluster, NotDone, RaftudpError
 from raftudp.client.session.request_transport import RequestTransport
 from raftudp.formats.wire.admin_messages import ChallengeRequest
 from raftudp.formats.wire.client_messages import Write
+from tests.child_programs import run_program
 from tests.suites.integration.bank_example import BANK, USAGE
 from tests.suites.integration.commands import call
 from tests.suites.integration.replicas import wait_until
@@ -29,9 +30,7 @@ def test_the_example_prints_what_its_comments_say() -> None:
     """The program of the manual, except for the port."""
     with LocalCluster(machine="bank:Bank", directory="data") as cluster:
         program = USAGE.replace("127.0.0.1:6000", cluster.addresses["ss-0"])
-        ended = subprocess.run(
-            [sys.executable, "-c", program], capture_output=True, text=True, check=False
-        )
+        ended = run_program([sys.executable, "-c", program])
     assert (ended.stderr, ended.stdout) == ("", "b'30'\nb'70'\nalice has only 70\n")
 
 

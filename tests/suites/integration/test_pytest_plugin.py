@@ -1,13 +1,13 @@
 """A user's project with `raftudp.testing`, while the environment names a real cluster."""
 
 import os
-import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
 from raftudp import LocalCluster
+from tests.child_programs import run_program
 from tests.suites.integration.example_project import write_project
 from tests.suites.manual import block
 
@@ -82,9 +82,7 @@ def run_pytest(folder: Path, real: LocalCluster | None, *options: str) -> None:
         variables["RAFTUDP_SERVERS"] = ",".join(real.addresses.values())
         variables["RAFTUDP_KEY_FILE"] = str(real.key_file)
     command = [sys.executable, "-m", "pytest", "-W", "error::pytest.PytestWarning", *options]
-    done = subprocess.run(
-        command, cwd=folder, env=variables, capture_output=True, text=True, check=False
-    )
+    done = run_program(command, cwd=folder, env=variables)
     assert done.returncode == 0, done.stdout + done.stderr
 
 

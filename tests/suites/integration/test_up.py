@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.child_programs import run_program
 from tests.suites.integration.up_process import (
     DEADLINE_S,
     command,
@@ -160,14 +161,11 @@ def test_a_port_in_use_is_named(tmp_path: Path) -> None:
 
 def test_settings_of_the_environment_do_not_reach_the_replicas(tmp_path: Path) -> None:
     """With RAFTUDP_HTTP, for example, all replicas would have the same port."""
-    done = subprocess.run(
+    done = run_program(
         command("--json"),
         input="submit read a\n",
         env={**environment(tmp_path), "RAFTUDP_HTTP": "127.0.0.1:1", "RAFTUDP_NAME": "nobody"},
-        capture_output=True,
-        text=True,
         timeout=DEADLINE_S,
-        check=False,
     )
     assert done.returncode == 0, done.stderr
     assert json.loads(done.stdout)["found"] is False

@@ -14,6 +14,7 @@ import pytest
 
 from raftudp import AsyncClient, Change, Client, ClientError, NoAnswer
 from raftudp.client.client_base import state_of
+from tests.child_programs import run_program
 from tests.suites.integration.cluster_status import wait_for_voters
 from tests.suites.integration.replicas import (
     TIMEOUT_S,
@@ -217,11 +218,7 @@ def test_the_shell_watches(tmp_path: Path) -> None:
         watching.send_signal(signal.SIGINT)
         assert watching.communicate(timeout=TIMEOUT_S) == ("", note)
         assert watching.returncode == 0
-        counted = subprocess.run(
-            [*shell, "-c", "watch --count 1", "-c", "get a"],
-            capture_output=True,
-            text=True,
-            env=clean_environment(),
-            check=True,
+        counted = run_program(
+            [*shell, "-c", "watch --count 1", "-c", "get a"], env=clean_environment(), check=True
         )
         assert counted.stdout.count("a = 2") == 2

@@ -5,13 +5,13 @@ This is no test on macOS: a `sitecustomize` removes these calls from each Python
 
 import os
 import re
-import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
 from raftudp.operations.local.ports import ReservedPorts
+from tests.child_programs import run_program
 from tests.suites.integration.http_gateway.callers import Http
 from tests.suites.integration.up_process import DEADLINE_S, started_up
 
@@ -113,9 +113,7 @@ def without_linux(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 def python(*arguments: str) -> str:
     """Run Python, which must succeed, and return all that it prints."""
-    ended = subprocess.run(
-        [sys.executable, *arguments], capture_output=True, text=True, check=False
-    )
+    ended = run_program([sys.executable, *arguments])
     assert ended.returncode == 0 and "Traceback" not in ended.stderr, ended.stderr
     return ended.stdout + ended.stderr
 
@@ -159,5 +157,5 @@ def test_a_replica_ends_with_its_parent() -> None:
 def test_the_lock_command_is_refused() -> None:
     """With the reason, before it asks a server."""
     command = [sys.executable, "-m", "raftudp", "lock", "--servers", "no address", "a", "true"]
-    ended = subprocess.run(command, capture_output=True, text=True, check=False)
+    ended = run_program(command)
     assert ended.returncode == 2 and "needs Linux" in ended.stderr

@@ -2,7 +2,6 @@
 
 import json
 import shlex
-import subprocess
 import sys
 from pathlib import Path
 
@@ -14,6 +13,7 @@ from raftudp.errors import FoundingError
 from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.operations.administration.cluster_creation import create_cluster
 from raftudp.operations.administration.quorum_recovery import recover
+from tests.child_programs import run_program
 from tests.suites.integration.cluster_status import wait_for_voters
 from tests.suites.integration.replicas import RealCluster, until_timeout, wait_until
 
@@ -82,11 +82,8 @@ def test_data_that_was_set_aside_can_be_read(tmp_path: Path) -> None:
         assert "may have writes that the cluster lost" in lines[0]["message"]
         wait_for_voters(client, "ss-0")  # another thread has moved the files by then
         _, _, command = lines[0]["what_to_do"].partition(": raftudp ")
-        done = subprocess.run(
-            [sys.executable, "-m", "raftudp", *shlex.split(command), "--json"],
-            capture_output=True,
-            check=True,
-            text=True,
+        done = run_program(
+            [sys.executable, "-m", "raftudp", *shlex.split(command), "--json"], check=True
         )
         found = [json.loads(line) for line in done.stdout.splitlines()]
         keys = {line["key"]: line["value"] for line in found if line["kind"] == "key"}

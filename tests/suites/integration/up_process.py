@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.child_programs import run_program
 from tests.suites.integration.replicas import free_ports
 
 DEADLINE_S = 50.0
@@ -109,12 +110,9 @@ def files_left(directory: Path) -> list[str]:
 
 def run_command(directory: Path, text: str, *more: str) -> subprocess.CompletedProcess[str]:
     """Run a command as the shell printed it, with more options and without a terminal."""
-    return subprocess.run(
+    return run_program(
         [sys.executable, "-m", *shlex.split(text), *more],
         env=environment(directory),
         stdin=subprocess.DEVNULL,
-        capture_output=True,
-        text=True,
         timeout=DEADLINE_S,
-        check=False,
     )

@@ -23,6 +23,7 @@ from tempfile import mkdtemp
 from typing import Any
 
 from raftudp import __version__
+from tests.child_programs import run_program
 from tests.suites.kubernetes.observers import Observers
 from tests.suites.kubernetes.user import changed, paste
 from tests.suites.manual import CodeBlock, block
@@ -78,13 +79,8 @@ class Cluster:
 
     def kubectl(self, *words: str, check: bool = True, text: str | None = None) -> str:
         """The output of kubectl. An error fails the test, unless it is expected."""
-        done = subprocess.run(
-            ["kubectl", "--namespace", self.namespace, *words],
-            input=text,
-            capture_output=True,
-            text=True,
-            check=False,
-            timeout=2 * TIMEOUT_S,
+        done = run_program(
+            ["kubectl", "--namespace", self.namespace, *words], input=text, timeout=2 * TIMEOUT_S
         )
         if check:
             assert done.returncode == 0, f"kubectl {' '.join(words)}: {done.stderr}{done.stdout}"
@@ -185,7 +181,7 @@ class Cluster:
         """Run a command on this machine, and again if it refuses because a server is silent."""
         return self.wait_for(
             "an answer of all servers",
-            lambda: subprocess.run(words, capture_output=True, text=True, check=False),
+            lambda: run_program(words),
             lambda done: done.returncode != 1 or not SILENCE.search(done.stderr),
         )
 
@@ -373,7 +369,7 @@ def with_own_images(text: str) -> str:
 
 def run(*words: str) -> str:
     """The standard output of a command that must succeed."""
-    done = subprocess.run(words, capture_output=True, text=True, check=False, cwd=ROOT)
+    done = run_program(words, cwd=ROOT)
     assert done.returncode == 0, f"{' '.join(words)}: {done.stderr}{done.stdout}"
     return done.stdout
 

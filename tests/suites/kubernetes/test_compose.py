@@ -6,12 +6,12 @@ import re
 import secrets
 import shutil
 import socket
-import subprocess
 from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
 
+from tests.child_programs import run_program
 from tests.suites.integration.replicas import free_ports
 from tests.suites.kubernetes.cluster import ROOT, TAG, THREE, run, until_timeout
 from tests.suites.kubernetes.gateway import Gateway
@@ -49,9 +49,7 @@ def compose(images: None, settings: dict[str, str]) -> Iterator[Compose]:
 
     def call(*words: str, check: bool = True) -> str:
         command = ["docker-compose", "--file", file, *words]
-        done = subprocess.run(
-            command, capture_output=True, text=True, check=False, env=environment, timeout=300
-        )
+        done = run_program(command, env=environment, timeout=300)
         assert done.returncode == 0 or not check, f"{words}: {done.stderr}{done.stdout}"
         return done.stdout
 

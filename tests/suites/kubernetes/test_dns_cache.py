@@ -4,12 +4,12 @@ The test cluster's DNS has such a cache in namespaces whose name contains `dns-c
 """
 
 import json
-import subprocess
 import time
 from collections.abc import Callable, Iterator
 
 import pytest
 
+from tests.child_programs import run_program
 from tests.suites.kubernetes.cluster import TIMEOUT_S
 from tests.suites.kubernetes.conftest import namespace
 from tests.suites.kubernetes.release import WAIT, Release, needs_helm
@@ -45,7 +45,7 @@ def test_programs_continue_during_a_rollout(release: Release, tell: Callable[[st
         print(file=programs.stdin, flush=True)  # wakes the idle client
         status = release.in_client("raftudp", "status")
         command = release.exec_words(release.client, "raftudp", "backup", "/tmp/backup")
-        backup = subprocess.run(command, capture_output=True, text=True, check=False)
+        backup = run_program(command)
         records = json.loads(programs.communicate(timeout=TIMEOUT_S)[0])
     pauses = (f"{name} {pause_s * 1000:.0f} ms" for name, (pause_s, _) in records.items())
     tell(f" longest pauses: {', '.join(pauses)};")

@@ -7,12 +7,12 @@ the system allows no user namespaces.
 """
 
 import os
-import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+from tests.child_programs import run_program
 from tests.suites.performance.etcd_members import program
 from tests.suites.performance.measuring import AbsentError, tell
 
@@ -45,7 +45,7 @@ def enter_ethernet() -> None:
     # Root keeps its rights, which the measurements on real links need.
     user = ["--user", "--map-root-user"] if os.geteuid() else []
     unshare = [program("unshare", advice=advice), *user, "--net", "sh", "-c"]
-    trial = subprocess.run([*unshare, NETWORK], capture_output=True, text=True, check=False)
+    trial = run_program([*unshare, NETWORK])
     if trial.returncode:
         raise AbsentError(f"no network namespace ({trial.stderr.strip()}): be root, or {advice}")
     words = [*unshare, f'{NETWORK} && exec "$@"', "sh", sys.executable, *sys.orig_argv[1:]]
@@ -89,7 +89,7 @@ def _namespace() -> str:
 def _run(command: str) -> str:
     name, *words = command.split()
     found = program(name, advice="on Debian, run `apt install iproute2 iptables`")
-    done = subprocess.run([found, *words], capture_output=True, text=True, check=False)
+    done = run_program([found, *words])
     if done.returncode:
         raise AbsentError(f"`{command}` failed: {done.stderr.strip()}")
     return done.stdout

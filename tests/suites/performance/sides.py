@@ -21,6 +21,7 @@ from typing import Self
 from raftudp.gateways.shared.access.management import add_token, rights_from
 from raftudp.gateways.shared.access.token_file import create_token_file
 from raftudp.version import __version__
+from tests.child_programs import run_program
 from tests.suites.integration.etcd.servers import OPEN, accepts, tcp_ports
 from tests.suites.integration.replicas import (
     RealCluster,
@@ -98,16 +99,13 @@ def output_of(words: Sequence[str], source: Path = ROOT, /, **settings: str) -> 
     AbsentError with its error message.
     """
     try:
-        done = subprocess.run(
+        done = run_program(
             words,
             stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
             cwd=source,
             env={**clean_environment(), "ETCDCTL_API": "3", "PYTHONPATH": str(ROOT), **settings},
             timeout=TIMEOUT_S,
             start_new_session=True,
-            check=False,
         )
     except subprocess.TimeoutExpired:
         raise AbsentError(f"{Path(words[0]).name} took longer than {TIMEOUT_S:g} s") from None

@@ -1,13 +1,13 @@
 """The result of the tests does not depend on the user's settings, machine or library versions."""
 
 import os
-import subprocess
 import sys
 import warnings
 from pathlib import Path
 
 import pytest
 
+from tests.child_programs import run_program
 from tests.machine import workers_maximum
 from tests.suites.repository.files import ROOT
 
@@ -21,11 +21,9 @@ def test_the_user_s_variables_are_gone_before_the_first_import(tmp_path: Path) -
     (tmp_path / "conftest.py").write_text(
         "import os, sys; print(*os.environ, *sys.modules); print(os.environ['TMPDIR'])"
     )
-    done = subprocess.run(
+    done = run_program(
         [sys.executable, "-m", "pytest", "-s", "-c", ROOT / "pyproject.toml", "--help", tmp_path],
         env=os.environ | dict.fromkeys(removed + kept, "1") | {"TMPDIR": str(tmp_path / "a b")},
-        capture_output=True,
-        text=True,
         check=True,
     )
     seen, temporary, *_ = map(str.split, done.stdout.splitlines())

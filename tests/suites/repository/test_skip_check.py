@@ -1,12 +1,12 @@
 """Under `.ci/run`, a missing program or module is a failure."""
 
 import os
-import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
+from tests.child_programs import run_program
 from tests.skip_check import VARIABLE
 from tests.suites.repository.files import ROOT
 
@@ -31,12 +31,9 @@ def test_only_skips_for_missing_software_fail(
     (tmp_path / "test_programs.py").write_text(TESTS)
     (tmp_path / "test_module.py").write_text("import pytest; pytest.importorskip('no_such_module')")
     options = ["-p", "tests.conftest", "--color=no", "--continue-on-collection-errors"]
-    done = subprocess.run(
+    done = run_program(
         [sys.executable, "-m", "pytest", *options, f"--basetemp={tmp_path / 'inner'}"],
         cwd=tmp_path,
         env={**os.environ, VARIABLE: value, "PYTHONPATH": str(ROOT)},
-        capture_output=True,
-        text=True,
-        check=False,
     )
     assert done.returncode == status and summary in done.stdout, done.stdout

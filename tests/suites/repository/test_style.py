@@ -3,7 +3,6 @@
 import ast
 import re
 import shutil
-import subprocess
 from collections.abc import Iterable, Iterator
 from itertools import takewhile
 from pathlib import Path
@@ -11,6 +10,7 @@ from pathlib import Path
 import pytest
 
 import raftudp
+from tests.child_programs import run_program
 from tests.suites.released.names import COMMANDS
 from tests.suites.repository.files import ROOT, TOP_LEVEL
 from tests.suites.repository.generated import api_reference
@@ -129,9 +129,7 @@ def test_feature_levels_have_names() -> None:
 @pytest.mark.skipif(shutil.which("git") is None, reason="git is not installed")
 def test_the_top_level_holds_what_was_asked_for() -> None:
     """The top folder of the repository has no other files. Only git can tell them from a user's."""
-    listed = subprocess.run(
-        ["git", "ls-files"], cwd=ROOT, capture_output=True, text=True, check=False
-    )
+    listed = run_program(["git", "ls-files"], cwd=ROOT)
     if listed.returncode:
         pytest.skip("not a git checkout")
     top = {name.split("/")[0] for name in listed.stdout.splitlines()}

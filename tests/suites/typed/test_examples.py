@@ -11,6 +11,7 @@ from zipfile import ZipFile
 import pytest
 
 from raftudp import Client
+from tests.child_programs import run_program
 from tests.suites.manual import DOCS, blocks
 
 pytestmark = pytest.mark.thorough
@@ -42,12 +43,8 @@ def errors_in(examples: dict[str, str], user_python: Path, directory: Path) -> s
         (directory / f"{name}.py").write_text(example)
     check = [sys.executable, "-m", "mypy", "--strict", "--python-executable", str(user_python)]
     shared_cache = user_python.parent / "cache"  # so raftudp itself is analysed only once
-    checked = subprocess.run(
-        [*check, f"--cache-dir={shared_cache}", "--no-error-summary", "."],
-        cwd=directory,
-        capture_output=True,
-        text=True,
-        check=False,
+    checked = run_program(
+        [*check, f"--cache-dir={shared_cache}", "--no-error-summary", "."], cwd=directory
     )
     return checked.stdout + checked.stderr
 

@@ -1,11 +1,11 @@
 """The commands that measure the published figures still run. Their figures mean nothing here."""
 
 import re
-import subprocess
 import sys
 
 import pytest
 
+from tests.child_programs import run_program
 from tests.suites.integration.etcd.servers import program
 from tests.suites.integration.replicas import ROOT, clean_environment
 from tests.suites.performance.brief_runs import BRIEF_RUNS
@@ -16,13 +16,10 @@ ATTEMPTS = 3
 
 
 def prints_figures(command: str) -> bool:
-    done = subprocess.run(
+    done = run_program(
         [sys.executable, "-m", *f"tests.suites.{command}".split()],
         cwd=ROOT,
         env={**clean_environment(), HOST_VARIABLE: "127.0.0.1"},
-        capture_output=True,
-        text=True,
-        check=False,
     )
     output = done.stdout + done.stderr
     print(output)

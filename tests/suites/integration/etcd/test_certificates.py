@@ -4,7 +4,6 @@ import asyncio
 import re
 import socket
 import ssl
-import subprocess
 import tempfile
 import time
 from contextlib import suppress
@@ -14,6 +13,7 @@ import grpc
 import pytest
 
 from raftudp import AsyncClient, LocalCluster
+from tests.child_programs import run_program
 from tests.gateways.shared.authority import Authority, Days, write_bundle
 from tests.suites.integration.etcd.clients import Grpc
 from tests.suites.integration.etcd.servers import etcdctl, log_of, program, server
@@ -45,9 +45,7 @@ def curl(port: int, path: str, *options: object) -> str:
     """Empty after an error."""
     command = [program("curl"), "-sf", "--noproxy", "*", "-m", TIMEOUT_S, *options]
     command.append(f"https://127.0.0.1:{port}{path}")
-    return subprocess.run(
-        list(map(str, command)), capture_output=True, text=True, check=False
-    ).stdout
+    return run_program(list(map(str, command))).stdout
 
 
 def events(cluster: LocalCluster, port: int, name: str) -> int:

@@ -1,6 +1,5 @@
 """The holders of locks and leases stay the holders when a backup is restored."""
 
-import subprocess
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -10,6 +9,7 @@ import pytest
 
 from raftudp import LocalCluster
 from raftudp.gateways.shared.access import management
+from tests.child_programs import run_program
 from tests.suites.integration.etcd.administrator import Administrator
 from tests.suites.integration.etcd.servers import OPEN, etcdctl, etcdctl_command, running, server
 from tests.suites.integration.http_gateway.callers import Http, gateway_process, until
@@ -132,5 +132,5 @@ def test_an_impossible_prefix_is_refused(tmp_path: Path, prefix: str) -> None:
     """Before the file or a server is needed."""
     command = [sys.executable, "-m", "raftudp", "restore", "file", "--keep", prefix]
     command += ["--servers", "ss-0=127.0.0.1:1", "--marker", "marker"]
-    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+    done = run_program(command, cwd=tmp_path)
     assert done.returncode == 2 and "--keep " in done.stderr and "Traceback" not in done.stderr

@@ -1,10 +1,10 @@
 """The real kubeadm with the manual's files. It writes only to a temporary folder."""
 
 import re
-import subprocess
 from pathlib import Path
 
 from raftudp import LocalCluster
+from tests.child_programs import run_program
 from tests.suites.integration.etcd.servers import etcdctl, program, server
 from tests.suites.manual import blocks, unchained
 
@@ -23,13 +23,10 @@ nodeRegistration: {{name: 127.0.0.1, criSocket: "unix://{folder}/none", imagePul
 
 def kubeadm(folder: Path, *words: str) -> str:
     """Its output. It finds no other programs, such as modprobe or systemctl."""
-    done = subprocess.run(
+    done = run_program(
         [program("kubeadm"), *words],
         env={"PATH": str(folder), "KUBEADM_INIT_DRYRUN_DIR": str(folder)},
         cwd=folder,
-        capture_output=True,
-        text=True,
-        check=False,
     )
     assert done.returncode == 0, done.stderr
     return done.stdout + done.stderr

@@ -2,7 +2,6 @@
 
 import json
 import socket
-import subprocess
 import sys
 from contextlib import ExitStack
 from typing import Any
@@ -12,6 +11,7 @@ import pytest
 
 from raftudp import LocalCluster
 from raftudp.limits import MIB
+from tests.child_programs import run_program
 from tests.suites.integration.etcd.clients import Grpc, Json
 from tests.suites.integration.etcd.servers import OPEN, server, server_process, tcp_ports
 from tests.suites.integration.http_gateway.callers import TIMEOUT_S, Http, until
@@ -265,5 +265,5 @@ def test_without_a_quorum() -> None:
 def test_wrong_settings_are_explained(options: tuple[str, ...], text: str) -> None:
     """The server does not start."""
     command = [sys.executable, "-m", "raftudp", "etcd", "--servers", "127.0.0.1:1", *options]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    done = run_program(command)
     assert done.returncode == 2 and text in done.stderr

@@ -16,6 +16,7 @@ from raftudp.cli.keygen import keygen
 from raftudp.formats.wire.keys import application_key_text
 from raftudp.gateways.http.local_gateway import LocalGateway
 from raftudp.gateways.shared.access.token_file import read_token_file
+from tests.child_programs import run_program
 from tests.suites.integration.http_gateway.callers import (
     TIMEOUT_S,
     Http,
@@ -135,12 +136,10 @@ def test_up_works_without_the_extra(tmp_path: Path) -> None:
         "import sys; sys.modules['starlette'] = sys.modules['uvloop'] = None;"
         "import raftudp.cli.access, raftudp.cli.http, raftudp.cli.main as main; main.program()"
     )
-    done = subprocess.run(
+    done = run_program(
         [sys.executable, "-c", program, "up", "--replicas=1", f"--base-port={free_base_port()}"],
         input="put a 1\n",
         env=environment(tmp_path),
-        capture_output=True,
-        text=True,
         check=True,
     )
     assert "pip install '" in done.stderr and "[http]" in done.stderr and "done" in done.stdout

@@ -13,6 +13,7 @@ import pytest
 from raftudp import Client, LocalCluster
 from raftudp.gateways.http.app import ROUTES
 from raftudp.gateways.http.local_gateway import LocalGateway
+from tests.child_programs import run_program
 from tests.suites.integration.http_gateway.callers import Http, until
 from tests.suites.integration.replicas import free_ports
 from tests.suites.manual import DOCS, block
@@ -102,7 +103,7 @@ def test_generated_requests(gateway: LocalGateway, tmp_path: Path) -> None:
     waiting locks would not end, so they have tests of their own.
     """
     (tmp_path / "schemathesis.toml").write_text('[parameters]\n"query.wait" = 0\n')
-    done = subprocess.run(
+    done = run_program(
         [
             *(Path(sys.executable).with_name("schemathesis"), "run"),
             f"{gateway.url}/v1/openapi.json",
@@ -113,8 +114,5 @@ def test_generated_requests(gateway: LocalGateway, tmp_path: Path) -> None:
         ],
         cwd=tmp_path,
         env=environment(gateway),
-        capture_output=True,
-        text=True,
-        check=False,
     )
     assert done.returncode == 0, done.stdout + done.stderr

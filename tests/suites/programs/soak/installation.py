@@ -8,6 +8,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from raftudp import Client
+from tests.child_programs import run_program
 from tests.suites.integration.cluster_status import answers, is_voter, leader_of
 from tests.suites.integration.etcd.servers import (
     OPEN,
@@ -87,15 +88,12 @@ class Installation:
     def command(self, *words: str, attempts: int = 1) -> str:
         """Run `raftudp WORDS` until it succeeds, and return its output."""
         for _ in range(attempts):
-            done = subprocess.run(
+            done = run_program(
                 [sys.executable, "-m", "raftudp", *words],
                 stdin=subprocess.DEVNULL,
-                capture_output=True,
-                text=True,
                 cwd=self.directory,
                 env={**self.environment(), "RAFTUDP_SERVERS": self.member_addresses()},
                 timeout=PROGRESS_S,
-                check=False,
             )
             self.report.log("commands", f"{' '.join(words)}\n{done.stdout}{done.stderr}")
             assert "Traceback" not in done.stderr, done.stderr

@@ -1,9 +1,10 @@
 """A program ends while the thread of its client works."""
 
-import subprocess
 import sys
 
 import pytest
+
+from tests.child_programs import run_program
 
 pytestmark = pytest.mark.every_python
 
@@ -41,7 +42,5 @@ client = raftudp.Client(f"127.0.0.1:{silent.getsockname()[1]}")
 
 def test_a_program_can_end_while_the_thread_is_within_cbor2() -> None:
     """All `atexit` functions can still make calls."""
-    done = subprocess.run(
-        [sys.executable, "-c", PROGRAM], capture_output=True, text=True, check=True
-    )
+    done = run_program([sys.executable, "-c", PROGRAM], check=True)
     assert (done.stdout, done.stderr) == ("the client works\n", "")

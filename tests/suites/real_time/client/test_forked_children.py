@@ -1,11 +1,11 @@
 """A forked child of a leader or worker handles SIGTERM as the program did before raftudp."""
 
 import signal
-import subprocess
 import sys
 
 import pytest
 
+from tests.child_programs import run_program
 from tests.marks import thorough
 from tests.suites.integration.replicas import TIMEOUT_S
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
@@ -59,7 +59,7 @@ HANDLERS = [("signal.SIG_DFL", -signal.SIGTERM), *thorough(("own_handler", 7))]
 def output_of(servers: ScriptedServers, code: str) -> str:
     program = PROGRAM.format(servers=servers.addresses, key=KEY) + code
     command = [sys.executable, "-W", "ignore::DeprecationWarning", "-c", program]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
+    done = run_program(command, timeout=TIMEOUT_S)
     assert (done.stderr, done.returncode) == ("", 0)
     return done.stdout.strip()
 
