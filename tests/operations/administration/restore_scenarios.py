@@ -5,7 +5,6 @@ from pathlib import Path
 
 from raftudp.core.store.commands import Operation, Put
 from raftudp.core.store.keys.commands import GrantLease, PutKey, Txn
-from raftudp.core.store.keys.records import key_value_of
 from raftudp.operations.administration.backup_file import BackupWriter
 from raftudp.operations.administration.backup_places import NewFile
 from tests.operations.administration.backup_source import CLUSTER
@@ -31,7 +30,7 @@ def patroni(leader: bytes, folder: bytes = b"/service/db/") -> list[Put]:
 
 
 def values(target: Target) -> dict[bytes, bytes]:
-    return {key: key_value_of(key, one).value for key, one in target.state.store.records.items()}
+    return {key: item.value for key, item in target.held.items()}
 
 
 def save(
@@ -42,7 +41,7 @@ def save(
     made_at = datetime.now(UTC) - timedelta(hours=hours)
     (place / "backup").unlink(missing_ok=True)
     writer = BackupWriter(NewFile(place / "backup"), member, made_at)
-    writer.write(source.fetch_backup(b"", 0, None, timeout=1).block.data)
+    writer.write(source.stream())
     writer.finish()
 
 

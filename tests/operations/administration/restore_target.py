@@ -36,7 +36,7 @@ from raftudp.operations.administration.restore_plan import RestoreOptions
 from raftudp.system.marker.content import MarkerContent, MarkerState
 from raftudp.system.marker.file_marker import FileMarker
 from tests.diagnosis.reported_server import Server
-from tests.operations.administration.backup_source import Clock, stream
+from tests.operations.administration.backup_source import Clock, Source, stream
 
 HERE = Cluster(b"h" * 16, 1, b"e" * 16)
 CREATED = MarkerContent(
@@ -80,8 +80,7 @@ class Target:
 
     @property
     def held(self) -> dict[bytes, KeyValue]:
-        keys, records, _ = self.state.store.records.page(None)
-        return dict(zip(keys, map(key_value_of, keys, records, strict=True), strict=True))
+        return {key: key_value_of(key, one) for key, one in self.state.store.records.items()}
 
     def apply(self, operation: Operation) -> Outcome:
         index = self.state.last_applied + 1
@@ -169,10 +168,7 @@ class Target:
     def ask_diagnosis(self, servers: Iterable[str]) -> Mapping[str, object]:
         return {"host:1": SimpleNamespace(figures=[Figure(*one) for one in self.figures.items()])}
 
-    def ask_for_block(
-        self, token: bytes, number: int, server: str, *, timeout: float
-    ) -> Callable[[], Fetched]:
-        return lambda: self.fetch_backup(token, number, server, timeout=timeout)
+    ask_for_block = Source.ask_for_block
 
     def fetch_backup(
         self, token: bytes, number: int, server: str | None, *, timeout: float
@@ -180,6 +176,10 @@ class Target:
         """All of the present data in one block."""
         if self.state.restore is not None and self.state.restore.is_closed:
             raise RestoreInProgress("a restore is running")
+        data = self.stream()
+        return Fetched("host:1", BackupBlock(1, self.state.last_applied, 1, len(data), data))
+
+    def stream(self) -> bytes:
         index = self.state.last_applied
         encoder = SnapshotEncoder()
         frozen = self.state.freeze(only_data=True)
@@ -187,8 +187,7 @@ class Target:
         frozen.release()
         head = SnapshotHead(index, 2, CREATED.membership, 1, 1, self.cluster, ONE_REVISION)
         slices = [self.machine, *slices] if self.machine else slices
-        data = b"".join([encoder.head(head), *map(encoder.slice, slices), encoder.end()])
-        return Fetched("host:1", BackupBlock(1, index, 1, len(data), data))
+        return b"".join([encoder.head(head), *map(encoder.slice, slices), encoder.end()])
 
 
 class Asked:

@@ -17,7 +17,7 @@ from raftudp.operations.administration.omissions import LOCK_QUEUE
 from raftudp.system.marker.file_marker import FileMarker
 from tests.core.store.pending_restores import lease
 from tests.operations.administration.backup_source import CLUSTER, Source, backed_up
-from tests.operations.administration.restore_scenarios import cluster_with
+from tests.operations.administration.restore_scenarios import cluster_with, values
 from tests.operations.administration.restore_target import CREATED, Asked, Target, run_restore
 
 SAVED = [
@@ -28,7 +28,7 @@ PRESENT = [Put(b"data", b"now"), Put(b"sync", b"now"), *lease(11, b"lock/b")]
 
 
 def save(target: Target, file: Path) -> OwnBackup:
-    backed_up(Source(data=target.fetch_backup(b"", 0, None, timeout=1).block.data), file)
+    backed_up(Source(data=target.stream()), file)
     return OwnBackup(file)
 
 
@@ -185,5 +185,4 @@ def test_tokens_are_named_and_can_be_kept(place: Path, others: list[Put]) -> Non
     (rotated,) = tokens(b"newer", b"pg")
     confirm = Asked(meanwhile=lambda: target.apply(rotated))
     run_restore(place, target, confirm, place / "second", keep=(TOKEN_RECORD_PREFIX,))
-    after = {key: item.value for key, item in target.held.items()}
-    assert after == dict([*others, rotated, *tokens(b"new", b"recent")])
+    assert values(target) == dict([*others, rotated, *tokens(b"new", b"recent")])

@@ -8,7 +8,6 @@ from click.testing import CliRunner
 
 from raftudp.cli.inspect import inspect_command
 from raftudp.core.store.commands import Operation, Put
-from raftudp.core.store.keys.records import key_value_of
 from raftudp.core.store.restores.commands import PLACEHOLDER, LeaseRule, SwitchRestore
 from raftudp.errors import BackupError, NoAnswer
 from raftudp.formats.wire.admin_messages import RestoreAnswer
@@ -97,8 +96,6 @@ def test_a_resumed_restore_has_the_same_result(place: Path, options: dict, added
     target.before[SwitchRestore] = NoAnswer("silent", "silent")
     with pytest.raises(BackupError):
         run_restore(place, target, **options)
-    begin = target.state.restore.begin
-    target.pending = lambda **_: RestoreAnswer(1, begin.restore_id, False, *begin.keeping)
     run_restore(place, target, resumes=True, tell=told.append, **added)
     assert values(target) == restored(place, [], **options | added)[0]
     assert "unlike this command" not in str(told)
@@ -117,9 +114,7 @@ def test_a_resumed_restore_without_known_options_brings_no_ended_lease_back(plac
     assert not target.held
 
     # The first command was interrupted just after it had created the cluster.
-    target.pending = lambda **_: RestoreAnswer(
-        1, PLACEHOLDER.restore_id, False, *PLACEHOLDER.keeping
-    )
+    del target.pending
     run_restore(place, target, resumes=True)
     assert list(target.held) == [b"day"]
 
@@ -284,7 +279,7 @@ def test_an_unrelated_key_does_not_cost_etcd_its_leases(place: Path) -> None:
     done = run_restore(place, target, Asked())
 
     assert values(target) == {b"config": b"v", b"lock/1": b""}
-    assert key_value_of(b"lock/1", target.state.store.records.get(b"lock/1")).lease == 1
+    assert target.held[b"lock/1"].lease == 1
     assert not done.left_out
 
 

@@ -12,17 +12,13 @@ from raftudp.limits import TOKEN_RECORD_PREFIX
 from raftudp.operations.administration.restored_tokens import TokenChanges, with_kept_tokens
 from raftudp.system.marker.file_marker import FileMarker
 from tests.operations.administration.backup_source import Source, backed_up
-from tests.operations.administration.restore_scenarios import cluster_with
+from tests.operations.administration.restore_scenarios import cluster_with, values
 from tests.operations.administration.restore_target import CREATED, Asked, Target, run_restore
 
 LEAKED = TOKEN_RECORD_PREFIX + b"leaked"
 SUCCESSOR = TOKEN_RECORD_PREFIX + b"successor"
 REFUSAL = "(?s)--keep raftudp/system/tokens/\n.*--include tokens"
 CHANGES = [Delete(LEAKED), Put(LEAKED, b"rotated"), Put(SUCCESSOR, b"hash")]
-
-
-def values(target: Target) -> dict[bytes, bytes]:
-    return {key: item.value for key, item in target.held.items()}
 
 
 @pytest.fixture
@@ -35,9 +31,7 @@ def place(tmp_path: Path) -> Path:
 def target(place: Path) -> Target:
     """A cluster whose data has changed since its backup, but not its token."""
     target = cluster_with([Put(b"a", b"then"), Put(b"b", b"then"), Put(LEAKED, b"hash")])
-    backed_up(
-        Source(data=target.fetch_backup(b"", 0, None, timeout=1).block.data), place / "backup"
-    )
+    backed_up(Source(data=target.stream()), place / "backup")
     target.apply(Put(b"a", b"now"))
     target.apply(Put(b"b", b"now"))
     return target
@@ -95,17 +89,9 @@ def test_equal_tokens_and_an_empty_cluster_need_no_choice(place: Path, target: T
 
 
 def interrupt(place: Path, target: Target, **options: object) -> None:
-    execute = target.execute
-
-    def stop_at_switch(command: Operation, *, timeout: float) -> object:
-        if isinstance(command, SwitchRestore):
-            raise KeyboardInterrupt
-        return execute(command, timeout=timeout)
-
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(target, "execute", stop_at_switch)
-        with pytest.raises(BackupError, match="Interrupted"):
-            run_restore(place, target, Asked(), **options)
+    target.before[SwitchRestore] = KeyboardInterrupt()
+    with pytest.raises(BackupError, match="Interrupted"):
+        run_restore(place, target, Asked(), **options)
 
 
 def test_a_resumed_restore_remembers_the_choice(place: Path, target: Target) -> None:

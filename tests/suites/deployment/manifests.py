@@ -60,26 +60,23 @@ def find(among: list[dict[str, Any]], kind: str, name: str) -> dict[str, Any]:
     return found
 
 
-def pod_specs(among: list[dict[str, Any]]) -> dict[str, dict[str, Any]]:
-    """The specifications of all pods, by the name of the object that creates them."""
+def _pods(among: list[dict[str, Any]]) -> dict[str, dict[str, Any]]:
+    """All pods and their templates, by the name of the object that creates them."""
     found = {}
     for one in among:
         if one["kind"] == "Pod":
-            found[one["metadata"]["name"]] = one["spec"]
+            found[one["metadata"]["name"]] = one
         elif "template" in one.get("spec", {}):
-            found[one["metadata"]["name"]] = one["spec"]["template"]["spec"]
+            found[one["metadata"]["name"]] = one["spec"]["template"]
     return found
+
+
+def pod_specs(among: list[dict[str, Any]]) -> dict[str, dict[str, Any]]:
+    return {name: pod["spec"] for name, pod in _pods(among).items()}
 
 
 def pod_labels(among: list[dict[str, Any]]) -> dict[str, dict[str, str]]:
-    """The labels of pods, by the name of the object that creates them."""
-    found = {}
-    for one in among:
-        if one["kind"] == "Pod":
-            found[one["metadata"]["name"]] = one["metadata"]["labels"]
-        elif "template" in one.get("spec", {}):
-            found[one["metadata"]["name"]] = one["spec"]["template"]["metadata"]["labels"]
-    return found
+    return {name: pod["metadata"]["labels"] for name, pod in _pods(among).items()}
 
 
 def environment_of(pod: dict[str, Any]) -> dict[str, Any]:
