@@ -100,48 +100,41 @@ async def store_delayed_jobs(client: InMemoryAsyncClient, job_ids: list[str]) ->
         await client.put(f"q/claims/{job_id}", "delay", ttl=600)
 
 
-def test_delayed_jobs_do_not_fill_the_page() -> None:
+async def test_delayed_jobs_do_not_fill_the_page() -> None:
     """Otherwise the worker would miss the due retry behind them, and take a waiting job."""
+    async with InMemoryAsyncClient(one_replica(), 600) as client, client.lease(600) as lease:
+        await store_delayed_jobs(client, [f"{number:03}" for number in range(JOBS)])
+        await client.put("q/running/due", "1")
+        queue = QueueKeys[int](client, "q", int, attempts=3, retry_delay=600, ttl=600)
+        await queue.put(1, None)
 
-    async def run() -> None:
-        async with InMemoryAsyncClient(one_replica(), 600) as client, client.lease(600) as lease:
-            await store_delayed_jobs(client, [f"{number:03}" for number in range(JOBS)])
-            await client.put("q/running/due", "1")
-            queue = QueueKeys[int](client, "q", int, attempts=3, retry_delay=600, ttl=600)
-            await queue.put(1, None)
+        offer = await JobSearch(queue, lease, WorkerGroup()).find_offer()
 
-            offer = await JobSearch(queue, lease, WorkerGroup()).find_offer()
-
-            assert offer is not None and offer.claim.id == b"due"
-
-    asyncio.run(run())
+        assert offer is not None and offer.claim.id == b"due"
 
 
-def test_a_worker_does_not_wait_after_a_last_page_of_claimed_jobs() -> None:
+async def test_a_worker_does_not_wait_after_a_last_page_of_claimed_jobs() -> None:
     """No change of a key would announce the due retries on the earlier pages."""
 
     async def forbid(_operation: object) -> None:
         pytest.fail("the worker waits for a change")
 
-    async def run() -> None:
-        async with InMemoryAsyncClient(one_replica(), 600) as client, client.lease(600) as lease:
-            due = [f"{number:03}" for number in range(JOBS)]
-            for job_id in due:
-                await client.put(f"q/running/{job_id}", "1")
-            await store_delayed_jobs(client, ["last"])
-            queue = QueueKeys[int](client, "q", int, attempts=3, retry_delay=600, ttl=600)
-            await queue.announce_idle(lease.id)
+    async with InMemoryAsyncClient(one_replica(), 600) as client, client.lease(600) as lease:
+        due = [f"{number:03}" for number in range(JOBS)]
+        for job_id in due:
+            await client.put(f"q/running/{job_id}", "1")
+        await store_delayed_jobs(client, ["last"])
+        queue = QueueKeys[int](client, "q", int, attempts=3, retry_delay=600, ttl=600)
+        await queue.announce_idle(lease.id)
 
-            group = WorkerGroup()
-            group.last_listed_retry = due[-1].encode()
-            search = JobSearch(queue, lease, group)
-            assert await search.find_offer() is None
+        group = WorkerGroup()
+        group.last_listed_retry = due[-1].encode()
+        search = JobSearch(queue, lease, group)
+        assert await search.find_offer() is None
 
-            client.before = forbid
-            try:
-                await asyncio.wait_for(search.wait(), 60)
-            finally:
-                client.before = no_fault
-            assert await search.find_offer() is not None
-
-    asyncio.run(run())
+        client.before = forbid
+        try:
+            await asyncio.wait_for(search.wait(), 60)
+        finally:
+            client.before = no_fault
+        assert await search.find_offer() is not None

@@ -46,81 +46,65 @@ class Leader:
         return {lease: info.ttl for lease, info in (await self.renewals.renew(leases)).items()}
 
 
-def test_renewals_that_arrive_together_share_requests() -> None:
+async def test_renewals_that_arrive_together_share_requests() -> None:
     """Each lease is sent once. A renewal never joins a request that was sent before it."""
-
-    async def main() -> None:
-        leader = Leader()
-        most = w.RENEWALS_MAXIMUM
-        leader.is_answering.clear()
-        first = asyncio.gather(leader.renew(1, 1, 2), leader.renew(*range(2, most + 2)))
-        await settle()
-        later = asyncio.create_task(leader.renew(most + 1))
-        await settle()
-        leader.is_answering.set()
-        assert (await first)[0] == {1: 10, 2: 10} and await later == {most + 1: 10}
-        assert leader.requests == [list(range(1, most + 1)), [most + 1], [most + 1]]
-        assert not leader.logged
-
-    asyncio.run(main())
+    leader = Leader()
+    most = w.RENEWALS_MAXIMUM
+    leader.is_answering.clear()
+    first = asyncio.gather(leader.renew(1, 1, 2), leader.renew(*range(2, most + 2)))
+    await settle()
+    later = asyncio.create_task(leader.renew(most + 1))
+    await settle()
+    leader.is_answering.set()
+    assert (await first)[0] == {1: 10, 2: 10} and await later == {most + 1: 10}
+    assert leader.requests == [list(range(1, most + 1)), [most + 1], [most + 1]]
+    assert not leader.logged
 
 
-def test_an_undecided_lease_does_not_hold_up_the_others() -> None:
+async def test_an_undecided_lease_does_not_hold_up_the_others() -> None:
     """Only the call for a single lease waits for the log."""
-
-    async def main() -> None:
-        leader = Leader()
-        assert await leader.renew(1, ABSENT, EXPIRING) == {1: 10, ABSENT: 0}
-        assert not leader.logged
-        assert (await leader.renewals._space.keep_alive(EXPIRING)).ttl == 10
-        assert leader.logged == [EXPIRING]
-
-    asyncio.run(main())
+    leader = Leader()
+    assert await leader.renew(1, ABSENT, EXPIRING) == {1: 10, ABSENT: 0}
+    assert not leader.logged
+    assert (await leader.renewals._space.keep_alive(EXPIRING)).ttl == 10
+    assert leader.logged == [EXPIRING]
 
 
-def test_renewals_of_callers_that_have_gone_are_not_sent() -> None:
+async def test_renewals_of_callers_that_have_gone_are_not_sent() -> None:
     """Those that another caller waits for are. All callers of a request get its error."""
-
-    async def main() -> None:
-        leader = Leader()
-        count = (REQUESTS_MAXIMUM + 5) * w.RENEWALS_MAXIMUM
-        leader.is_answering.clear()
-        gone = asyncio.create_task(leader.renew(*range(1, count + 1)))
-        staying = asyncio.create_task(leader.renew(count))
-        await settle()
-        assert len(leader.requests) == REQUESTS_MAXIMUM
-        gone.cancel()
-        await settle()
-        leader.error = NoAnswer("no answer", "silent")
-        leader.is_answering.set()
-        with pytest.raises(NoAnswer):
-            await staying
-        assert len(leader.requests) == REQUESTS_MAXIMUM + 1
-
-    asyncio.run(main())
+    leader = Leader()
+    count = (REQUESTS_MAXIMUM + 5) * w.RENEWALS_MAXIMUM
+    leader.is_answering.clear()
+    gone = asyncio.create_task(leader.renew(*range(1, count + 1)))
+    staying = asyncio.create_task(leader.renew(count))
+    await settle()
+    assert len(leader.requests) == REQUESTS_MAXIMUM
+    gone.cancel()
+    await settle()
+    leader.error = NoAnswer("no answer", "silent")
+    leader.is_answering.set()
+    with pytest.raises(NoAnswer):
+        await staying
+    assert len(leader.requests) == REQUESTS_MAXIMUM + 1
 
 
-def test_a_failure_after_a_cancel_is_not_logged(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_failure_after_a_cancel_is_not_logged(monkeypatch: pytest.MonkeyPatch) -> None:
     """Python logs the error of a shielded task, although another caller reads it."""
+    leader = Leader()
+    logged = []
 
-    async def main() -> None:
-        leader = Leader()
-        logged = []
+    async def fail(*_: object) -> None:
+        await leader.is_answering.wait()
+        raise NoAnswer("no answer", "silent")
 
-        async def fail(*_: object) -> None:
-            await leader.is_answering.wait()
-            raise NoAnswer("no answer", "silent")
-
-        monkeypatch.setattr(Keyspace, "renew", fail)
-        asyncio.get_running_loop().set_exception_handler(lambda _, line: logged.append(line))
-        leader.is_answering.clear()
-        first, second = (asyncio.create_task(leader.renew(1)) for _ in range(2))
-        await settle()
-        first.cancel()
-        await settle()
-        leader.is_answering.set()
-        with pytest.raises(NoAnswer):
-            await second
-        assert not logged
-
-    asyncio.run(main())
+    monkeypatch.setattr(Keyspace, "renew", fail)
+    asyncio.get_running_loop().set_exception_handler(lambda _, line: logged.append(line))
+    leader.is_answering.clear()
+    first, second = (asyncio.create_task(leader.renew(1)) for _ in range(2))
+    await settle()
+    first.cancel()
+    await settle()
+    leader.is_answering.set()
+    with pytest.raises(NoAnswer):
+        await second
+    assert not logged

@@ -38,18 +38,14 @@ def test_a_conditional_call_is_false_if_it_changed_nothing(servers: ScriptedServ
         assert client.delete("a")
 
 
-def test_asyncio_gets_the_same_results(servers: ScriptedServers) -> None:
+async def test_asyncio_gets_the_same_results(servers: ScriptedServers) -> None:
     """Its calls have code of their own."""
-
-    async def run() -> None:
-        async with AsyncClient(servers.addresses, key=KEY) as client:
-            assert await client.compare_and_set("a", None, "1")
-            assert not await client.compare_and_set("a", None, "1")
-            assert not await client.delete("a", expected="2")
-            assert await client.delete("a")
-            assert not await client.delete("a")
-
-    asyncio.run(run())
+    async with AsyncClient(servers.addresses, key=KEY) as client:
+        assert await client.compare_and_set("a", None, "1")
+        assert not await client.compare_and_set("a", None, "1")
+        assert not await client.delete("a", expected="2")
+        assert await client.delete("a")
+        assert not await client.delete("a")
 
 
 def test_an_infinite_timeout_means_to_wait_for_ever(servers: ScriptedServers) -> None:

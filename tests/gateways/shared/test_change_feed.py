@@ -65,22 +65,18 @@ def started(
     return replicas, feed, readers
 
 
-def test_a_change_for_many_readers_takes_many_turns() -> None:
+async def test_a_change_for_many_readers_takes_many_turns() -> None:
     """Meanwhile no reader can join that would miss it."""
-
-    async def main() -> None:
-        replicas, feed, readers = started(3 * ITERATION_WORK)
-        replicas.change(2)
-        await asyncio.sleep(0)
-        assert (readers[0].revision, readers[-1].revision, feed.revision) == (2, 1, 1)
-        assert not Reader(feed, 1).join(1)
-        await settle()
-        assert readers[-1].revision == feed.revision == 2
-
-    asyncio.run(main())
+    replicas, feed, readers = started(3 * ITERATION_WORK)
+    replicas.change(2)
+    await asyncio.sleep(0)
+    assert (readers[0].revision, readers[-1].revision, feed.revision) == (2, 1, 1)
+    assert not Reader(feed, 1).join(1)
+    await settle()
+    assert readers[-1].revision == feed.revision == 2
 
 
-def test_a_batch_is_encoded_once() -> None:
+async def test_a_batch_is_encoded_once() -> None:
     """Also if its readers ask while the first one still encodes it."""
     encoded: list[None] = []
 
@@ -89,80 +85,61 @@ def test_a_batch_is_encoded_once() -> None:
         await asyncio.sleep(0)
         return b"encoded"
 
-    async def main() -> None:
-        replicas, _, readers = started(3)
-        replicas.change(2)
-        await settle()
-        sent = await asyncio.gather(*[reader.batches[0].encoded(1, encode) for reader in readers])
-        assert (sent, len(encoded)) == ([b"encoded"] * 3, 1)
-
-    asyncio.run(main())
+    replicas, _, readers = started(3)
+    replicas.change(2)
+    await settle()
+    sent = await asyncio.gather(*[reader.batches[0].encoded(1, encode) for reader in readers])
+    assert (sent, len(encoded)) == ([b"encoded"] * 3, 1)
 
 
-def test_a_slow_reader_leaves_and_joins_again() -> None:
+async def test_a_slow_reader_leaves_and_joins_again() -> None:
     """It gets each change once, although it is first behind the feed and then ahead of it."""
-
-    async def main() -> None:
-        replicas, _, (slow, fast) = started(2)
-        slow.has_room = False
-        replicas.change(2, 3)
-        await settle()
-        slow.has_room = True
-        for revisions, has_joined in (((2,), False), ((3, 4), True)):
-            slow.replicas.change(*revisions)
-            await slow.read()
-            assert slow.is_in_feed == has_joined
-        replicas.change(4, 5)
-        await settle()
-        assert slow.got == fast.got == [2, 3, 4, 5]
-
-    asyncio.run(main())
+    replicas, _, (slow, fast) = started(2)
+    slow.has_room = False
+    replicas.change(2, 3)
+    await settle()
+    slow.has_room = True
+    for revisions, has_joined in (((2,), False), ((3, 4), True)):
+        slow.replicas.change(*revisions)
+        await slow.read()
+        assert slow.is_in_feed == has_joined
+    replicas.change(4, 5)
+    await settle()
+    assert slow.got == fast.got == [2, 3, 4, 5]
 
 
-def test_a_reader_that_is_far_ahead_does_not_join() -> None:
+async def test_a_reader_that_is_far_ahead_does_not_join() -> None:
     """The level has risen. The feed's replica lacks that, and still names changes by log index."""
-
-    async def main() -> None:
-        replicas, feed, _ = started(1)
-        reader = Reader(feed, 1)
-        reader.replicas.change(STEP + 2, more=True)
-        await reader.read()
-        replicas.change(2, 3)
-        await settle()
-        assert not reader.is_in_feed
-        replicas.change(STEP + 5)
-        await settle()
-        reader.replicas.change(STEP + 3, STEP + 5)
-        await reader.read()
-        assert reader.got == [STEP + 2, STEP + 3, STEP + 5] and reader.is_in_feed
-
-    asyncio.run(main())
+    replicas, feed, _ = started(1)
+    reader = Reader(feed, 1)
+    reader.replicas.change(STEP + 2, more=True)
+    await reader.read()
+    replicas.change(2, 3)
+    await settle()
+    assert not reader.is_in_feed
+    replicas.change(STEP + 5)
+    await settle()
+    reader.replicas.change(STEP + 3, STEP + 5)
+    await reader.read()
+    assert reader.got == [STEP + 2, STEP + 3, STEP + 5] and reader.is_in_feed
 
 
-def test_a_feed_that_fails_sends_its_readers_away() -> None:
+async def test_a_feed_that_fails_sends_its_readers_away() -> None:
     """They go on after its revision, and the next one that has caught up starts it again."""
-
-    async def main() -> None:
-        replicas, _, (reader,) = started(1)
-        replicas.change(7, key=b"other")
-        replicas.answers.put_nowait(NoAnswer("no answer", "silent"))
-        await settle()
-        assert (reader.is_in_feed, reader.revision, reader.got) == (False, 7, [])
-        assert reader.join(7)
-
-    asyncio.run(main())
+    replicas, _, (reader,) = started(1)
+    replicas.change(7, key=b"other")
+    replicas.answers.put_nowait(NoAnswer("no answer", "silent"))
+    await settle()
+    assert (reader.is_in_feed, reader.revision, reader.got) == (False, 7, [])
+    assert reader.join(7)
 
 
 @pytest.mark.parametrize("pauses", [False, True])
-def test_a_feed_that_stays_behind_sends_its_readers_away(pauses: bool) -> None:
+async def test_a_feed_that_stays_behind_sends_its_readers_away(pauses: bool) -> None:
     """By themselves, they can skip the changes of other keys. A feed with pauses keeps them."""
-
-    async def main() -> None:
-        replicas, _, (reader,) = started(1, (lambda _: 0) if pauses else None)
-        for revision in range(LATE_BATCHES_MAXIMUM + 1):
-            assert reader.is_in_feed
-            replicas.change(2 + revision, key=b"other", more=True)
-            await settle()
-        assert reader.is_in_feed == pauses
-
-    asyncio.run(main())
+    replicas, _, (reader,) = started(1, (lambda _: 0) if pauses else None)
+    for revision in range(LATE_BATCHES_MAXIMUM + 1):
+        assert reader.is_in_feed
+        replicas.change(2 + revision, key=b"other", more=True)
+        await settle()
+    assert reader.is_in_feed == pauses

@@ -12,14 +12,11 @@ from tests.in_memory_async_client import InMemoryAsyncClient
 from tests.in_memory_cluster import InMemoryCluster
 
 
-def test_an_idle_copy_keeps_its_sign_outs() -> None:
-    async def run() -> None:
-        records = LoginRecords(mock.Mock(), mock.Mock())
-        records.add("ada", LoginRecord(signed_out=(2**40,)))
-        records.drop_idle()
-        assert 2**40 in records["ada"].signed_out
-
-    asyncio.run(run())
+async def test_an_idle_copy_keeps_its_sign_outs() -> None:
+    records = LoginRecords(mock.Mock(), mock.Mock())
+    records.add("ada", LoginRecord(signed_out=(2**40,)))
+    records.drop_idle()
+    assert 2**40 in records["ada"].signed_out
 
 
 def test_a_sign_out_is_stored_while_a_restore_is_pending() -> None:

@@ -9,26 +9,22 @@ from raftudp.gateways.shared.quota import Memory, Reservation
 from tests.ready_tasks import settle
 
 
-def test_small_callers_pass_a_large_one_but_never_delay_it() -> None:
+async def test_small_callers_pass_a_large_one_but_never_delay_it() -> None:
     """They get only what it will not need."""
-
-    async def main() -> None:
-        memory = Memory(100)
-        first, large, small, other = (Reservation(memory) for _ in range(4))
-        await first.wait_for(50)
-        waiting = asyncio.create_task(large.wait_for(80))
-        await settle()
-        await small.wait_for(15)
-        behind = asyncio.create_task(other.wait_for(15))
-        await settle()
-        assert (large.size, other.size, memory.waiting_count) == (0, 0, 2)
-        first.release()
-        await waiting
-        assert (memory.used, other.size) == (95, 0)
-        small.release()
-        await behind
-
-    asyncio.run(main())
+    memory = Memory(100)
+    first, large, small, other = (Reservation(memory) for _ in range(4))
+    await first.wait_for(50)
+    waiting = asyncio.create_task(large.wait_for(80))
+    await settle()
+    await small.wait_for(15)
+    behind = asyncio.create_task(other.wait_for(15))
+    await settle()
+    assert (large.size, other.size, memory.waiting_count) == (0, 0, 2)
+    first.release()
+    await waiting
+    assert (memory.used, other.size) == (95, 0)
+    small.release()
+    await behind
 
 
 @given(st.lists(st.tuples(st.integers(1, 120), st.integers(1, 120), st.none() | st.integers(0, 9))))

@@ -9,61 +9,49 @@ from tests.gateways.shared.loop_iterations import Iterations
 from tests.in_memory_async_client import Pause
 
 
-def test_an_iteration_does_a_bounded_amount_of_work() -> None:
+async def test_an_iteration_does_a_bounded_amount_of_work() -> None:
     """Whether it is one long work or many short ones. A small caller does not wait for them."""
+    turns = Turns()
+    iterations = Iterations()
+    done = Counter[int]()
 
-    async def main() -> None:
-        turns = Turns()
-        iterations = Iterations()
-        done = Counter[int]()
+    async def work(share: Share, count: int) -> None:
+        for _ in range(count):
+            await share.take(PIECE_WORK)
+            done[iterations.count] += PIECE_WORK
 
-        async def work(share: Share, count: int) -> None:
-            for _ in range(count):
-                await share.take(PIECE_WORK)
-                done[iterations.count] += PIECE_WORK
-
-        burst = Share(turns)
-        works = [work(Share(turns), 50) for _ in range(20)] + [work(burst, 1) for _ in range(500)]
-        running = asyncio.gather(*works)
-        for _ in range(10):
-            await asyncio.sleep(0)
-        asked = iterations.count
-        await Share(turns).take(100)
-        assert iterations.count - asked <= 3 and len(turns) > 400
-        await running
-        assert max(done.values()) <= 2 * ITERATION_WORK
-
-    asyncio.run(main())
-
-
-def test_a_caller_that_has_gone_uses_no_budget() -> None:
-    """Those behind it go on in the next iteration."""
-
-    async def main() -> None:
-        share = Share(Turns())
-        iterations = Iterations()
-        await share.take(ITERATION_WORK)
-        gone = [asyncio.create_task(share.take(ITERATION_WORK)) for _ in range(100)]
+    burst = Share(turns)
+    works = [work(Share(turns), 50) for _ in range(20)] + [work(burst, 1) for _ in range(500)]
+    running = asyncio.gather(*works)
+    for _ in range(10):
         await asyncio.sleep(0)
-        for task in gone:
-            task.cancel()
-        asked = iterations.count
-        await share.take(1)
-        assert iterations.count - asked <= 2
-
-    asyncio.run(main())
+    asked = iterations.count
+    await Share(turns).take(100)
+    assert iterations.count - asked <= 3 and len(turns) > 400
+    await running
+    assert max(done.values()) <= 2 * ITERATION_WORK
 
 
-def test_the_work_of_earlier_iterations_makes_nobody_wait() -> None:
+async def test_a_caller_that_has_gone_uses_no_budget() -> None:
+    """Those behind it go on in the next iteration."""
+    share = Share(Turns())
+    iterations = Iterations()
+    await share.take(ITERATION_WORK)
+    gone = [asyncio.create_task(share.take(ITERATION_WORK)) for _ in range(100)]
+    await asyncio.sleep(0)
+    for task in gone:
+        task.cancel()
+    asked = iterations.count
+    await share.take(1)
+    assert iterations.count - asked <= 2
+
+
+async def test_the_work_of_earlier_iterations_makes_nobody_wait() -> None:
     """Callers that fit into the budget together need no place in the queue, round after round."""
-
-    async def main() -> None:
-        turns = Turns()
-        for _ in range(5):
-            assert all(turns.take_now(ITERATION_WORK // 32) for _ in range(32))
-            await asyncio.sleep(0)
-
-    asyncio.run(main())
+    turns = Turns()
+    for _ in range(5):
+        assert all(turns.take_now(ITERATION_WORK // 32) for _ in range(32))
+        await asyncio.sleep(0)
 
 
 def test_pieces_have_all_items_in_order() -> None:

@@ -1,6 +1,5 @@
 """`sync` of a mirror waits for all earlier writes, and for nothing else."""
 
-import asyncio
 import threading
 import time
 
@@ -64,20 +63,17 @@ def test_sync_fails_in_on_change_and_while_it_blocks(real: RealCluster) -> None:
         mirror.sync()
 
 
-def test_sync_with_asyncio(real: RealCluster) -> None:
-    async def main() -> None:
-        async with AsyncClient(real.servers, key_file=real.key_file, timeout=TIMEOUT_S) as client:
-            mirror = client.view("async/", int).mirror()
-            for number in range(5):
-                await client.put("async/a", str(number))
-                await client.put("elsewhere", "")
-                await mirror.sync(TIMEOUT_S)
-                assert mirror["a"] == number
-            await mirror.close()
-            with pytest.raises(ClientError, match="mirror is closed"):
-                await mirror.sync()
-
-    asyncio.run(main())
+async def test_sync_with_asyncio(real: RealCluster) -> None:
+    async with AsyncClient(real.servers, key_file=real.key_file, timeout=TIMEOUT_S) as client:
+        mirror = client.view("async/", int).mirror()
+        for number in range(5):
+            await client.put("async/a", str(number))
+            await client.put("elsewhere", "")
+            await mirror.sync(TIMEOUT_S)
+            assert mirror["a"] == number
+        await mirror.close()
+        with pytest.raises(ClientError, match="mirror is closed"):
+            await mirror.sync()
 
 
 def test_sync_follows_a_new_cluster_with_lower_revisions(real: RealCluster) -> None:

@@ -428,24 +428,20 @@ def test_a_client_begins_anew_with_another_cluster(servers: ScriptedServers) -> 
         client.begin_anew()
 
 
-def test_an_async_client_begins_anew_with_another_cluster(servers: ScriptedServers) -> None:
+async def test_an_async_client_begins_anew_with_another_cluster(servers: ScriptedServers) -> None:
     """The same as for the blocking client."""
-
-    async def work() -> None:
-        async with AsyncClient(servers.addresses, key=KEY) as client:
-            await client.put("a", "1")
-            replace_cluster(servers)
-            call = asyncio.ensure_future(client.put("a", "2"))
-            await asyncio.sleep(0)
-            client.begin_anew()
-            with pytest.raises(ClientError):
-                await call
-            await client.put("a", "3")
-            assert client.cluster_id == OTHER_ID
-        with pytest.raises(ClientError, match="closed"):
-            client.begin_anew()
-
-    asyncio.run(work())
+    async with AsyncClient(servers.addresses, key=KEY) as client:
+        await client.put("a", "1")
+        replace_cluster(servers)
+        call = asyncio.ensure_future(client.put("a", "2"))
+        await asyncio.sleep(0)
+        client.begin_anew()
+        with pytest.raises(ClientError):
+            await call
+        await client.put("a", "3")
+        assert client.cluster_id == OTHER_ID
+    with pytest.raises(ClientError, match="closed"):
+        client.begin_anew()
 
 
 @pytest.mark.parametrize("options", [{"key": "zz"}, {"key": KEY, "key_file": "x"},
@@ -473,75 +469,63 @@ def test_a_revision_can_be_expected(client: Client, ttl: float | None) -> None:
             client.compare_and_set("a", wrong, "2", ttl=ttl)
 
 
-def test_an_async_client_writes_and_reads(servers: ScriptedServers) -> None:
+async def test_an_async_client_writes_and_reads(servers: ScriptedServers) -> None:
     """The same as for the blocking client."""
-
-    async def work() -> None:
-        async with AsyncClient(servers.addresses, key=KEY) as client:
-            await asyncio.gather(*[client.put(f"k{n}", str(n)) for n in range(200)])
-            items = await client.list("k")
-            assert len(items) == 200
-            assert await client.get("none") is None
-            assert (await client.compare_and_set("k1", "1", "x")).swapped
-            revision = (await client.put("k1", "1")).revision
-            assert (await client.compare_and_set("k1", revision, "x")).swapped
-            assert (await client.delete("k1")).found
-            assert not (await client.delete("k2", expected="x")).found
-            assert await client.transact({"k2": "2"}, {"k3": "x"}, ["k2"])
-            updated = await client.update("k3", lambda value: (value or b"") + b"y")
-            assert updated and updated.value == b"xy"
-            assert await client.update("k3", lambda _: DELETE) is None
-            assert len(await client.status()) == 3
-            await client.stop("ss-1")
-            assert (await client.store("ss-0", "k2")).name == "ss-0"
-            await client.transfer()
-            value = bytes(MIB)
-            await client.put("large", value)
-            item = await client.get("large")
-            assert item is not None
-            assert item.value == value
-
-    asyncio.run(work())
+    async with AsyncClient(servers.addresses, key=KEY) as client:
+        await asyncio.gather(*[client.put(f"k{n}", str(n)) for n in range(200)])
+        items = await client.list("k")
+        assert len(items) == 200
+        assert await client.get("none") is None
+        assert (await client.compare_and_set("k1", "1", "x")).swapped
+        revision = (await client.put("k1", "1")).revision
+        assert (await client.compare_and_set("k1", revision, "x")).swapped
+        assert (await client.delete("k1")).found
+        assert not (await client.delete("k2", expected="x")).found
+        assert await client.transact({"k2": "2"}, {"k3": "x"}, ["k2"])
+        updated = await client.update("k3", lambda value: (value or b"") + b"y")
+        assert updated and updated.value == b"xy"
+        assert await client.update("k3", lambda _: DELETE) is None
+        assert len(await client.status()) == 3
+        await client.stop("ss-1")
+        assert (await client.store("ss-0", "k2")).name == "ss-0"
+        await client.transfer()
+        value = bytes(MIB)
+        await client.put("large", value)
+        item = await client.get("large")
+        assert item is not None
+        assert item.value == value
 
 
-def test_an_async_write_that_is_cancelled_does_not_come_after_the_next(
+async def test_an_async_write_that_is_cancelled_does_not_come_after_the_next(
     servers: ScriptedServers,
 ) -> None:
     """The write is not repeated, and the client can still be used."""
-
-    async def work() -> None:
-        async with AsyncClient(servers.addresses, key=KEY) as client:
-            await client.put("a", "1")
-            leader = servers.replicas["ss-0"]
-            leader.script = lambda request: [] if isinstance(request, Write) else None
-            with pytest.raises(TimeoutError):
-                await asyncio.wait_for(client.put("a", "2"), 0.1)
-            leader.script = lambda _: None
-            await client.put("a", "3")
-            await asyncio.sleep(PAST_RETRIES_S)
-            item = await client.get("a")
-            assert item is not None
-            assert item.value == b"3"
-
-    asyncio.run(work())
+    async with AsyncClient(servers.addresses, key=KEY) as client:
+        await client.put("a", "1")
+        leader = servers.replicas["ss-0"]
+        leader.script = lambda request: [] if isinstance(request, Write) else None
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(client.put("a", "2"), 0.1)
+        leader.script = lambda _: None
+        await client.put("a", "3")
+        await asyncio.sleep(PAST_RETRIES_S)
+        item = await client.get("a")
+        assert item is not None
+        assert item.value == b"3"
 
 
-def test_an_async_client_that_is_closed_says_so(servers: ScriptedServers) -> None:
+async def test_an_async_client_that_is_closed_says_so(servers: ScriptedServers) -> None:
     """Running calls end with an error as well."""
-
-    async def work() -> None:
-        client = AsyncClient(servers.addresses, key=KEY)
-        for replica in servers.replicas.values():
-            replica.is_up = False
-        call = asyncio.ensure_future(client.get("a"))
-        await asyncio.sleep(0)
-        await client.close()
-        with pytest.raises(NoAnswer):
-            await call
-        with pytest.raises(ClientError, match="closed"):
-            await client.get("a")
-
-    asyncio.run(work())
+    client = AsyncClient(servers.addresses, key=KEY)
+    for replica in servers.replicas.values():
+        replica.is_up = False
+    call = asyncio.ensure_future(client.get("a"))
+    await asyncio.sleep(0)
+    await client.close()
+    with pytest.raises(NoAnswer):
+        await call
+    with pytest.raises(ClientError, match="closed"):
+        await client.get("a")
 
 
 def test_an_async_client_finds_servers_by_their_names(servers: ScriptedServers) -> None:
@@ -558,17 +542,14 @@ def test_an_async_client_finds_servers_by_their_names(servers: ScriptedServers) 
     asyncio.run(work())
 
 
-def test_an_async_client_asks_some_servers_for_their_status(servers: ScriptedServers) -> None:
+async def test_an_async_client_asks_some_servers_for_their_status(servers: ScriptedServers) -> None:
     """The others are not asked."""
     wanted = servers.addresses[1:]
 
-    async def work() -> None:
-        async with AsyncClient(servers.addresses, key=KEY) as client:
-            outcomes = await client.ask_status(wanted, timeout=30)
-        assert [outcomes[address].answer.name for address in wanted] == ["ss-1", "ss-2"]
-        assert list(outcomes) == wanted
-
-    asyncio.run(work())
+    async with AsyncClient(servers.addresses, key=KEY) as client:
+        outcomes = await client.ask_status(wanted, timeout=30)
+    assert [outcomes[address].answer.name for address in wanted] == ["ss-1", "ss-2"]
+    assert list(outcomes) == wanted
 
 
 def test_many_changes_end_with_the_first_error(servers: ScriptedServers, client: Client) -> None:

@@ -66,31 +66,25 @@ async def lose_the_race(client: AsyncClient, observed: Observed, lease: int) -> 
     await observed.keys.revoke(lease, within=OWN)
 
 
-def test_a_key_that_joins_a_lease_at_the_last_moment_is_protected(local: LocalCluster) -> None:
+async def test_a_key_that_joins_a_lease_at_the_last_moment_is_protected(
+    local: LocalCluster,
+) -> None:
     """Also from the first call of a new client."""
-
-    async def main() -> None:
-        async with connect(local) as client, connect(local) as new:
-            await keyspace_of(client).grant(600, 1)
-            await lose_the_race(client, Observed(new), 1)
-
-    asyncio.run(main())
+    async with connect(local) as client, connect(local) as new:
+        await keyspace_of(client).grant(600, 1)
+        await lose_the_race(client, Observed(new), 1)
 
 
-def test_a_put_with_a_lease_is_one_request(local: LocalCluster) -> None:
+async def test_a_put_with_a_lease_is_one_request(local: LocalCluster) -> None:
     """However many keys the lease has."""
-
-    async def main() -> None:
-        async with connect(local) as client:
-            observed = Observed(client)
-            await keyspace_of(client).grant(600, 2)
-            await observed.put_many(2, PUTS)
-            assert observed.sent == {"commands": PUTS}
-            await observed.keys.check_lease(2, OWN)
-            assert (observed.sent["questions"], observed.keys_read) == (2, SHORT_LEASE_PAGE_KEYS)
-            assert len((await keyspace_of(client).time_to_live(2, with_keys=True)).keys) == PUTS
-
-    asyncio.run(main())
+    async with connect(local) as client:
+        observed = Observed(client)
+        await keyspace_of(client).grant(600, 2)
+        await observed.put_many(2, PUTS)
+        assert observed.sent == {"commands": PUTS}
+        await observed.keys.check_lease(2, OWN)
+        assert (observed.sent["questions"], observed.keys_read) == (2, SHORT_LEASE_PAGE_KEYS)
+        assert len((await keyspace_of(client).time_to_live(2, with_keys=True)).keys) == PUTS
 
 
 def lease_of(client: Client, key: str) -> int:
@@ -114,20 +108,16 @@ def test_a_put_sets_keeps_or_drops_a_lease(local: LocalCluster) -> None:
         client.put("a", "4", lease=4)
 
 
-def test_a_compare_and_set_with_a_lease_has_all_conditions(local: LocalCluster) -> None:
+async def test_a_compare_and_set_with_a_lease_has_all_conditions(local: LocalCluster) -> None:
     """Absence, a value and a revision."""
-
-    async def main() -> None:
-        async with connect(local) as client:
-            await keyspace_of(client).grant(600, 5)
-            assert not await client.compare_and_set("c", "", "1", lease=5)
-            first = await client.compare_and_set("c", None, "1", lease=5)
-            assert first and not await client.compare_and_set("c", None, "2", keep_lease=True)
-            assert not await client.compare_and_set("c", "0", "2", keep_lease=True)
-            assert await client.compare_and_set("c", first.revision, "2", keep_lease=True)
-            assert not await client.compare_and_set("c", first.revision, "3", lease=5)
-            last = await client.compare_and_set("c", "2", "3", keep_lease=True)
-            (item,) = (await keyspace_of(client).range(Range(b"c"))).items
-            assert (item.value, item.mod_revision, item.lease) == (b"3", last.revision, 5)
-
-    asyncio.run(main())
+    async with connect(local) as client:
+        await keyspace_of(client).grant(600, 5)
+        assert not await client.compare_and_set("c", "", "1", lease=5)
+        first = await client.compare_and_set("c", None, "1", lease=5)
+        assert first and not await client.compare_and_set("c", None, "2", keep_lease=True)
+        assert not await client.compare_and_set("c", "0", "2", keep_lease=True)
+        assert await client.compare_and_set("c", first.revision, "2", keep_lease=True)
+        assert not await client.compare_and_set("c", first.revision, "3", lease=5)
+        last = await client.compare_and_set("c", "2", "3", keep_lease=True)
+        (item,) = (await keyspace_of(client).range(Range(b"c"))).items
+        assert (item.value, item.mod_revision, item.lease) == (b"3", last.revision, 5)

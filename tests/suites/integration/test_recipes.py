@@ -421,24 +421,20 @@ def test_present_keeps_only_its_own_value(client: Client) -> None:
             pass
 
 
-def test_asyncio_has_present_and_mirror(
+async def test_asyncio_has_present_and_mirror(
     client: Client, raftudp_shared_cluster: LocalCluster
 ) -> None:
     """The mirror starts without a cluster only if it is told to."""
-
-    async def main() -> None:
-        seen: asyncio.Queue[dict[bytes, bytes]] = asyncio.Queue()
-        async with AsyncClient() as other:
-            with paused(raftudp_shared_cluster):
-                mirror = await other.mirror("here", wait=False, on_change=seen.put, timeout=0.2)
-                with pytest.raises(NoAnswer):
-                    await other.mirror(timeout=0.4)
-                with client.mirror(wait=False) as blocking:
-                    assert mirror.age == blocking.age == float("inf")
-            assert await seen.get() == {}
-            async with mirror, other.present("here", "a"):
-                assert await seen.get() == {b"here": b"a"} == mirror
-            assert await other.run_as_leader("a", lambda held: other.list("here")) == []
-            assert await other.run_as_leader("a", lambda held: other.close()) is None
-
-    asyncio.run(main())
+    seen: asyncio.Queue[dict[bytes, bytes]] = asyncio.Queue()
+    async with AsyncClient() as other:
+        with paused(raftudp_shared_cluster):
+            mirror = await other.mirror("here", wait=False, on_change=seen.put, timeout=0.2)
+            with pytest.raises(NoAnswer):
+                await other.mirror(timeout=0.4)
+            with client.mirror(wait=False) as blocking:
+                assert mirror.age == blocking.age == float("inf")
+        assert await seen.get() == {}
+        async with mirror, other.present("here", "a"):
+            assert await seen.get() == {b"here": b"a"} == mirror
+        assert await other.run_as_leader("a", lambda held: other.list("here")) == []
+        assert await other.run_as_leader("a", lambda held: other.close()) is None

@@ -98,30 +98,24 @@ def test_a_watch_without_replicas_raises_after_the_timeout() -> None:
         next(client.watch())
 
 
-def test_an_async_watch(client: Client) -> None:
+async def test_an_async_watch(client: Client) -> None:
     """It can be closed, cancelled, and continued by another one."""
-
-    async def work() -> None:
-        async with AsyncClient(state_of(client).thread.link.servers, key=KEY) as own:
-            async with own.watch("a") as watch:
-                assert await anext(watch) == Change(b"a", b"1", 2, more=False)
-                waiting = asyncio.ensure_future(anext(watch))
-                await asyncio.sleep(0.05)
-                waiting.cancel()
-                with pytest.raises(asyncio.CancelledError):
-                    await waiting
-                await own.put("a", "2")
-                assert (await anext(watch)).value == b"2"
-                position = watch.position
-                asyncio.get_running_loop().call_later(
-                    0.1, lambda: asyncio.ensure_future(watch.close())
-                )
-                assert [change async for change in watch] == []
-            await own.delete("a")
-            later = own.watch("a", after=position)
-            assert (await anext(later)).value is None
-
-    asyncio.run(work())
+    async with AsyncClient(state_of(client).thread.link.servers, key=KEY) as own:
+        async with own.watch("a") as watch:
+            assert await anext(watch) == Change(b"a", b"1", 2, more=False)
+            waiting = asyncio.ensure_future(anext(watch))
+            await asyncio.sleep(0.05)
+            waiting.cancel()
+            with pytest.raises(asyncio.CancelledError):
+                await waiting
+            await own.put("a", "2")
+            assert (await anext(watch)).value == b"2"
+            position = watch.position
+            asyncio.get_running_loop().call_later(0.1, lambda: asyncio.ensure_future(watch.close()))
+            assert [change async for change in watch] == []
+        await own.delete("a")
+        later = own.watch("a", after=position)
+        assert (await anext(later)).value is None
 
 
 class Follower:

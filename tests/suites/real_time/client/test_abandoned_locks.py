@@ -282,19 +282,15 @@ def test_a_lock_object_has_one_block_even_if_its_lock_is_lost(servers: ScriptedS
             second.check()
 
 
-def test_an_asyncio_lock_object_has_one_block(servers: ScriptedServers) -> None:
+async def test_an_asyncio_lock_object_has_one_block(servers: ScriptedServers) -> None:
     """In the same way."""
-
-    async def run() -> None:
-        async with AsyncClient(servers.addresses, key=KEY) as client:
-            lock = client.lock("n", ttl=TTL_S)
-            async with lock:
-                await client.delete(key_of("n"))
-                with pytest.raises(NotDone, match="has not ended"):
-                    await asyncio.create_task(lock.__aenter__())
-            await asyncio.to_thread(wait_until_free, servers)
-
-    asyncio.run(run())
+    async with AsyncClient(servers.addresses, key=KEY) as client:
+        lock = client.lock("n", ttl=TTL_S)
+        async with lock:
+            await client.delete(key_of("n"))
+            with pytest.raises(NotDone, match="has not ended"):
+                await asyncio.create_task(lock.__aenter__())
+        await asyncio.to_thread(wait_until_free, servers)
 
 
 def hold(client: Client, begun: threading.Event, leave: threading.Event) -> None:
@@ -399,20 +395,16 @@ def test_a_forked_process_has_no_lock(servers: ScriptedServers) -> None:
         assert taken(servers)
 
 
-def test_a_refused_block_has_released_its_lock_when_it_gets_the_error(
+async def test_a_refused_block_has_released_its_lock_when_it_gets_the_error(
     servers: ScriptedServers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A block is refused while another one of its lock object has lost the lock, and still runs."""
-
-    async def main() -> None:
-        async with AsyncClient(servers.addresses, key=KEY) as client:
-            lock = client.lock("n", ttl=TTL_S)
-            monkeypatch.setattr(lock, "_begin", Mock(side_effect=LockHeld("still inside")))
-            with pytest.raises(LockHeld, match="still inside"):
-                await lock.acquire()
-            assert not taken(servers)
-
-    asyncio.run(main())
+    async with AsyncClient(servers.addresses, key=KEY) as client:
+        lock = client.lock("n", ttl=TTL_S)
+        monkeypatch.setattr(lock, "_begin", Mock(side_effect=LockHeld("still inside")))
+        with pytest.raises(LockHeld, match="still inside"):
+            await lock.acquire()
+        assert not taken(servers)
 
 
 def test_a_lock_object_is_freed_without_a_collection(servers: ScriptedServers) -> None:

@@ -142,7 +142,7 @@ def test_sigterm_ends_a_worker_that_waits_for_its_lock_again(servers: ScriptedSe
 @pytest.mark.parametrize(
     ("error", "is_lost"), [(ValueError, True), (asyncio.CancelledError, False)]
 )
-def test_the_error_of_an_async_function_reaches_the_caller(
+async def test_the_error_of_an_async_function_reaches_the_caller(
     servers: ScriptedServers, error: type[BaseException], is_lost: bool
 ) -> None:
     """Only the cancellation that a loss of the lock has caused is no error."""
@@ -157,12 +157,9 @@ def test_the_error_of_an_async_function_reaches_the_caller(
             held.lost.set()
         raise error
 
-    async def run() -> None:
-        async with AsyncClient(servers.addresses, key=KEY) as client:
-            with pytest.raises(error):
-                await client.run_as_leader("n", work, ttl=600)
-
-    asyncio.run(run())
+    async with AsyncClient(servers.addresses, key=KEY) as client:
+        with pytest.raises(error):
+            await client.run_as_leader("n", work, ttl=600)
 
 
 @pytest.mark.thorough

@@ -59,19 +59,15 @@ def test_a_client_ends_while_a_release_gets_no_answer(
 
 @pytest.mark.usefixtures("short_releases")
 @pytest.mark.parametrize("begins_anew", [False, True])
-def test_so_does_a_client_for_asyncio(servers: ScriptedServers, *, begins_anew: bool) -> None:
+async def test_so_does_a_client_for_asyncio(servers: ScriptedServers, *, begins_anew: bool) -> None:
     """Neither `close` nor `begin_anew` raises."""
-
-    async def run() -> None:
-        async with AsyncClient(servers.addresses, key=KEY) as client:
-            async with client.lock("n", ttl=LONG_S):
-                pause(servers)
-            if begins_anew:
-                client.begin_anew()
-            with pytest.raises(NoAnswer):
-                await client.get("a", timeout=0.05)
-
-    asyncio.run(run())
+    async with AsyncClient(servers.addresses, key=KEY) as client:
+        async with client.lock("n", ttl=LONG_S):
+            pause(servers)
+        if begins_anew:
+            client.begin_anew()
+        with pytest.raises(NoAnswer):
+            await client.get("a", timeout=0.05)
 
 
 def break_method(monkeypatch: pytest.MonkeyPatch, name: str) -> None:

@@ -32,18 +32,14 @@ def test_a_lock_can_be_tried_without_waiting(servers: ScriptedServers) -> None:
                 client.lock("n", timeout=wrong)
 
 
-def test_asyncio_can_try_a_lock_too(servers: ScriptedServers) -> None:
+async def test_asyncio_can_try_a_lock_too(servers: ScriptedServers) -> None:
     """An inner block of the same client gets an error that says so."""
-
-    async def run() -> None:
-        async with AsyncClient(servers.addresses, key=KEY, timeout=LONG_S) as client:
-            async with client.lock("n", timeout=0):
-                with pytest.raises(LockHeld, match="this client itself holds"):
-                    await client.lock("n", timeout=0).__aenter__()
-            async with client.lock("n", timeout=0) as held:
-                assert held.left_s > 0
-
-    asyncio.run(run())
+    async with AsyncClient(servers.addresses, key=KEY, timeout=LONG_S) as client:
+        async with client.lock("n", timeout=0):
+            with pytest.raises(LockHeld, match="this client itself holds"):
+                await client.lock("n", timeout=0).__aenter__()
+        async with client.lock("n", timeout=0) as held:
+            assert held.left_s > 0
 
 
 def test_a_task_is_woken_when_its_lock_is_lost(servers: ScriptedServers) -> None:

@@ -105,17 +105,13 @@ def test_a_mirror_ends_with_its_client(client: Client, caplog: pytest.LogCapture
 
 
 @pytest.mark.usefixtures("client")
-def test_so_does_a_mirror_for_asyncio(servers: ScriptedServers) -> None:
+async def test_so_does_a_mirror_for_asyncio(servers: ScriptedServers) -> None:
     """Its task ends without an error."""
-
-    async def run() -> None:
-        async with AsyncClient(servers.addresses, key=KEY, timeout=600) as client:
-            mirror = await client.mirror()
-            tasks = asyncio.all_tasks() - {asyncio.current_task()}
-        assert await asyncio.gather(*tasks) == [None]
-        assert mirror == BEFORE
-
-    asyncio.run(run())
+    async with AsyncClient(servers.addresses, key=KEY, timeout=600) as client:
+        mirror = await client.mirror()
+        tasks = asyncio.all_tasks() - {asyncio.current_task()}
+    assert await asyncio.gather(*tasks) == [None]
+    assert mirror == BEFORE
 
 
 @pytest.mark.parametrize(
@@ -131,19 +127,15 @@ def test_a_function_that_would_never_run_is_refused(
 
 
 @pytest.mark.usefixtures("client")
-def test_a_mirror_for_asyncio_can_be_used_twice(servers: ScriptedServers) -> None:
+async def test_a_mirror_for_asyncio_can_be_used_twice(servers: ScriptedServers) -> None:
     """The second block begins with the present contents, and ends too."""
-
-    async def run() -> None:
-        async with AsyncClient(servers.addresses, key=KEY, timeout=600) as client:
-            async with client.mirror() as mirror:
-                assert mirror == BEFORE
-            await client.transact(put=AFTER, delete=["a"])
-            async with mirror:
-                assert mirror == AFTER
-                await asyncio.sleep(0)
-
-    asyncio.run(run())
+    async with AsyncClient(servers.addresses, key=KEY, timeout=600) as client:
+        async with client.mirror() as mirror:
+            assert mirror == BEFORE
+        await client.transact(put=AFTER, delete=["a"])
+        async with mirror:
+            assert mirror == AFTER
+            await asyncio.sleep(0)
 
 
 def test_a_blocking_program_watches_without_asyncio(silent_server: str) -> None:

@@ -26,7 +26,7 @@ def recorded_up(servers: ScriptedServers, key_file: Path, key: bytes, run: int) 
     key_file.unlink()
 
 
-def test_an_attempt_at_a_lock_does_not_keep_the_old_cluster(
+async def test_an_attempt_at_a_lock_does_not_keep_the_old_cluster(
     servers: ScriptedServers, tmp_path: Path
 ) -> None:
     """In a service with `work` and `run_as_leader`, some attempt is always running."""
@@ -34,17 +34,14 @@ def test_an_attempt_at_a_lock_does_not_keep_the_old_cluster(
     async def lead(_held: AsyncHeld) -> str:
         return "led"
 
-    async def serve() -> None:
-        with recorded_up(servers, tmp_path / "old", OLD_KEY, run=1):
-            client = AsyncClient(timeout=20)
+    with recorded_up(servers, tmp_path / "old", OLD_KEY, run=1):
+        client = AsyncClient(timeout=20)
 
-        async with client, asyncio.TaskGroup() as tasks:
-            leader = tasks.create_task(client.run_as_leader("clean-up", lead))
-            while not state_of(client).own_locks.are_in_use:
-                await asyncio.sleep(0)
+    async with client, asyncio.TaskGroup() as tasks:
+        leader = tasks.create_task(client.run_as_leader("clean-up", lead))
+        while not state_of(client).own_locks.are_in_use:
+            await asyncio.sleep(0)
 
-            with recorded_up(servers, tmp_path / "new", KEY, run=2):
-                await client.put("a", "1", timeout=10)
-                assert await leader == "led"
-
-    asyncio.run(serve())
+        with recorded_up(servers, tmp_path / "new", KEY, run=2):
+            await client.put("a", "1", timeout=10)
+            assert await leader == "led"

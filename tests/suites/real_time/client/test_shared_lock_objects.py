@@ -350,7 +350,7 @@ def test_a_task_can_poll_in_threads(servers: ScriptedServers) -> None:
         assert not taken(servers)
 
 
-def test_a_caller_that_was_turned_away_frees_no_task(servers: ScriptedServers) -> None:
+async def test_a_caller_that_was_turned_away_frees_no_task(servers: ScriptedServers) -> None:
     async def in_task(lock: AsyncLock) -> None:
         assert not await lock.acquire(blocking=False)
         await lock.release()
@@ -359,18 +359,15 @@ def test_a_caller_that_was_turned_away_frees_no_task(servers: ScriptedServers) -
         assert not asyncio.run_coroutine_threadsafe(lock.acquire(blocking=False), loop).result()
         asyncio.run_coroutine_threadsafe(lock.release(), loop).result()
 
-    async def run() -> None:
-        async with AsyncClient(servers.addresses, key=KEY) as client:
-            lock = client.lock("n", ttl=TTL_S)
-            loop = asyncio.get_running_loop()
-            async with lock:
-                with pytest.raises(RuntimeError):
-                    await asyncio.create_task(in_task(lock))
-                with pytest.raises(RuntimeError):
-                    await asyncio.to_thread(in_thread, lock, loop)
-                assert taken(servers)
-
-    asyncio.run(run())
+    async with AsyncClient(servers.addresses, key=KEY) as client:
+        lock = client.lock("n", ttl=TTL_S)
+        loop = asyncio.get_running_loop()
+        async with lock:
+            with pytest.raises(RuntimeError):
+                await asyncio.create_task(in_task(lock))
+            with pytest.raises(RuntimeError):
+                await asyncio.to_thread(in_thread, lock, loop)
+            assert taken(servers)
 
 
 async def take(lock: AsyncLock) -> None:
@@ -387,58 +384,50 @@ WAITS: dict[str, Callable[[AsyncLock], object]] = {
 
 
 @pytest.mark.parametrize("wait", WAITS)
-def test_a_task_without_the_lock_releases_nothing(servers: ScriptedServers, wait: str) -> None:
+async def test_a_task_without_the_lock_releases_nothing(
+    servers: ScriptedServers, wait: str
+) -> None:
     async def waiter(lock: AsyncLock) -> None:
         try:
             await WAITS[wait](lock)
         finally:
             await lock.release()
 
-    async def run() -> None:
-        async with AsyncClient(servers.addresses, key=KEY) as client:
-            lock = client.lock("n", ttl=TTL_S, wait=False)
-            await asyncio.create_task(lock.acquire())
-            with pytest.raises((LockHeld, TimeoutError)):
-                await asyncio.create_task(waiter(lock))
-            assert lock.locked() and taken(servers)
-            await asyncio.create_task(lock.release())
-            assert not lock.locked() and not taken(servers)
-
-    asyncio.run(run())
+    async with AsyncClient(servers.addresses, key=KEY) as client:
+        lock = client.lock("n", ttl=TTL_S, wait=False)
+        await asyncio.create_task(lock.acquire())
+        with pytest.raises((LockHeld, TimeoutError)):
+            await asyncio.create_task(waiter(lock))
+        assert lock.locked() and taken(servers)
+        await asyncio.create_task(lock.release())
+        assert not lock.locked() and not taken(servers)
 
 
-def test_the_holder_can_start_a_waiting_task(servers: ScriptedServers) -> None:
-    async def run() -> None:
-        async with AsyncClient(servers.addresses, key=KEY) as client:
-            lock = client.lock("n", ttl=TTL_S)
-            await lock.acquire()
-            waiting = asyncio.create_task(lock.acquire())
-            await lock.release()
-            assert await waiting
-            await lock.release()
-            assert not taken(servers)
-
-    asyncio.run(run())
+async def test_the_holder_can_start_a_waiting_task(servers: ScriptedServers) -> None:
+    async with AsyncClient(servers.addresses, key=KEY) as client:
+        lock = client.lock("n", ttl=TTL_S)
+        await lock.acquire()
+        waiting = asyncio.create_task(lock.acquire())
+        await lock.release()
+        assert await waiting
+        await lock.release()
+        assert not taken(servers)
 
 
-def test_release_works_without_await(servers: ScriptedServers) -> None:
+async def test_release_works_without_await(servers: ScriptedServers) -> None:
     """As that of `asyncio.Lock`."""
-
-    async def run() -> None:
-        async with AsyncClient(servers.addresses, key=KEY) as client:
-            lock = client.lock("n", ttl=TTL_S)
-            await lock.acquire()
-            lock.release()
-            assert not lock.locked()
-            await asyncio.to_thread(wait_until_free, servers)
-            await lock.acquire()
-            releasing = asyncio.create_task(lock.release())
-            releasing.cancel()
-            with suppress(asyncio.CancelledError):
-                await releasing
-            await asyncio.to_thread(wait_until_free, servers)
-
-    asyncio.run(run())
+    async with AsyncClient(servers.addresses, key=KEY) as client:
+        lock = client.lock("n", ttl=TTL_S)
+        await lock.acquire()
+        lock.release()
+        assert not lock.locked()
+        await asyncio.to_thread(wait_until_free, servers)
+        await lock.acquire()
+        releasing = asyncio.create_task(lock.release())
+        releasing.cancel()
+        with suppress(asyncio.CancelledError):
+            await releasing
+        await asyncio.to_thread(wait_until_free, servers)
 
 
 def test_mocks_of_acquire_and_release_can_be_awaited() -> None:
