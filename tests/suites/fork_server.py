@@ -34,9 +34,10 @@ _PRELOADED = {
     "http": ["cli.http", "gateways.shared.running", "gateways.http.app"],
     "etcd": ["cli.etcd", "gateways.shared.running", "gateways.etcd.etcd_connection"],
     "command": ["client.blocking_client", "client.connection.link", "cli.administration"],
+    "terminal": ["client.connection.link"],
 }
 _OF_THE_SHELL = ["program.shell_program", "shell", "reading.prompt.session", "printing.rendering"]
-"""The server for commands also imports these modules of `raftudp_shell`."""
+"""The server for terminals imports these modules of `raftudp_shell`."""
 _READ_AT_START = ("PYTHON", "LD_", "MALLOC_", "LANG", "LC_", "TZ", "PROMETHEUS_")
 """Prefixes of the environment variables that come too late for a fork."""
 _REQUEST_BYTES_MAXIMUM = 2**20
@@ -178,7 +179,7 @@ class Launcher:
             streams = [stack.enter_context(tempfile.TemporaryFile("w+")) for _ in range(3)]
             streams[0].write(given)
             streams[0].seek(0)
-            process = self.for_commands().fork(command, environment, directory, streams)
+            process = self._server(("command", "")).fork(command, environment, directory, streams)
             stack.callback(process.kill)
             status = process.wait()
             for stream in streams:
@@ -187,8 +188,8 @@ class Launcher:
                 command, status, streams[1].read(), streams[2].read()
             )
 
-    def for_commands(self) -> ForkServer:
-        return self._server(("command", ""))
+    def for_terminals(self) -> ForkServer:
+        return self._server(("terminal", ""))
 
     def _server_for(
         self, command: Sequence[str], environment: Mapping[str, str], directory: Path
@@ -286,7 +287,7 @@ def _main(subcommand: str) -> None:
     gc.disable()  # as in `raftudp.common.start`
     for module in ("cli.dispatch", "cli.main", *_PRELOADED[subcommand]):
         importlib.import_module(f"raftudp.{module}")
-    if subcommand == "command":
+    if subcommand == "terminal":
         for module in _OF_THE_SHELL:
             importlib.import_module(f"raftudp_shell.{module}")
     with socket.socket(fileno=os.dup(0)) as requests:

@@ -48,7 +48,7 @@ class ForkedTerminal(fdspawn):
     @cached_property
     def _process(self) -> ForkedProcess:
         with os.fdopen(self._terminal, "rb") as terminal:
-            server = LAUNCHER.for_commands()
+            server = LAUNCHER.for_terminals()
             return server.fork(self._command, self._environment, Path.cwd(), [terminal] * 3)
 
     def read_nonblocking(self, size: int = 1, timeout: float = -1) -> bytes:
