@@ -21,7 +21,7 @@ REFERENCE = re.compile(r"(?<![\w./-])(?<!\]\()((?:[\w-]+/)*[\w-]+\.md)(#[\w-]*)?
 """A page in code, with its heading. A link in code is checked on the page that it generates."""
 FILE = re.compile(r"`((?:[\w.-]+/)*[\w-]+\.(?:ini|py|sh|toml|txt|yaml))`")
 """A file of the repository on a page."""
-NUMBERED = re.compile(r"\bsection \d+ of the design|\bdesign, section|\bschedule \d", re.IGNORECASE)
+NUMBERED = re.compile(r"\b(?:section \d+ of the design|design, section|schedule \d)", re.IGNORECASE)
 """Section numbers, which no page has."""
 
 
@@ -56,7 +56,8 @@ def problem(page: Path, anchor: str) -> str | None:
 def broken_in_code(path: Path, text: str) -> Iterator[str]:
     """References in code, tests and scripts that do not resolve."""
     folders = [path.parent, ROOT, DOCS] if path.is_relative_to(ROOT / "tests") else [path.parent]
-    for name, anchor in REFERENCE.findall(text):
+    with_pages = (line for line in text.splitlines() if ".md" in line)  # the search is slow
+    for name, anchor in REFERENCE.findall("\n".join(with_pages)):
         folder = next((each for each in folders if (each / name).exists()), ROOT)
         why = problem(folder / name, anchor[1:])
         if why:

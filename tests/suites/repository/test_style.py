@@ -83,12 +83,13 @@ def test_exceptions_from_the_rules_have_reasons() -> None:
 
     Open tasks are not allowed.
     """
+    open_task = re.compile(r"\b(TODO|FIXME|XXX|HACK)\b")
     assert not [
         f"{path.relative_to(ROOT)}:{number}: {line.strip()}"
         for path in [*SOURCES, *TESTS]
         if path != Path(__file__)
         for number, line in enumerate(path.read_text().splitlines(), 1)
-        if lacks_a_reason(line) or re.search(r"\b(TODO|FIXME|XXX|HACK)\b", line)
+        if ("#" in line and lacks_a_reason(line)) or open_task.search(line)
     ]
 
 
