@@ -299,6 +299,16 @@ def test_an_interrupted_recovery_from_a_running_server_is_not_replaced(tmp_path:
     assert admin.recover("ss-0").cluster.epoch == 2
 
 
+def test_an_old_server_is_not_shut_out_by_finishing_a_recovery(lost: Administrator) -> None:
+    interrupted(lost, "ss-0")
+    with patch("tests.in_memory_cluster.__version__", "0.5.0"):
+        lost.wipe("ss-1")
+
+    with pytest.raises(RecoveryError, match=r"ss-1 runs a version before 0\.11\.0"):
+        lost.recover()
+    assert not lost.told
+
+
 def came_back(tmp_path: Path, *, is_behind: bool = True) -> Administrator:
     """A recovery from ss-0 was killed before ss-0 was told. Then the others came back with their
     data, although they had been declared gone, and went on with new writes. ss-0 can miss those.

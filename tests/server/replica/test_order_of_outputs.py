@@ -381,6 +381,17 @@ def test_each_instance_is_told_the_size_of_a_path_once() -> None:
     assert told == [1, 1, 2]
 
 
+def test_a_changed_data_limit_applies_to_the_next_instance() -> None:
+    script = Script(Role.FOLLOWER)
+    script.outputs = [Outputs(instance_ended=True)]
+    reborn = replica(script, Diary(at_once=False))
+    reborn.limit_data(12_345)
+
+    reborn.handle([], [], 1)
+    assert reborn.instances_started == 2
+    assert reborn.service.writes.data_limit.bytes_maximum == 12_345
+
+
 def test_an_ended_instance_sends_nothing() -> None:
     """Everything that waits for the slow writes of the old instance is dropped, although the
     storage still reports them.

@@ -500,6 +500,17 @@ def test_a_slow_disk_is_reported_although_its_latest_write_was_fast(
     assert any(line["event"] == "disk_slow" for line in lines) == bool(slowest_us or wait_us)
 
 
+def test_the_diagnosis_names_the_index_at_which_the_machine_differed(running: Running) -> None:
+    """`why` and `status` need it to report a state machine that is not deterministic."""
+    running.loop._replica.state_machine.own_machine.differs_at = 9
+    running.skipped_us = 2 * WAIT_S * 1_000_000  # the next iteration renews the figures
+    running.ask(Hello(1))
+
+    answer = running.ask(DiagnosisRequest(2))
+    assert isinstance(answer, DiagnosisAnswer)
+    assert dict(answer.figures)["machine_differs_at"] == 9
+
+
 def test_a_pause_during_a_sync_of_the_loop_is_reported() -> None:
     with closing(Running()) as running:
         running.loop.request_stop()
