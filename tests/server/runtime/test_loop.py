@@ -39,6 +39,7 @@ from raftudp.formats.wire.client_messages import (
 from raftudp.formats.wire.envelope import DatagramEncryptor, KeyRing, Kind
 from raftudp.formats.wire.replica_states import CATCHING_UP
 from raftudp.server.replica.replica import Replica
+from raftudp.server.replica.storage import MemoryStorage
 from raftudp.server.runtime import loop
 from raftudp.server.runtime.status import status_publisher
 from raftudp.server.runtime.stopping import stop_intent
@@ -303,7 +304,7 @@ def test_a_leaving_replica_warns_if_it_ends_as_a_member() -> None:
 def test_a_replica_with_a_disk_does_not_wait_for_the_last_copy(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(Replica, "durability", "disk")
+    monkeypatch.setattr(MemoryStorage, "durability", "disk")
     intent = StopIntent(lambda: RETURNS._replace(peers=("ss-1",)), start=at_once)
 
     with closing(Running(intent, stop_timeout_us=0, last_copy_timeout_us=10**9)) as running:
