@@ -77,7 +77,8 @@ def case_of(job: str, samples: Samples, expected: Alerts) -> dict[str, Any]:
         series.append({"series": name.replace("{", f'{{job="{job}",'), "values": " ".join(words)})
 
     tests: list[dict[str, Any]] = []
-    query = f'count by (alertname) (ALERTS{{job="{job}",alertstate="firing"}})'
+    # An alert without a job belongs to each story.
+    query = f'count by (alertname) (ALERTS{{job=~"{job}|",alertstate="firing"}})'
     for (first_s, last_s), alerts in expected.items():
         firing = [
             {"labels": f'{{alertname="Raftudp{alert}"}}', "value": alerts.count(alert)}

@@ -232,7 +232,7 @@ def then_all_die(case: dict[str, Any]) -> dict[str, Any]:
         series["values"] = " ".join([*until_half_an_hour(series["values"]), end])
 
     (test,) = case["promql_expr_test"]
-    own = f'job="{case["name"]}",alertname!~"RaftudpNo(Leader|ServerReady)",'
+    own = f'job=~"{case["name"]}|",alertname!~"RaftudpNo(Leader|ServerReady)",'
     test["expr"] = test["expr"].replace("{", "{" + own)
     case["promql_expr_test"] = [test | {"eval_time": f"{minute}m"} for minute in range(30, 50)]
     return case
