@@ -41,7 +41,7 @@ class ChangesMissing(Exception):  # an answer, not a fault
         self.index = index
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(slots=True, eq=False, repr=False)  # it has users' values
 class Block:
     """A batch of consecutive changes in a `ChangeLog`. The changes of one revision may span several
     blocks. A full block stores its changes in tuples, which the garbage collector does not visit.
