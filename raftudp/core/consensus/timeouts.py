@@ -126,6 +126,12 @@ def discount_pause(state: State, duration_us: int, now_us: int) -> None:
     if (leadership := state.leadership) is not None:
         leadership.quorum_heard_us = min(leadership.quorum_heard_us + duration_us, now_us)
 
+    # Otherwise an answer that has waited in the socket would look like a long round trip.
+    pre_votes = state.timeouts.pre_votes
+    for ballot, (began_us, rtt_us) in pre_votes.items():
+        if not rtt_us:
+            pre_votes[ballot] = (min(began_us + duration_us, now_us), 0)
+
 
 def long_round_trip(state: State) -> tuple[int, int] | None:
     """Return the round-trip time and the shortest election timeout in microseconds, if the round

@@ -102,6 +102,16 @@ def test_the_wait_follows_the_round_trip_of_a_pre_vote() -> None:
     assert one.state.role is Role.CANDIDATE and 1_300 <= wait_ms(one) <= 5_600
 
 
+def test_a_pause_is_not_part_of_the_round_trip_of_a_pre_vote() -> None:
+    one = OneServer()
+    one.pre_campaign()
+    ballot = one.state.election.ballot
+    one.now_us += 7_000_000
+    one.give(ProcessPaused(7_000_000))
+    one.receive("b", RequestPreVoteResponse(1, ballot, True))
+    assert one.state.role is Role.CANDIDATE and wait_ms(one) <= 600
+
+
 def test_a_pause_is_not_the_silence_of_the_leader() -> None:
     """The follower neither starts an election nor helps another one to."""
     one = follower_of("b")
