@@ -5,7 +5,8 @@ The clock of the cluster stands still, so no key expires outside `InMemoryCluste
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
@@ -13,6 +14,7 @@ from raftudp import AsyncClient
 from raftudp.client.async_state import AsyncState
 from raftudp.client.connection.link import Link
 from raftudp.client.results import Listing
+from raftudp.client.session.client_session import Completion
 from raftudp.client.session.confirmed_reads import Addressed
 from raftudp.client.session.request_transport import Outgoing
 from raftudp.client.session.roster import AnswerSource
@@ -47,7 +49,22 @@ class InMemoryLink(Link):
         port = len(replicas.receivers) + 1
         self._origin = Origin(("127.0.0.1", port), self._identity.instance_id)
         self._arrived: list[tuple[AnswerSource, bytes]] = []
+        self._is_blocked = False
         replicas.receivers[self._origin] = self._deliver_answer
+
+    @contextmanager
+    def blocked(self) -> Iterator[None]:
+        """Process neither answers nor timers during a block, like a blocked event loop."""
+        self._is_blocked = True
+        yield
+        self._is_blocked = False
+        self._wake()
+
+    def turn(self) -> list[Completion]:
+        return [] if self._is_blocked else super().turn()
+
+    def wait_s(self) -> float | None:
+        return None if self._is_blocked else super().wait_s()
 
     def _deliver_answer(self, node: Node, answer: Answer | bytes) -> None:
         cluster = node.replica.latest_status.cluster

@@ -63,11 +63,11 @@ def test_a_name_without_an_address_is_reported() -> None:
     addresses.end_all()
     assert addresses.resolution_problem("one:6000") == "no such host: one"
     addresses.answers["one"] = [("10.0.0.1", 6000)]
-    addresses.fell_silent(["one:6000"], LOOK_UP_US)
+    addresses.look_up_again(["one:6000"], LOOK_UP_US)
     addresses.end_all()
     assert addresses.resolution_problem("one:6000") == ""
     addresses.answers.clear()
-    addresses.fell_silent(["one:6000"], 2 * LOOK_UP_US)
+    addresses.look_up_again(["one:6000"], 2 * LOOK_UP_US)
     addresses.end_all()
     assert addresses.resolution_problem("one:6000") == ""
 
@@ -107,9 +107,9 @@ def resolved_to(*found: SocketAddress) -> ScriptedAddresses:
 def test_a_silent_server_is_looked_up_again() -> None:
     """There is a shortest time between two look-ups."""
     addresses = resolved_to(FIRST, SECOND)
-    addresses.fell_silent(["one:6000"], LOOK_UP_US - 1)
+    addresses.look_up_again(["one:6000"], LOOK_UP_US - 1)
     assert not addresses.started
-    addresses.fell_silent(["one:6000"], LOOK_UP_US)
+    addresses.look_up_again(["one:6000"], LOOK_UP_US)
     addresses.answers["one"] = [THIRD]
     addresses.end_all()
     addresses.use_spare([SECOND])  # a late answer
@@ -120,7 +120,7 @@ def test_a_silent_server_is_looked_up_again() -> None:
 def test_a_silent_server_gets_the_first_of_its_other_addresses_that_answers() -> None:
     addresses = resolved_to(FIRST, SECOND, THIRD)
     assert not addresses.spares_to_try
-    addresses.fell_silent(["one:6000"], 1)
+    addresses.look_up_again(["one:6000"], 1)
     assert addresses.spares_to_try == {"one:6000": [SECOND, THIRD]}
     assert addresses.address_of("one:6000", 1) == FIRST
     addresses.use_spare([THIRD])
@@ -131,7 +131,7 @@ def test_a_silent_server_gets_the_first_of_its_other_addresses_that_answers() ->
 def test_an_address_stays_in_use_if_its_name_gets_further_ones() -> None:
     addresses = resolved_to(SECOND)
     addresses.answers["one"] = [FIRST, SECOND]
-    addresses.fell_silent(["one:6000"], LOOK_UP_US)
+    addresses.look_up_again(["one:6000"], LOOK_UP_US)
     addresses.end_all()
     assert addresses.all_addresses_of("one:6000") == [SECOND, FIRST]
 
@@ -150,7 +150,7 @@ def test_a_look_up_without_news_changes_nothing(later: dict[str, list[SocketAddr
     addresses.address_of("one:6000", 0)
     addresses.end_all()
     addresses.answers = later
-    addresses.fell_silent(["one:6000"], LOOK_UP_US)
+    addresses.look_up_again(["one:6000"], LOOK_UP_US)
     addresses.end_all()
     assert addresses.address_of("one:6000", 0) == ("10.0.0.1", 6000)
 
@@ -194,7 +194,7 @@ def test_an_address_is_looked_up_once() -> None:
     addresses = ScriptedAddresses({"10.0.0.1": [("10.0.0.1", 6000)]})
     assert addresses.address_of("10.0.0.1:6000", 0) == ("10.0.0.1", 6000)
     addresses.answers["10.0.0.1"] = [("10.0.0.2", 6000)]
-    addresses.fell_silent(["10.0.0.1:6000"], 10 * LOOK_UP_US)
+    addresses.look_up_again(["10.0.0.1:6000"], 10 * LOOK_UP_US)
     assert addresses.address_of("10.0.0.1:6000", 10 * LOOK_UP_US) == ("10.0.0.1", 6000)
 
 
@@ -268,7 +268,7 @@ def test_a_reported_address_replaces_that_of_dns_only_if_it_answers() -> None:
     assert addresses.address_of("one:6000", 0) == old and not addresses.moved
     addresses.use_spare(addresses.spares_to_try.pop("one:6000"))
     assert addresses.server_of(new) == "one:6000" and addresses.moved == {"one:6000"}
-    addresses.fell_silent(["one:6000"], LOOK_UP_US)
+    addresses.look_up_again(["one:6000"], LOOK_UP_US)
     addresses.end_all()
     assert addresses.address_of("one:6000", 0) == new
     addresses.use_spare(addresses.spares_to_try.pop("one:6000"))

@@ -18,7 +18,9 @@ from raftudp.errors import NoAnswer
 from raftudp.formats.wire.admin_messages import Admin, OpenCluster, RecoverEpoch, RemoveMember
 from raftudp.formats.wire.client_messages import (
     ConfirmedRead,
+    Invitation,
     Read,
+    ReadAnswer,
     RefusalReason,
     RequestRefused,
     TermAnswer,
@@ -146,6 +148,9 @@ async def test_distant_followers_do_not_delay_reads(cluster: InMemoryCluster) ->
     await client.put("k", "v")
     assert {await round_trips(value(client)) for _ in range(50)} == {2}
     assert "TermAnswer" in cluster.network.sent
+
+    servers = client._raftudp_state.link.session.roster.servers.values()
+    assert [server.unanswered_count for server in servers] == [0, 0, 0], "they are not silent"
 
 
 @timed
@@ -389,3 +394,45 @@ async def test_the_refusal_of_an_older_confirmer_does_not_end_the_read(
     refusal = RequestRefused((sent.request,), RefusalReason.UNKNOWN_REQUEST, hint)
     cluster.receivers[origin](node, refusal)
     assert await reading == 3
+
+
+@BOTH_PATHS
+@pytest.mark.parametrize("pause_s", [0.3, 7])
+def test_a_pause_during_the_trial_does_not_lengthen_the_wait_for_a_confirmer(
+    read: Reading, pause_s: float
+) -> None:
+    cluster = InMemoryCluster(3).create_cluster()
+
+    async def work() -> None:
+        client = InMemoryAsyncClient(cluster, timeout_s=60)
+        await client.put("k", "old")
+        while Invitation not in cluster.network.latest:
+            await read(client)
+        await asyncio.sleep(ROUND_TRIP_S)
+
+        # The answers wait in the socket of a blocked program, in their order.
+        link = client._raftudp_state.link
+        trial = asyncio.ensure_future(read(client))
+        await asyncio.sleep(DELAY_S / 2)
+        with link.blocked():
+            await asyncio.sleep(pause_s)
+        await trial
+
+        cluster.hidden = set(cluster.nodes) - {cluster.leader().name}
+        assert await round_trips(read(client)) * ROUND_TRIP_S < 0.51
+
+    cluster.run_async(work())
+
+
+@timed
+async def test_a_follower_beyond_the_longest_wait_is_no_confirmer(cluster: InMemoryCluster) -> None:
+    """Each confirmed read would be given up, and repeated."""
+    to_clients = (TermAnswer, ReadAnswer, Invitation)
+    cluster.network.delay_s = lambda one: 0.6 if type(one) in to_clients else DELAY_S
+
+    client = InMemoryAsyncClient(cluster)
+    await client.put("k", "old")
+    for _ in range(20):
+        await value(client)
+    assert "TermAnswer" in cluster.network.sent
+    assert "ConfirmedRead" not in cluster.network.sent

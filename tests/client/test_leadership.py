@@ -200,13 +200,13 @@ def test_another_server_at_the_leaders_address_is_noticed() -> None:
     """
     search = Search()
     search.answer(0, leader=2)
-    assert search.roster.take_newly_silent() == set()
+    assert search.roster.take_addresses_to_look_up() == set()
     source = AnswerSource("host-2", ServerId("ss-0", bytes(16)), b"ss-0".ljust(16), CLUSTER)
     request = next(h.request for server, h in reversed(search.asked) if server == "host-2")
     answer = HelloAnswer(request, source.process, LeaderHint("ss-2", "host-2"), True)
     search.roster.admit(source, search.server(2), SECOND)
     search.search.receive(search.server(2), source, answer, SECOND)
-    assert search.roster.take_newly_silent() == {"host-2"}
+    assert search.roster.take_addresses_to_look_up() == {"host-2"}
 
 
 def test_a_newer_hint_replaces_an_older_address() -> None:

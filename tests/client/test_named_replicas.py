@@ -89,7 +89,7 @@ def test_a_wrong_replica_at_the_address_of_the_member_counts_as_silence(
     outcome = world.ask(Administer(address, Stop()), SECOND)
 
     expect(outcome, NotDone, "ss-0 does not answer: its address host-0:6000 leads to ss-1")
-    assert "host-0:6000" in world.session.roster.take_newly_silent()
+    assert "host-0:6000" in world.session.roster.take_addresses_to_look_up()
     assert not world.received(Admin)
 
 

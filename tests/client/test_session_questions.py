@@ -180,10 +180,10 @@ def test_a_status_of_another_server_leads_to_a_new_look_up() -> None:
     world = SessionWorld()
     world.report_members("ss-0")
     world.ask(Question(Status(0), "host-0:6000"))
-    assert world.session.roster.take_newly_silent() == set()
+    assert world.session.roster.take_addresses_to_look_up() == set()
     world.by_address["host-1:6000"] = world["ss-0"]
     world.ask(Question(Status(0), "host-1:6000"))
-    assert world.session.roster.take_newly_silent() == {"host-1:6000"}
+    assert world.session.roster.take_addresses_to_look_up() == {"host-1:6000"}
 
 
 def test_an_administrative_request_names_a_challenge() -> None:

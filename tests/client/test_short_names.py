@@ -45,7 +45,7 @@ def test_a_write_reaches_the_leader_at_another_site() -> None:
     world = world_with(SITES, {LOCAL: "ss-0"})
     expect(world.ask(Put(b"a", b"1")), Written)
     world.ask(Question(Status(0), LOCAL))
-    assert LOCAL not in world.session.roster.take_newly_silent()
+    assert LOCAL not in world.session.roster.take_addresses_to_look_up()
 
 
 def test_the_other_sites_are_asked_after_the_local_leader_fails() -> None:
@@ -71,7 +71,7 @@ def test_a_follower_at_the_short_name_of_the_leader_is_noticed(operation: Put | 
     """The client then looks for the leader's new IP address."""
     world = with_outdated_dns()
     world.ask(operation, SECOND)
-    assert world.session.roster.take_newly_silent() & set(SHORT) == {SHORT[1]}
+    assert world.session.roster.take_addresses_to_look_up() & set(SHORT) == {SHORT[1]}
 
 
 def test_a_silent_server_with_a_short_name_is_named() -> None:

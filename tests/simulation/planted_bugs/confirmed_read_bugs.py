@@ -3,17 +3,17 @@
 from collections.abc import Collection, Sequence
 from typing import Any, Final
 
-from raftudp.client.session.confirmed_reads import Addressed, Confirmation, ConfirmedReads
-from raftudp.client.session.roster import AnswerSource, KnownServer
+from raftudp.client.session.confirmed_reads import Addressed, Confirmation, ConfirmedReads, Held
+from raftudp.client.session.roster import KnownServer
 from raftudp.core.consensus import reading
 from raftudp.core.consensus.state import State
 from raftudp.core.consensus.vocabulary import Cluster, Index, ServerId, Term
-from raftudp.formats.wire.client_messages import Answer, TermAnswer
-from raftudp.simulation.planted_bugs.planting import SHORT, also, bug, replaces
+from raftudp.formats.wire.client_messages import TermAnswer
+from raftudp.simulation.planted_bugs.planting import SHORT, bug, replaces
 from tests.simulation.schedules import confirmed_read_schedules as schedules
 
 _requests_for = ConfirmedReads.requests_for
-_count = ConfirmedReads.count
+_confirm = ConfirmedReads.confirm
 _accepts = Confirmation.accepts
 _index_for_confirmed_read = reading.index_for_confirmed_read
 
@@ -32,7 +32,7 @@ def _ask_without_waiting(
 ) -> Sequence[Addressed]:
     """A client asks its confirmers, but uses the leader's answer at once."""
     requests = _requests_for(self, leader, cluster, number, read, now_us)
-    self.unconfirmed.pop(number, None)
+    self._unconfirmed.pop(number, None)
     return requests
 
 
@@ -75,27 +75,17 @@ def _accept_any_number(
     return _accepts(self, sender, cluster, answer._replace(request=self.number))
 
 
-def _as_missing(confirmation: Confirmation, sender: ServerId) -> ServerId:
-    return sender._replace(instance_id=min(confirmation.missing))
-
-
-@replaces(ConfirmedReads, "count")
-def _count_as_missing(
-    self: ConfirmedReads, confirmation: Confirmation, confirmer: ServerId
-) -> Sequence[tuple[AnswerSource, Answer]]:
-    return _count(self, confirmation, _as_missing(confirmation, confirmer))
-
-
 @bug(
     "confirmer-of-any-instance", ["stale read"], script=schedules.address_leads_to_another_confirmer
 )
-@also(*_count_as_missing)
-@replaces(Confirmation, "accepts")
+@replaces(ConfirmedReads, "confirm")
 def _accept_any_instance(
-    self: Confirmation, sender: ServerId, cluster: Cluster | None, answer: TermAnswer
-) -> bool:
+    self: ConfirmedReads, number: int, sender: ServerId, cluster: Cluster | None, answer: TermAnswer
+) -> Sequence[Held] | None:
     """A client counts the answers to its questions, whichever instance has sent them."""
-    return _accepts(self, _as_missing(self, sender), cluster, answer)
+    if confirmation := self._unconfirmed.get(number):
+        sender = sender._replace(instance_id=min(confirmation.missing))
+    return _confirm(self, number, sender, cluster, answer)
 
 
 @bug("old-copy-confirms", ["stale read"], script=schedules.confirmer_restarts_with_an_old_copy)
