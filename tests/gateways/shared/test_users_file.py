@@ -9,7 +9,7 @@ from click.testing import CliRunner
 from raftudp.cli.access import access
 from raftudp.errors import ConfigurationError
 from raftudp.gateways.shared.access.passwords import hashed_password, slow_hash
-from raftudp.gateways.shared.access.users_file import read_users_file
+from raftudp.gateways.shared.access.users_file import read_users_file, warnings_about
 from raftudp.limits import PASSWORD_BYTES_MAXIMUM, USER_NAME_BYTES_MAXIMUM, USERS_FILE_BYTES_MAXIMUM
 
 APP = '[users.app]\nread = ["a/"]\n'
@@ -65,6 +65,30 @@ def test_a_bad_file_is_explained(tmp_path: Path, text: str, advice: str) -> None
     with pytest.raises(ConfigurationError) as error:
         read_users_file(tmp_path / "users")
     assert advice in str(error.value) and "hunter2" not in str(error.value)
+
+
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        ('read = ["a/"]', {"read": ["a/"]}),
+        ('write = ["a/"]', {"write": ["a/"]}),
+        ('read = [""]', {"read": [""]}),
+        ('write = [""]', {"write": [""]}),
+        ('allow = ["call"]', {"rights": ["call"]}),
+        ('allow = ["ask"]', {"rights": ["ask"]}),
+        ('allow = ["status"]', {"rights": ["status"]}),
+        ('allow = ["why"]', {"rights": ["why"]}),
+    ],
+)
+def test_a_user_with_one_right_has_exactly_that_right(
+    tmp_path: Path, line: str, expected: dict[str, list[str]]
+) -> None:
+    (tmp_path / "users").write_text(f"[users.app]\n{line}")
+
+    users = read_users_file(tmp_path / "users")
+
+    assert users["app"].rights.fields() == {"read": [], "write": [], "rights": [], **expected}
+    assert not warnings_about(users)
 
 
 def test_a_user_without_a_field_of_rights_gets_a_warning(tmp_path: Path) -> None:
