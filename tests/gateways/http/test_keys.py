@@ -24,6 +24,36 @@ def test_write_read_and_delete(http: Served, world: GatewayWorld, path: str) -> 
     assert http(f"GET {path}").status == 404
 
 
+FORM = b'--x\r\nContent-Disposition: form-data; name="file"\r\n\r\nnew\r\n--x--\r\n'
+
+
+@pytest.mark.parametrize("path", ["/v1/keys/a", "/v1/keys?key=a"])
+@pytest.mark.parametrize("kind", ["multipart/form-data; boundary=x", "Multipart/Form-Data ;a=b"])
+@pytest.mark.parametrize("once", [None, "a-request-of-its-own"])
+def test_a_form_is_no_value(
+    http: Served, world: GatewayWorld, path: str, kind: str, once: str | None
+) -> None:
+    """The corrected request may have the same `Idempotency-Key`."""
+    http(f"PUT {path}", b"old")
+
+    answer = http(f"PUT {path}", FORM, {"Content-Type": kind, "Idempotency-Key": once})
+    assert answer.status == 415 and answer["outcome"] == "not done"
+    assert "--data-binary" in answer["error"]
+    assert world.store.value(b"a") == b"old"
+
+    assert http(f"PUT {path}", b"new", {"Idempotency-Key": once}).status == 200
+    assert world.store.value(b"a") == b"new"
+
+
+@pytest.mark.parametrize("kind", [None, "application/x-www-form-urlencoded", "multipart/mixed"])
+def test_a_body_of_another_type_is_stored(
+    http: Served, world: GatewayWorld, kind: str | None
+) -> None:
+    """`curl --data-binary` calls each body a URL-encoded form."""
+    assert http("PUT /v1/keys/a", FORM, {"Content-Type": kind}).status == 200
+    assert world.store.value(b"a") == FORM
+
+
 def test_lists_come_in_pages(http: Served) -> None:
     """`more` is exact."""
     http("POST /v1/transaction", {"put": dict.fromkeys("abcd", "")})

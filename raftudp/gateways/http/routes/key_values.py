@@ -16,7 +16,7 @@ from raftudp.gateways.http.routes.pages import page_fields, page_wanted
 from raftudp.gateways.http.routing import route
 from raftudp.gateways.http.unsupported_headers import refuse_unsupported_headers
 from raftudp.gateways.http.versioned_keys import Lifetime, Versioned
-from raftudp.gateways.shared.requests import read_body
+from raftudp.gateways.shared.requests import header, read_body
 from raftudp.gateways.shared.responses import DONE, JSON, BytesResponse, HttpError, json_response
 from raftudp.limits import VALUE_BYTES_MAXIMUM
 
@@ -98,7 +98,19 @@ def _lifetime(query: Query) -> Lifetime:
     return lifetime
 
 
+def _refuse_form(request: Request) -> None:
+    """Raise HttpError if the body is a multipart form, whose envelope would become the value."""
+    media_type = (header(request, b"content-type") or "").partition(";")[0]
+    if media_type.strip().lower() == "multipart/form-data":
+        raise HttpError(
+            415,
+            "the body is a form (multipart/form-data), but it must be the value itself. With curl,"
+            " use --data-binary @FILE in place of -F",
+        )
+
+
 async def _put(request: Request, caller: Caller) -> Response:
+    _refuse_form(request)
     key, query = _key_and_query(request, "ttl", "lease", "keep_lease")
     lifetime = _lifetime(query) if query else _FOR_EVER
     value = await read_body(request, VALUE_BYTES_MAXIMUM)
