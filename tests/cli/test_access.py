@@ -1,4 +1,4 @@
-"""`raftudp access`: where `sign-in` sends a token, and the removal of a token from a full store."""
+"""`raftudp access`: empty prefixes, where `sign-in` sends a token, rotations and removals."""
 
 from contextlib import nullcontext
 from pathlib import Path
@@ -79,3 +79,35 @@ def test_an_unanswered_change_may_still_be_made(monkeypatch: pytest.MonkeyPatch)
     monkeypatch.setattr(access, "Client", lambda *_, **__: nullcontext(Mock()))
     result = CliRunner().invoke(access.access, ["remove", "app", "--servers", "127.0.0.1:6000"])
     assert result.exit_code != 0 and "may still be" in " ".join(result.stderr.split())
+
+
+@pytest.fixture
+def add_token(monkeypatch: pytest.MonkeyPatch) -> Mock:
+    """Records what `access add` would store."""
+    add = Mock(return_value="token")
+    monkeypatch.setattr(management, "add_token", add)
+    monkeypatch.setattr(management, "hosts_with_all_rights", Mock(return_value=[]))
+    monkeypatch.setattr(access, "Client", lambda *_, **__: nullcontext(Mock()))
+    return add
+
+
+ADD = ["add", "shop", "--servers", "127.0.0.1:6000"]
+
+
+@pytest.mark.parametrize("field", ["read", "write"])
+@pytest.mark.parametrize("others", [[], ["--read", "a/", "--write", "a/"]])
+def test_an_empty_prefix_needs_yes(add_token: Mock, field: str, others: list[str]) -> None:
+    words = [*ADD, *others, f"--{field}", ""]
+
+    refused = CliRunner().invoke(access.access, words)
+    assert refused.exit_code == 2 and "--yes" in refused.stderr and not refused.stdout
+    add_token.assert_not_called()
+
+    assert CliRunner().invoke(access.access, [*words, "--yes"]).stdout == "token\n"
+    assert "" in add_token.call_args.args[2].fields()[field]
+
+
+@pytest.mark.parametrize("option", ["--read=a/", "--write=a/", "--allow=status"])
+def test_other_rights_need_no_yes(add_token: Mock, option: str) -> None:
+    assert CliRunner().invoke(access.access, [*ADD, option]).exit_code == 0
+    add_token.assert_called_once()
