@@ -222,6 +222,78 @@ def test_the_gateway_takes_users(world: GatewayWorld, users: Path) -> None:
     assert http("GET /v1/session", b"", browser).status == 401
 
 
+def test_a_running_gateway_keeps_its_secrets_if_placeholders_replace_them(
+    world: GatewayWorld, users: Path
+) -> None:
+    http = world.gateway(users_file=users)
+    token_file = world.directory / f"token-{ADMINISTRATOR_TOKEN}"
+    placeholder = "${RAFTUDP_ADMIN_TOKEN}"
+
+    change(world, token_file, placeholder, "token_file_invalid")
+    change(world, users.with_name("password"), placeholder, "users_file_invalid")
+
+    assert http("GET /v1/session", token=placeholder).status == 401
+    assert http("GET /v1/session", b"", basic(f"app:{placeholder}")).status == 401
+    assert http("GET /v1/session")["name"] == "administrator"
+    assert http("GET /v1/session", b"", basic("app:hunter2"))["name"] == "app"
+
+
+def session_of(http: Served, name: str, token: str) -> dict[str, str]:
+    """Sign in with a link from behind a proxy, and return the headers of the later requests."""
+    proxy = basic("staff:for-the-proxy")
+    code = http("POST /v1/codes", token=token)["code"]
+    answer = http("POST /v1/session", {"code": code}, proxy)
+    assert answer["name"] == name
+    return {**proxy, "Cookie": answer.headers["set-cookie"].partition(";")[0]}
+
+
+def test_a_session_ignores_the_password_of_a_proxy(world: GatewayWorld, users: Path) -> None:
+    """It has the rights of its cookie, and only until its sign-out."""
+    http = world.gateway(users_file=users)
+    browser = session_of(http, "shop", world.add_token("shop", write=["shop/"]))
+
+    assert http("PUT /v1/keys/shop/a", b"", browser).status == 200
+    assert http("PUT /v1/keys/a", b"", browser).status == 403
+    assert http("GET /v1/session", b"", {**browser, "Cookie": None}).status == 401
+
+    assert http("DELETE /v1/session", b"", browser).status == 200
+    assert http("GET /v1/session", b"", browser).status == 401
+
+
+def test_our_own_passwords_count_beside_a_cookie(world: GatewayWorld, users: Path) -> None:
+    http = world.gateway(users_file=users)
+    browser = session_of(http, "shop", world.add_token("shop", write=["shop/"]))
+    token = world.add_token("other", read=["a"])
+
+    for pair in ("app:hunter2", f"administrator:{ADMINISTRATOR_TOKEN}", f"other:{token}"):
+        answer = http("GET /v1/session", b"", browser | basic(pair))
+        assert answer["name"] == pair.partition(":")[0]
+    for pair in ("app:wrong", "administrator:wrong", f"other:{new_token('other')}"):
+        assert http("GET /v1/session", b"", browser | basic(pair)).status == 401
+
+
+@pytest.mark.parametrize("path", ["/v1/session", "/v1/codes"])
+def test_a_cookie_gets_no_cookie_or_link(world: GatewayWorld, users: Path, path: str) -> None:
+    """An ignored password does not change that, but a user's password does."""
+    http = world.gateway(users_file=users)
+    browser = session_of(http, "administrator", ADMINISTRATOR_TOKEN)
+
+    for headers in (browser, {**browser, "Authorization": None}):
+        answer = http(f"POST {path}", b"", headers)
+        assert answer.status == 401 and "set-cookie" not in answer.headers
+    assert http(f"POST {path}", b"", browser | basic("app:hunter2")).status == 200
+
+
+def test_a_mistyped_user_is_explained_beside_a_cookie(world: GatewayWorld, users: Path) -> None:
+    """A browser keeps the cookie of a session that has ended, and sends it with its sign-in."""
+    http = world.gateway(users_file=users)
+    browser = session_of(http, "administrator", ADMINISTRATOR_TOKEN)
+    http("DELETE /v1/session", b"", browser)
+
+    answer = http("POST /v1/session", {}, browser | basic("apq:hunter2"))
+    assert answer["error"] == "the user or the password is wrong"
+
+
 @pytest.mark.parametrize(
     "last",
     [
