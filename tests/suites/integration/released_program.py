@@ -1,4 +1,4 @@
-"""A user's program. Any release can leave data with it, and a compatible one can use all calls.
+"""A user's program. Any release can leave data with it, and the previous one can use all calls.
 
 Run by `released_version.run_program`: FUNCTION SERVER... It prints the result as JSON.
 """

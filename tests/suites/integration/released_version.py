@@ -19,7 +19,7 @@ from typing import Any
 import pytest
 
 from raftudp import Client
-from raftudp.feature_level import COUNTERS, FIXED_EXPIRY, LASTING_TIMES
+from raftudp.feature_level import EXPLICIT_TTL, FIXED_EXPIRY, LASTING_TIMES
 from tests.suites.integration.cluster_status import wait_for_voters
 from tests.suites.integration.http_gateway.callers import Http
 from tests.suites.integration.replicas import (
@@ -30,25 +30,14 @@ from tests.suites.integration.replicas import (
     wait_until,
 )
 from tests.suites.integration.writers import Told, Writers
-from tests.suites.released.sources import (
-    COMMITS,
-    LAST_AT_FLOOR,
-    PREVIOUS,
-    TOO_OLD,
-    build_native_module,
-    can_build_native_module,
-    unpack_package,
-)
+from tests.suites.released.sources import COMMITS, PREVIOUS, unpack_package
 
 NEW = "new"
 """Stands for this checkout in place of a release."""
-LEVELS = {
-    LAST_AT_FLOOR: (COUNTERS, LASTING_TIMES),
-    PREVIOUS: (LASTING_TIMES, FIXED_EXPIRY),
-}
-"""The feature levels that a cluster of each of these releases can have."""
-CREATORS = {COUNTERS: TOO_OLD, LASTING_TIMES: LAST_AT_FLOOR}
+CREATORS = {LASTING_TIMES: "0.11.13", FIXED_EXPIRY: "0.12.0", EXPLICIT_TTL: "0.13.0"}
 """For each level, a release whose new clusters begin there."""
+LEVELS = tuple(CREATORS)
+"""The feature levels that a cluster of the previous release can have."""
 SOURCES = ROOT / ".pytest_cache" / "releases"
 
 
@@ -60,15 +49,6 @@ def in_tiers(releases: Sequence[str], *at_each_push: str) -> list[Any]:
     ]
 
 
-def with_levels(releases: Sequence[str], *at_each_push: str) -> list[Any]:
-    """As `in_tiers`, but each parameter is a release and one of its `LEVELS`."""
-    return [
-        pytest.param(one, level, marks=() if one in at_each_push else pytest.mark.release)
-        for one in releases
-        for level in LEVELS[one]
-    ]
-
-
 @cache
 def released_source(release: str) -> Path:
     """A folder with the package of a release. Skips the test where there is none.
@@ -77,8 +57,7 @@ def released_source(release: str) -> Path:
     """
     if release == NEW:
         return ROOT
-    has_native_module = can_build_native_module(release)
-    source = SOURCES / f"{COMMITS[release]}{'-native' if has_native_module else ''}"
+    source = SOURCES / COMMITS[release]
     SOURCES.mkdir(parents=True, exist_ok=True)
     with source.with_suffix(".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -89,8 +68,6 @@ def released_source(release: str) -> Path:
                 unpack_package(release, source)
             except (OSError, subprocess.CalledProcessError) as error:
                 pytest.skip(f"a release needs git and the whole history: {error}")
-            if has_native_module:
-                build_native_module(source)  # it has decoders of its own
             # Otherwise all replicas of the first cluster compile the same files at the same time.
             command = [sys.executable, "-m", "raftudp", "serve", "--help"]
             subprocess.check_output(command, cwd=source)
@@ -114,19 +91,19 @@ def cluster_of(
 
 @contextmanager
 def running_at(
-    level: int, release: str, durability: str, directory: Path, count: int = 3, **options: Any
+    level: int, durability: str, directory: Path, count: int = 3, **options: Any
 ) -> Iterator[RealCluster]:
-    """A ready cluster of a compatible release, with one of its `LEVELS`.
+    """A ready cluster of the previous release, with one of its `LEVELS`.
 
-    Only a cluster that comes from the release before has the lower one.
+    Only a cluster that an earlier release has created has one of the lower levels.
     """
-    creator = release if level == max(LEVELS[release]) else CREATORS[level]
+    creator = CREATORS[level]
 
     with cluster_of(creator, durability, directory, count, **options) as cluster:
-        if creator != release:
+        if creator != PREVIOUS:
             for name in cluster.names:
                 stop(cluster, name)
-                start(cluster, release, name)
+                start(cluster, PREVIOUS, name)
                 cluster.wait_until_ready()
 
         with cluster.client(timeout=TIMEOUT_S) as client:

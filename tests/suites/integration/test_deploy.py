@@ -13,7 +13,7 @@ import pytest
 
 from raftudp import Client
 from tests.suites.integration.deployed_service import CONCURRENCY, OldSettings, Settings
-from tests.suites.integration.released_version import NEW, in_tiers, released_source
+from tests.suites.integration.released_version import NEW, released_source
 from tests.suites.integration.replicas import (
     ROOT,
     TIMEOUT_S,
@@ -21,7 +21,7 @@ from tests.suites.integration.replicas import (
     clean_environment,
     wait_until,
 )
-from tests.suites.released.sources import COMPATIBLE, PREVIOUS
+from tests.suites.released.sources import PREVIOUS
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -98,18 +98,17 @@ def client(deployment: Deployment) -> Iterator[Client]:
         yield client
 
 
-@pytest.mark.parametrize("release", in_tiers(COMPATIBLE, PREVIOUS))
 def test_no_job_overlaps_or_fails_and_no_field_is_lost(
-    release: str, deployment: Deployment, client: Client, tmp_path: Path
+    deployment: Deployment, client: Client, tmp_path: Path
 ) -> None:
     client.view("settings/", OldSettings).put("shop", OldSettings(timeout=5))
-    deployment.prepare("released", 1, "blocking", release)
+    deployment.prepare("released", 1, "blocking", PREVIOUS)
     for style in ("blocking", "asyncio"):
         deployment.prepare(f"old-{style}", 1, style)
         deployment.prepare(f"new-{style}", 2, style)
     deployment.prepare("last", 2, "blocking")
     wait_until(lambda: len(deployment.events("prepared")) == len(deployment.processes))
-    assert deployment.events("prepared", "released")[0]["release"] == release
+    assert deployment.events("prepared", "released")[0]["release"] == PREVIOUS
 
     deployment.start("released", "old-blocking", "old-asyncio")
     for style in ("blocking", "asyncio"):

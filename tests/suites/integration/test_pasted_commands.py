@@ -23,7 +23,7 @@ from tests.suites.integration.bank_example import BANK
 from tests.suites.integration.blocked_restores import LARGE, blocked
 from tests.suites.integration.cluster_status import wait_for, wait_for_voters
 from tests.suites.integration.commands import COMMAND_TIMEOUT_S, places, raftudp, shell
-from tests.suites.integration.released_version import released_source
+from tests.suites.integration.released_version import CREATORS, released_source
 from tests.suites.integration.replicas import (
     EXPIRING_S,
     TIMEOUT_S,
@@ -33,7 +33,6 @@ from tests.suites.integration.replicas import (
     until_timeout,
     wait_until,
 )
-from tests.suites.released.sources import LAST_AT_FLOOR
 from tests.suites.terminal_process import TerminalProcess
 
 pytestmark = pytest.mark.timeout(300)
@@ -273,7 +272,7 @@ def test_a_member_without_a_pod_is_removed(tmp_path: Path) -> None:
 def test_the_level_is_raised_after_an_upgrade(tmp_path: Path) -> None:
     """The advice names no servers, so the command runs where the settings have them."""
     cluster = RealCluster(tmp_path, 1, disks={"ss-0": tmp_path / "data"})
-    cluster.sources["ss-0"] = released_source(LAST_AT_FLOOR)
+    cluster.sources["ss-0"] = released_source(CREATORS[FLOOR])
     with cluster, cluster.client(timeout=TIMEOUT_S) as client:
         cluster.kill("ss-0")
         cluster.sources.clear()

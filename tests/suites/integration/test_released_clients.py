@@ -8,13 +8,12 @@ from raftudp import __version__
 from tests.suites.integration.etcd.clients import Grpc
 from tests.suites.integration.released_servers import servers_of
 from tests.suites.integration.released_version import (
+    LEVELS,
     NEW,
     check_all_understood,
     cluster_of,
-    in_tiers,
     run_program,
     running_at,
-    with_levels,
 )
 from tests.suites.integration.replicas import (
     STABLE_LEADER,
@@ -22,7 +21,7 @@ from tests.suites.integration.replicas import (
     RealCluster,
     wait_until,
 )
-from tests.suites.released.sources import COMPATIBLE, PREVIOUS
+from tests.suites.released.sources import PREVIOUS
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -65,21 +64,18 @@ def use_servers(release: str, cluster: RealCluster) -> None:
         assert http("GET /v1/status")["servers"] and etcd("Status").leader
 
 
-@pytest.mark.parametrize("release", in_tiers(COMPATIBLE, PREVIOUS))
-def test_clients_and_gateways_can_be_upgraded_last(release: str, tmp_path: Path) -> None:
+def test_clients_and_gateways_can_be_upgraded_last(tmp_path: Path) -> None:
     """They use all that their release offers."""
     with cluster_of(NEW, "memory", tmp_path, options=[*SMALL_STORE, *STABLE_LEADER]) as cluster:
-        use_servers(release, cluster)
-        assert run_program(release, cluster, "use_all") == release
+        use_servers(PREVIOUS, cluster)
+        assert run_program(PREVIOUS, cluster, "use_all") == PREVIOUS
         check_all_understood(cluster)
 
 
-@pytest.mark.parametrize(("release", "level"), with_levels(COMPATIBLE, PREVIOUS))
-def test_clients_and_gateways_can_be_upgraded_first(
-    release: str, level: int, tmp_path: Path
-) -> None:
+@pytest.mark.parametrize("level", LEVELS)
+def test_clients_and_gateways_can_be_upgraded_first(level: int, tmp_path: Path) -> None:
     """The release understands all that they send, and its level stays."""
-    with running_at(level, release, "disk", tmp_path, 1, options=SMALL_STORE) as cluster:
+    with running_at(level, "disk", tmp_path, 1, options=SMALL_STORE) as cluster:
         use_servers(NEW, cluster)
         assert run_program(NEW, cluster, "use_all") == __version__
         check_all_understood(cluster)

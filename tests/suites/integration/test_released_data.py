@@ -7,7 +7,7 @@ import pytest
 from raftudp import Client, RestoreInProgress
 from raftudp.client.restore_requests import RestoreRequests
 from raftudp.core.store.restores.commands import SwitchRestore
-from raftudp.feature_level import FIXED_EXPIRY, FLOOR
+from raftudp.feature_level import FLOOR
 from raftudp.operations.administration.member_backup import MachineChoice, back_up_directory
 from tests.suites.integration.cluster_status import wait_for_tick, wait_for_voters
 from tests.suites.integration.commands import call
@@ -19,6 +19,7 @@ from tests.suites.integration.released_program import (
     use_typed_data,
 )
 from tests.suites.integration.released_version import (
+    CREATORS,
     NEW,
     cluster_of,
     in_tiers,
@@ -27,7 +28,7 @@ from tests.suites.integration.released_version import (
     start,
 )
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
-from tests.suites.released.sources import COMPATIBLE, PREVIOUS, RELEASES, TOO_OLD
+from tests.suites.released.sources import PREVIOUS, RELEASES
 
 pytestmark = pytest.mark.timeout(300)
 RAFTUDP = ("-m", "raftudp")
@@ -50,12 +51,12 @@ def loaded(cluster: RealCluster, subcommand: str, *words: object) -> list[tuple[
         return [item[:2] for item in items(client)]
 
 
-@pytest.mark.parametrize("release", in_tiers(RELEASES, RELEASES[0], TOO_OLD, PREVIOUS))
+@pytest.mark.parametrize("release", in_tiers(RELEASES, RELEASES[0], "0.10.0", PREVIOUS))
 def test_a_stopped_cluster_starts(release: str, real: RealCluster, tmp_path: Path) -> None:
     """A majority is enough, and the last replica follows. All keep their data and identity."""
     since = RELEASES[: RELEASES.index(release) + 1]
     has_lasting_times = "0.11.0" in since
-    level = FIXED_EXPIRY if "0.12.0" in since else FLOOR
+    level = max((level for level, creator in CREATORS.items() if creator in since), default=FLOOR)
     backup = tmp_path / "backup"
     export = tmp_path / "export.jsonl"
     with cluster_of(release, "disk", tmp_path) as cluster:
@@ -97,8 +98,7 @@ def test_a_stopped_cluster_starts(release: str, real: RealCluster, tmp_path: Pat
 
 
 @pytest.mark.release
-@pytest.mark.parametrize("release", COMPATIBLE)
-def test_released_clients_keep_long_times(release: str, real: RealCluster, tmp_path: Path) -> None:
+def test_released_clients_keep_long_times(real: RealCluster, tmp_path: Path) -> None:
     """After a tick, the leader does not confirm a renewal at once. The release's commands
     back up and restore the times.
     """
@@ -107,14 +107,14 @@ def test_released_clients_keep_long_times(release: str, real: RealCluster, tmp_p
         for lease in (1, 2):
             client.grant_lease(HOUR_S, lease_id=lease)
         wait_for_tick(client)
-        run_program(release, real, "renew_long_leases")
+        run_program(PREVIOUS, real, "renew_long_leases")
         client.put("key", "", ttl=HOUR_S)
         client.increment("counter", ttl=HOUR_S)
         file = tmp_path / "backup"
-        python_of(release, real, *RAFTUDP, "backup", file)
+        python_of(PREVIOUS, real, *RAFTUDP, "backup", file)
         empty(client)
         options = ("--marker", real.marker_file, "--yes", client.cluster_id.hex())
-        python_of(release, real, *RAFTUDP, "restore", file, *options)
+        python_of(PREVIOUS, real, *RAFTUDP, "restore", file, *options)
         assert client.increment("counter", ttl=1) == 2 and client.lifetime("key") > HOUR_S / 2
         assert HOUR_S / 2 < client.lifetime("counter") <= HOUR_S + 1
 

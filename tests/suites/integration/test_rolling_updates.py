@@ -10,42 +10,32 @@ from pathlib import Path
 import pytest
 
 from raftudp import Client, InvalidRequest, NotDone, OutcomeUnknown, Watch
-from raftudp.feature_level import COUNTERS, FLOOR, LEVEL_SUPPORTED
+from raftudp.feature_level import LASTING_TIMES, LEVEL_SUPPORTED
 from raftudp.limits import DATAGRAM_BYTES_MINIMUM
-from raftudp.server.replica.expiry.ticks import TICK_INTERVAL_US
-from tests.suites.integration.cluster_status import log_end, wait_for_tick, wait_for_voters
+from tests.suites.integration.cluster_status import wait_for_voters
 from tests.suites.integration.relay import DrawnFaults
-from tests.suites.integration.released_program import HOUR_S
 from tests.suites.integration.released_version import (
+    CREATORS,
     LEVELS,
     NEW,
     ReleasedWriter,
     check_all_understood,
     cluster_of,
-    in_tiers,
     python_of,
     roll,
     run_program,
     running_at,
     start,
     stop,
-    with_levels,
 )
 from tests.suites.integration.replicas import (
-    STABLE_LEADER,
     TIMEOUT_S,
     RealCluster,
     until_timeout,
     wait_until,
 )
 from tests.suites.integration.writers import Writers, check_nothing_lost
-from tests.suites.released.sources import (
-    COMPATIBLE,
-    LAST_AT_FLOOR,
-    PREVIOUS,
-    PREVIOUS_LEVEL,
-    can_build_native_module,
-)
+from tests.suites.released.sources import PREVIOUS, PREVIOUS_LEVEL
 
 pytestmark = pytest.mark.timeout(600)
 LONG_TIMEOUT_S = 2 * TIMEOUT_S
@@ -90,25 +80,25 @@ def level_of(client: Client) -> int:
 
 
 @pytest.mark.parametrize("durability", ["disk", "memory"])
-@pytest.mark.parametrize(("old", "level"), with_levels(COMPATIBLE, PREVIOUS))
-def test_update_and_back(old: str, level: int, durability: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize("level", LEVELS)
+def test_update_and_back(level: int, durability: str, tmp_path: Path) -> None:
     """Clients of both versions write meanwhile. Datagrams are lost, doubled and reordered. Each
-    version leads as a minority and as a majority, and a leader of each is killed. The level rises
-    to the floor and no further, so the way back stays open.
+    version leads as a minority and as a majority, and a leader of each is killed. The level does
+    not rise, so the way back stays open.
     """
     with (
-        running_at(level, old, durability, tmp_path, drawn_faults=FAULTS) as cluster,
+        running_at(level, durability, tmp_path, drawn_faults=FAULTS) as cluster,
         cluster.client(timeout=LONG_TIMEOUT_S) as client,
     ):
         lease = client.grant_lease(600).id
         with (
-            ReleasedWriter(old, cluster, client) as released,
+            ReleasedWriter(PREVIOUS, cluster, client) as released,
             Writers(client, 2) as writers,
             client.watch("large", timeout=LONG_TIMEOUT_S) as watch,
         ):
             watch.read()
             use(cluster, client, watch, lease)
-            for release in (NEW, old):
+            for release in (NEW, PREVIOUS):
                 for name in cluster.names:
                     if name == "ss-1":
                         make_leader(cluster, client, name)
@@ -123,7 +113,7 @@ def test_update_and_back(old: str, level: int, durability: str, tmp_path: Path) 
                     writers.wait_for_more(30, TIMEOUT_S)
                     assert client.compare().equal
                     check_all_understood(cluster)
-        assert level_of(client) == max(level, FLOOR)
+        assert level_of(client) == level
         check_all_done(client, writers)
         check_all_done(client, released.writers)
 
@@ -138,10 +128,10 @@ def write_large_values(client: Client) -> dict[bytes, bytes]:
     return values
 
 
-def exchange_large_values(old: str, cluster: RealCluster, client: Client) -> None:
+def exchange_large_values(cluster: RealCluster, client: Client) -> None:
     """The clients of both versions read what the other one has written."""
     values = write_large_values(client)
-    assert run_program(old, cluster, "reverse_large_values") == len(values)
+    assert run_program(PREVIOUS, cluster, "reverse_large_values") == len(values)
 
     assert {one.key: one.value[::-1] for one in client.list("large/")} == values
     assert client.compare().equal
@@ -149,21 +139,18 @@ def exchange_large_values(old: str, cluster: RealCluster, client: Client) -> Non
 
 
 @pytest.mark.parametrize("durability", ["disk", "memory"])
-@pytest.mark.parametrize("old", in_tiers(COMPATIBLE, PREVIOUS))
-def test_update_with_large_values(old: str, durability: str, tmp_path: Path) -> None:
-    """Datagrams are small, as between machines, so the values travel in runs of pieces. 0.11.13
-    cuts and joins them in its C module, if this machine can build that. Each version leads each
-    mix, and each upgraded replica must catch up.
+def test_update_with_large_values(durability: str, tmp_path: Path) -> None:
+    """Datagrams are small, as between machines, so the values travel in runs of pieces. Each
+    version leads each mix, and each upgraded replica must catch up.
     """
     options = ("--datagram-bytes", str(DATAGRAM_BYTES_MINIMUM))
-    reported = f"{old}+native" if can_build_native_module(old) else old
 
     with (
-        running_at(max(LEVELS[old]), old, durability, tmp_path, options=options) as cluster,
+        running_at(PREVIOUS_LEVEL, durability, tmp_path, options=options) as cluster,
         cluster.client(timeout=LONG_TIMEOUT_S) as client,
     ):
-        assert {one.answer.version for one in client.status()} == {reported}
-        exchange_large_values(old, cluster, client)
+        assert {one.answer.version for one in client.status()} == {PREVIOUS}
+        exchange_large_values(cluster, client)
 
         for number, name in enumerate(cluster.names):
             stop(cluster, name)
@@ -174,61 +161,7 @@ def test_update_with_large_values(old: str, durability: str, tmp_path: Path) -> 
             # This replica is new, and the next one, if there is one, is old.
             for leader in cluster.names[number : number + 2]:
                 make_leader(cluster, client, leader)
-                exchange_large_values(old, cluster, client)
-
-
-def test_only_a_new_leader_raises_the_level_to_the_floor(tmp_path: Path) -> None:
-    """New clients and followers work below it. A counter has a lease only until then."""
-    with (
-        running_at(COUNTERS, LAST_AT_FLOOR, "disk", tmp_path, options=STABLE_LEADER) as cluster,
-        cluster.client(timeout=LONG_TIMEOUT_S) as client,
-    ):
-        new = min(set(cluster.names) - {cluster.leader(client)})
-        roll(cluster, client, NEW, new)
-        assert client.increment("early", ttl=600) == 1
-        wait_until(lambda: client.get("early") in client.store(new).items)
-        assert level_of(client) == COUNTERS < FLOOR
-
-        make_leader(cluster, client, new)
-        assert client.increment("early", ttl=600) == 2
-        assert client.increment("late", ttl=600) == 1
-        assert client.get("early").lease != 0 == client.get("late").lease
-        wait_until(lambda: level_of(client) == FLOOR)
-
-        assert client.compare().equal
-        check_all_understood(cluster)
-
-
-@pytest.mark.release
-@pytest.mark.parametrize("successor", [NEW, LAST_AT_FLOOR])
-def test_old_times_outlast_a_leader_after_the_level_is_raised(
-    successor: str, tmp_path: Path
-) -> None:
-    """Until then an idle cluster writes nothing. `successor` is the version of the next leader."""
-    with (
-        running_at(COUNTERS, LAST_AT_FLOOR, "disk", tmp_path, options=STABLE_LEADER) as cluster,
-        cluster.client(timeout=LONG_TIMEOUT_S) as client,
-    ):
-        run_program(LAST_AT_FLOOR, cluster, "leave_data")
-        make_leader(cluster, client, "ss-2")
-        roll(cluster, client, NEW, "ss-0")
-        roll(cluster, client, successor, "ss-1")
-
-        before = log_end(client)
-        client.renew_lease(7)
-        time.sleep(2 * TICK_INTERVAL_US / 1e6)
-        assert log_end(client) == before
-
-        raised_s = time.monotonic()
-        make_leader(cluster, client, "ss-0")
-        wait_until(lambda: level_of(client) == FLOOR)
-        for _ in range(8):  # a new leader subtracts all but four of them
-            wait_for_tick(client)
-
-        make_leader(cluster, client, "ss-1")
-        for key, whole_s in {"expiring": 1.2 * HOUR_S, "hourly": HOUR_S}.items():
-            assert 15 < whole_s - client.lifetime(key) < time.monotonic() - raised_s, key
-        assert client.compare().equal
+                exchange_large_values(cluster, client)
 
 
 def test_an_increment_restarts_a_time_until_the_level_is_raised(tmp_path: Path) -> None:
@@ -248,13 +181,13 @@ def test_an_increment_restarts_a_time_until_the_level_is_raised(tmp_path: Path) 
         assert client.update("n", lambda n: str(int(n) + 1), keep_lease=True).value == b"1"
 
     with (
-        cluster_of(LAST_AT_FLOOR, "disk", tmp_path, 1) as cluster,
+        running_at(LASTING_TIMES, "disk", tmp_path, 1) as cluster,
         cluster.client(timeout=LONG_TIMEOUT_S) as client,
     ):
         assert restarts_time(slide)
         roll(cluster, client, NEW)
         assert restarts_time(increment) and restarts_time(slide)
-        assert level_of(client) == FLOOR
+        assert level_of(client) == LASTING_TIMES
 
         client.raise_feature_level()
         client.put("n", "0", ttl=200)
@@ -268,7 +201,7 @@ def test_an_increment_restarts_a_time_until_the_level_is_raised(tmp_path: Path) 
 
 def test_a_release_refuses_a_directory_with_a_level_that_it_lacks(tmp_path: Path) -> None:
     """`level raise` reaches the highest level. The directory stays usable."""
-    lacking = PREVIOUS if LEVEL_SUPPORTED > PREVIOUS_LEVEL else LAST_AT_FLOOR
+    lacking = CREATORS[LEVEL_SUPPORTED - 1]
 
     with (
         cluster_of(lacking, "disk", tmp_path, 1) as cluster,

@@ -1,9 +1,6 @@
 """The source of each release, from the history of this repository."""
 
-import shutil
 import subprocess
-import sys
-import sysconfig
 from pathlib import Path
 
 COMMITS = {
@@ -32,20 +29,14 @@ COMMITS = {
     "0.11.12": "927152fe",
     "0.11.13": "c7d79f3f",
     "0.12.0": "128de4dd",
+    "0.13.0": "8236f8a5",
 }
 RELEASES = tuple(COMMITS)
 """What any of them has stored opens with this version."""
 PREVIOUS = RELEASES[-1]
-"""The release from which a running cluster is upgraded."""
-PREVIOUS_LEVEL = 11
+"""The only release whose clients and members are supported beside this version."""
+PREVIOUS_LEVEL = 12
 """The highest feature level of `PREVIOUS`, at which its new clusters begin."""
-LAST_AT_FLOOR = "0.11.13"
-"""The last release whose highest feature level is the floor."""
-TOO_OLD = "0.10.0"
-"""The last release whose replicas and clients don't work with this version."""
-COMPATIBLE = RELEASES[RELEASES.index("0.11.13") :]
-"""The releases whose clients and members are supported beside this version."""
-COMPILER = ("cc", "-std=c11", "-fPIC", "-shared", "-fvisibility=hidden")
 FILES = Path(__file__).parent / "files"
 
 
@@ -65,21 +56,3 @@ def unpack_package(release: str, directory: Path) -> None:
     metadata = directory / f"raftudp-{release}.dist-info" / "METADATA"
     metadata.parent.mkdir()
     metadata.write_text(f"Metadata-Version: 2.1\nName: raftudp\nVersion: {release}\n")
-
-
-def can_build_native_module(release: str) -> bool:
-    """Whether this is a release 0.11.x, which has a C module, and this machine can compile it."""
-    if not release.startswith("0.11."):
-        return False
-
-    has_headers = Path(sysconfig.get_path("include"), "Python.h").exists()
-    is_supported = sys.platform == "linux" and "t" not in sys.abiflags
-    return is_supported and has_headers and shutil.which(COMPILER[0]) is not None
-
-
-def build_native_module(directory: Path) -> None:
-    """Compile the C module of a release that was unpacked."""
-    folder = directory / "raftudp" / "native"
-    headers = f"-I{sysconfig.get_path('include')}"
-    files = [*folder.glob("*.c"), "-o", folder / "_native.abi3.so"]
-    subprocess.run([*COMPILER, "-O0", headers, *files], check=True)
