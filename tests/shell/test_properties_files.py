@@ -168,3 +168,63 @@ read_keys(["a=1"], {})
 assert "javaproperties" not in sys.modules
 """
     subprocess.run([sys.executable, "-c", program], check=True)
+
+
+AMBIGUOUS = [
+    "shop.accent = #1d4e89",
+    "shop.subject = Order #7 has left",
+    "shop.colours=#fff\t#000",
+    "shop-hosts = one,\\\n    two",
+    "shop.colours = red,\\\n    #000",
+]
+
+
+@pytest.mark.parametrize("entry", AMBIGUOUS)
+@pytest.mark.parametrize("file", ["-", "/dev/fd/63", "env/shop.conf"])
+def test_an_entry_that_may_be_javas_needs_a_format(entry: str, file: str) -> None:
+    with pytest.raises(ValueError, match=r"'shop.*Add --format properties or --format env"):
+        read_keys([f"{entry}\n"], {}, file=file)
+
+
+@pytest.mark.parametrize(("name", "file"), [("env", "-"), (None, "a.ENV"), (None, ".env.local")])
+def test_the_option_or_the_name_says_that_it_is_an_env_file(name: str | None, file: str) -> None:
+    values: dict[bytes, bytes] = {}
+
+    read_keys(["shop.size = 7 #large\n"], values, name, file=file)
+
+    assert values == {b"shop.size": b"7"}
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("shop.size = 7 # see #12\n", {b"shop.size": b"7"}),
+        ("shop.size = 7 ## large\n", {b"shop.size": b"7"}),
+        ("shop.size = 7\n #large\n  a.b = 1", {b"shop.size": b"7", b"a.b": b"1"}),
+        ("shop.size = '7 #a' #large\n", {b"shop.size": b"7 #a"}),
+        ("SIZE=7 #large\nHOSTS=a,\\\n b\n", {b"SIZE": b"7", b"HOSTS": b"a, b"}),
+        (
+            text_in("env", SHOP_VALUES | {b"a.b": b"a #b\\\n c"}),
+            SHOP_VALUES | {b"a.b": b"a #b\\\n c"},
+        ),
+    ],
+)
+def test_a_clear_env_file_needs_no_format(text: str, expected: dict[bytes, bytes]) -> None:
+    values: dict[bytes, bytes] = {}
+
+    read_keys([text], values, file="-")
+
+    assert values == expected
+
+
+def test_nothing_is_imported_until_the_format_is_named(tmp_path: Path, capsys: Captured) -> None:
+    file = tmp_path / "shop"
+    file.write_text("shop.size = 7\nshop.accent = #1d4e89\n")
+    cluster = one_replica()
+
+    assert run(cluster, f"import '{file}' --yes") == 1
+    assert "--format properties" in capsys.readouterr().err
+    assert values_of(cluster) == {}
+
+    assert run(cluster, f"import '{file}' --yes --format properties") == 0
+    assert values_of(cluster) == {b"shop.size": b"7", b"shop.accent": b"#1d4e89"}

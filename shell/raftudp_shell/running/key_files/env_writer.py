@@ -8,10 +8,9 @@ import re
 from typing import Final
 
 from raftudp_shell.parsing.texts import text_of, visible
-from raftudp_shell.running.key_files.env_ambiguities import looks_like_path
+from raftudp_shell.running.key_files.env_ambiguities import VARIABLE_NAME, looks_like_path
 from raftudp_shell.running.key_files.file_warnings import FileWarnings
 
-_VARIABLE_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _PLAIN = re.compile(r"[\w./:@%+,-]+", re.ASCII)
 _SPECIAL = re.compile(r'["\\$`]')
 """Matches a character that needs a backslash inside double quotes in a `.env` file."""
@@ -51,7 +50,7 @@ def line_of(key: bytes, value: bytes, warnings: FileWarnings, *, is_stripped: bo
     breaks takes several lines. `is_stripped` means that `--strip-prefix` was given.
     """
     name = text_of(key)
-    if not _VARIABLE_NAME.fullmatch(name):
+    if not VARIABLE_NAME.fullmatch(name):
         advice = _OTHER_NAMES if is_stripped else _STRIP_PREFIX
         warnings.add(f"{_NO_NAME} {advice}", name)
     written, problem = _written(text_of(value))
