@@ -1,11 +1,12 @@
 """Carries the fields that a type does not know from the old JSON of a key to the new one.
 
 A newer version of the program may have written them. Old and new parts of a value are matched by
-field name or dict key, and items of collections by identity or equality. An unmatched item counts
-as new, and gets no unknown fields.
+field name or mapping key, and items of collections by identity or equality. An unmatched item
+counts as new, and gets no unknown fields.
 """
 
 from collections import Counter, defaultdict
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
@@ -19,6 +20,7 @@ from raftudp.client.typed.class_fields import (
     contents_of,
     extras_of,
     fields_of,
+    is_of_kind,
     is_root_model,
     known_keys,
     parts_of,
@@ -171,7 +173,7 @@ class UnknownFields:
             self.are_dropped |= bool(old and old.has_unknown) and len(places) < len(nested)
         else:
             places = places_in_json(value, parsed) if nested else {}
-            if old and isinstance(value, dict if isinstance(old.value, dict) else type(old.value)):
+            if old and is_of_kind(value, type(old.value)):
                 inner = old.inner
                 is_array = isinstance(parsed, list)
                 for key, unknown in old.unknown.items():
@@ -246,7 +248,7 @@ def _unknown(value: Any, parsed: Any) -> dict[Any, Any]:
     places = set(places_in_json(value, parsed).values())
     if isinstance(value, msgspec.Struct):
         return dict(list(enumerate(parsed))[max(places, default=-1) + 1 :])
-    if isinstance(value, dict) and isinstance(parsed, dict) and len(places) == len(value):
+    if isinstance(value, Mapping) and isinstance(parsed, dict) and len(places) == len(value):
         return {key: one for key, one in parsed.items() if key not in places}  # of a TypedDict
     return {}
 
