@@ -114,6 +114,21 @@ def test_utf_16_without_a_mark_is_named(encoding: str) -> None:
     assert lines_of(data, 3, encoding) == LINES
 
 
+@pytest.mark.parametrize("order", ["utf-32-le", "utf-32-be"])
+@pytest.mark.parametrize("name", ["utf-32", "UTF32", "utf-32-le", "utf_32_be"])
+@pytest.mark.parametrize("size", [1, 3, 1_000])
+def test_utf_32_is_read_if_it_is_named(order: str, name: str, size: int) -> None:
+    data = f"\ufeff{TEXT}".encode(order)
+
+    assert lines_of(data, size, name) == LINES
+    assert "".join(decode_chunks([data], name)) == "\n".join(LINES)
+
+
+@pytest.mark.parametrize("data", [TEXT.encode("utf-32-be"), *list(UNICODE.values())[1:]])
+def test_utf_32_needs_no_mark_and_yields_to_another(data: bytes) -> None:
+    assert lines_of(data, 3, "utf-32-be") == LINES
+
+
 def test_a_file_that_ends_within_a_character_is_damaged() -> None:
     """An incomplete character at the end is an error. It is not dropped."""
     with pytest.raises(TextError, match="byte 0x63 is not UTF-16"):
