@@ -7,7 +7,6 @@ it, so it must stay. Python's own files take a pause in such an input for its en
 import io
 import os
 import select
-import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from typing import IO, TYPE_CHECKING
@@ -65,22 +64,26 @@ def open_input(path: str | os.PathLike[str]) -> io.BufferedReader:
 
 
 def read_whole_line(file: IO[str]) -> str:
-    """Like `readline`, but wait also if `file` is Python's own stream, as in a user's program. That
-    program may read from the stream too, so it can't be replaced.
+    """Like `readline`, but wait also if `file` is one of Python's own files, as in a user's
+    program.
     """
-    line = file.readline()
-    while not line.endswith("\n") and _can_pause(file):
-        select.select([file], [], [])
-        if not (rest := file.readline()):
-            break
-        line += rest
-    return line
+    raw = _raw_file(file)
+    if type(raw) is not io.FileIO or os.get_blocking(raw.fileno()):
+        return file.readline()
+
+    # The user's program may have read ahead, so `file` can be neither replaced nor bypassed. And
+    # its decoder must not see a pause, or it would give up on the first half of a character.
+    with WaitingInput(raw.fileno(), closefd=False) as waiting:
+        raw.readinto = waiting.readinto  # type: ignore[method-assign]  # only for this line of input
+        try:
+            return file.readline()
+        finally:
+            del raw.readinto
 
 
-def _can_pause(file: IO[str]) -> bool:
-    if file is not sys.__stdin__:
-        return False
-    return not os.get_blocking(file.fileno()) and not is_looking_ahead(file)
+def _raw_file(file: IO[str]) -> object:
+    """The unbuffered file from which `file` reads, or None."""
+    return getattr(getattr(file, "buffer", None), "raw", None)
 
 
 @contextmanager
@@ -93,8 +96,7 @@ def without_waiting(file: IO[str]) -> Iterator[None]:
             until_end.callback(_looking_ahead.discard, descriptor)
 
             # Only the flag keeps a file from waiting that a user's program gave to its `Shell`.
-            buffer = getattr(file, "buffer", None)
-            if not isinstance(getattr(buffer, "raw", None), WaitingInput):
+            if not isinstance(_raw_file(file), WaitingInput):
                 until_end.callback(os.set_blocking, descriptor, os.get_blocking(descriptor))
                 os.set_blocking(descriptor, False)
         yield

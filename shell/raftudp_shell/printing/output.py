@@ -12,6 +12,7 @@ from typing import IO, TYPE_CHECKING
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.common.user_files import is_pipe_or_terminal
 from raftudp.common.user_text import without_residue
+from raftudp.common.waiting_files import read_whole_line
 from raftudp.errors import RaftudpError
 from raftudp_shell.parsing.texts import bytes_of, text_of, visible, visible_lines
 from raftudp_shell.printing.command_results import (
@@ -317,7 +318,7 @@ class Output:
             if early_answer is None:
                 stream.write(f"{LINES_DROPPED}\n")
             stream.write(question)
-            answer = early_answer or answers.readline()
+            answer = early_answer or read_whole_line(answers)
         except EOFError:
             stream.write(question)
         except KeyboardInterrupt:

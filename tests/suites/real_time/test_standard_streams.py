@@ -105,20 +105,69 @@ def test_a_pause_is_not_the_end_of_the_input(lines: list[str]) -> None:
     assert output == b"del --prefix app/old/\n"
 
 
-def test_a_shell_in_a_users_program_waits_for_the_whole_line() -> None:
-    program = """
+def own_shell(preparation: str) -> list[str]:
+    """The arguments with which Python runs a user's shell, after that has read one line itself."""
+    program = f"""
+import sys
 from unittest.mock import MagicMock
+from raftudp import InvalidRequest
 from raftudp_shell.shell import Shell
 
 class MyShell(Shell):
     prompt = intro = ""
     def do_echo(self, text):
         print(text)
+    def do_fail(self, text):
+        raise InvalidRequest('no')
 
+{preparation}
 input()
-MyShell(MagicMock()).cmdloop()
+MyShell(MagicMock(epoch=None)).cmdloop()
 """
-    assert output_for(["-c", program], b"first\necho app/", b"old/\n") == b"app/old/\n"
+    return ["-c", program]
+
+
+def test_a_shell_in_a_users_program_waits_for_the_whole_line() -> None:
+    assert output_for(own_shell(""), b"first\necho app/", b"old/\n") == b"app/old/\n"
+
+
+@pytest.mark.parametrize(
+    "preparation",
+    [
+        "sys.stdin.reconfigure(errors='strict')",
+        "sys.stdin.reconfigure(errors='surrogateescape')",
+        "sys.stdin = open(0, errors='replace', closefd=False)",
+    ],
+)
+def test_a_shell_in_a_users_program_waits_inside_a_character(preparation: str) -> None:
+    arguments = own_shell(f"{preparation}\nsys.stdout.reconfigure(errors='strict')")
+
+    output = output_for(arguments, b"first\necho 5\xe2\x82", b"\xac\necho last")
+
+    assert output == "5€\nlast\n".encode()
+
+
+def test_a_failed_script_is_reported_although_half_a_character_waits() -> None:
+    reader, writer = os.pipe()
+    os.write(writer, b"first\nfail\necho 5\xe2\x82")
+    arguments = own_shell("sys.stdin.reconfigure(errors='strict')")
+
+    _, errors = start(arguments, stdin=reader, stderr=subprocess.PIPE).communicate()
+
+    os.close(reader)
+    os.close(writer)
+    assert b"nothing was run after line 1" in errors
+
+
+def test_a_question_in_a_users_program_waits_for_the_whole_answer() -> None:
+    program = """
+import sys
+from raftudp_shell.printing.output import Output
+from raftudp_shell.printing.questions import Question
+
+print(Output().ask(sys.stdin, Question("continue? ", "y")))
+"""
+    assert output_for(["-c", program], b"y", b"ikes\n") == b"yikes\n"
 
 
 def test_a_backup_with_a_pause_is_read_whole(tmp_path: Path) -> None:
