@@ -2,7 +2,7 @@
 
 from bisect import insort
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from operator import attrgetter
 from typing import Final, NamedTuple
 
@@ -10,15 +10,16 @@ from raftudp.core.consensus.trace import Action, TraceEvent
 from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.formats.wire.admin_messages import HistoryAnswer, PastEvent
-from raftudp.formats.wire.client_messages import StatusAnswer
+from raftudp.formats.wire.client_messages import Follower, StatusAnswer
 from raftudp.formats.wire.replica_states import ReplicaState
 from raftudp.limits import PAGE_COMMITS_MAXIMUM, PAGE_EVENTS_MAXIMUM
 from raftudp.server.runtime.log.log_messages import message_of, state_message
 from raftudp.server.runtime.log.telemetry import snake_case
 from raftudp.timeline.causal_order import in_causal_order
-from raftudp.timeline.events import OBSERVED, Event
+from raftudp.timeline.events import OBSERVED, Event, Name
 from raftudp.timeline.lanes import CANDIDATE, FOLLOWER, JOINING, LEADER, PRE_CANDIDATE, spans
 from raftudp.timeline.records import ENDS_PROCESS
+from raftudp.timeline.timing import SILENT_US
 
 TOLERANCE_US: Final = 2_000_000
 """Maximum difference between two computed times that still count as the same event. Servers report
@@ -26,9 +27,11 @@ how long ago an event was, so its computed time varies with the delay of each an
 """
 _ACTIONS: Final[Mapping[str, Action]] = {action.value: action for action in Action}
 _REPEATED: Final = {Action.PRE_CAMPAIGN, Action.REFUSE_VOTE}
-"""The server actions that the timeline records only once if they repeat identically within a term.
-Without a quorum, they happen twice a second.
+"""The server actions that the timeline records only once if they repeat identically within a term,
+until the server follows a leader again. Without a quorum, they happen twice a second.
 """
+_ALTERNATING: Final = {Action.PRE_CAMPAIGN, Action.FOLLOW}
+"""The actions of a server that loses and finds its leader. A term can have many of each."""
 _TIME: Final = attrgetter("at_us")
 
 
@@ -88,9 +91,24 @@ class Recorder:
             else:
                 record.handle_silence(status_us)
 
+        if evidence.leader is not None:
+            self._observe_followers(evidence.leader, evidence.answers, status_us)
+
         # A silent server is known by its address at first, and later by its name.
         self._records = {server: self._records[server] for server in evidence.addresses}
         self._discard_oldest()
+
+    def _observe_followers(
+        self, leader: StatusAnswer, answering: Collection[str], asked_us: int
+    ) -> None:
+        """Record which followers stop or start answering the leader. A leader only logs that, so
+        its history does not have it.
+        """
+        for follower in leader.followers:
+            if follower.name in answering:  # the others are recorded as unreachable
+                record = self._record_of(follower.name)
+                if event := record.handle_contact(leader.name, follower, asked_us):
+                    self._record_of(leader.name).add(event)
 
     def _record_of(self, server: str) -> _ServerRecord:
         return self._records.setdefault(server, _ServerRecord(server))
@@ -145,10 +163,18 @@ class _ServerRecord:
         the next poll recognises events that are already recorded. The keys have `ago_us` set to 0,
         because that field changes with each poll.
         """
+        self._repeating: set[PastEvent] = set()
+        """The keys of `_told_us` whose repetitions are left out."""
         self._history_us: int | None = None
         """When the latest history that arrived was requested. None if none has arrived."""
         self._had_history = False
         """Whether the server's latest status came with a history."""
+        self._unheard_us: int | None = None
+        """Since when the polls show a leader that has never heard this server. None if the latest
+        one does not.
+        """
+        self._is_unheard = False
+        """Whether the latest event about this server's contact with a leader is its silence."""
 
     def ran_at(self, at_us: int) -> None:
         """Record that this server was still running at `at_us`, according to another server's
@@ -165,7 +191,7 @@ class _ServerRecord:
         if name in {"stopped", "crashed"} and self.has_ended():
             return
         event = self._event(name, at_us)
-        self._add(event)
+        self.add(event)
         if name in {*ENDS_PROCESS, "paused", "unreachable"}:
             self._absence = event
         elif name in {"started", "resumed", "reachable"}:
@@ -182,6 +208,29 @@ class _ServerRecord:
         if self._absence is None and (self._is_silent or self._answer is None):
             self.note("unreachable", self.last_seen_us(asked_us))
         self._is_silent = True
+
+    def handle_contact(self, leader: str, follower: Follower, asked_us: int) -> Event | None:
+        """Return an event of the leader if this server has stopped answering it, or answers again.
+        `follower` is what the leader's status says about this server.
+        """
+        if follower.last_heard_us is not None:
+            self._unheard_us = None
+            heard_us = asked_us - follower.last_heard_us
+        else:
+            self._unheard_us = self._unheard_us or asked_us
+            heard_us = self._unheard_us
+
+        name = self._server
+        is_silent = asked_us - heard_us >= SILENT_US
+        if is_silent and not self._is_unheard:
+            self._is_unheard = True
+            text = f"{name} does not answer."
+            return Event(heard_us + SILENT_US, leader, Name.MEMBER_SILENT, text, other=name)
+        if self._is_unheard and not is_silent and follower.last_heard_us is not None:
+            self._is_unheard = False
+            text = f"{name} answers again."
+            return Event(asked_us, leader, Name.MEMBER_ANSWERS, text, other=name)
+        return None
 
     def news(self, history: HistoryAnswer | None, asked_us: int, wait_us: int) -> _News:
         """Return the events in `history` that the server's previous history did not have. Actions
@@ -202,8 +251,12 @@ class _ServerRecord:
             self._told_us[key] = at_us + wait_us
 
             action = _ACTIONS.get(past.action)
-            is_known = key in before and (action in _REPEATED or at_us < before[key] + TOLERANCE_US)
-            if action is not None and not is_known:
+            if action is not None and not self._is_known(key, at_us, before):
+                if action in _REPEATED:
+                    self._repeating.add(key)
+                elif action is Action.FOLLOW:
+                    self._repeating.clear()
+
                 other = ServerId(past.other, b"") if past.other else None
                 text = message_of(
                     TraceEvent(action, past.term, 0, other, past.detail), self._server
@@ -214,8 +267,27 @@ class _ServerRecord:
                     at_us = max(at_us, self._history_us)
                 found.append(Event(at_us, self._server, name, text, past.term, other=past.other))
 
+        self._repeating.intersection_update(self._told_us)
         self._history_us = asked_us
         return _News(found, until_us)
+
+    def _is_known(self, key: PastEvent, at_us: int, before: Mapping[PastEvent, int]) -> bool:
+        """Whether the event `key`, which is the last one in `_told_us`, is recorded already or only
+        a repetition. `before` is `_told_us` of the previous history.
+        """
+        if key not in before:
+            return False
+        if key in self._repeating:
+            return True
+
+        # A history has each event once, in the order of their latest times. So an event that has
+        # overtaken another one has happened again, however soon.
+        if key.action in _ALTERNATING:
+            earlier = list(before)
+            overtaken = self._told_us.keys() & earlier[earlier.index(key) + 1 :]
+            if any(other.action in _ALTERNATING for other in overtaken):
+                return False
+        return at_us < before[key] + TOLERANCE_US
 
     def handle_answer(self, answer: StatusAnswer, role: str, news: _News, asked_us: int) -> None:
         """Record the new events from the server's history, and the changes in its status."""
@@ -224,7 +296,7 @@ class _ServerRecord:
             self._handle_return(answer, role, first_event_us, asked_us)
 
         for event in news.events:
-            self._add(event)
+            self.add(event)
 
         # A status that may be older than an event would undo it. The next poll brings a newer one.
         if news.until_us <= asked_us:
@@ -273,7 +345,7 @@ class _ServerRecord:
     def _set_state(self, state: ReplicaState, at_us: int) -> None:
         if state != self._state:
             text = state_message(state, self._server)
-            self._add(Event(at_us, self._server, "state", text, state=state))
+            self.add(Event(at_us, self._server, "state", text, state=state))
         self._state = state
 
     def _set_role(self, role: str, term: int, at_us: int) -> None:
@@ -284,7 +356,7 @@ class _ServerRecord:
             role = JOINING
         observed = self._observed(role, term, at_us)
         if self._role_at(at_us) != observed:
-            self._add(observed)
+            self.add(observed)
 
     def _role_at(self, at_us: int) -> Event | None:
         lane = spans((event for event in self.events if event.at_us <= at_us), at_us)
@@ -303,5 +375,5 @@ class _ServerRecord:
     def _event(self, name: str, at_us: int) -> Event:
         return Event(at_us, self._server, name, f"{self._server}: {name.replace('_', ' ')}.")
 
-    def _add(self, event: Event) -> None:
+    def add(self, event: Event) -> None:
         insort(self.events, event, key=_TIME)

@@ -1,6 +1,6 @@
 """Answers of servers, for the tests of the recorder and of the page that draws its events."""
 
-from raftudp.core.consensus.vocabulary import NO_MEMBERSHIP
+from raftudp.core.consensus.vocabulary import NO_MEMBERSHIP, Cluster, Member, Membership
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.reports import ServerReport
 from raftudp.formats.wire.admin_messages import HistoryAnswer, PastEvent
@@ -8,6 +8,8 @@ from raftudp.formats.wire.client_messages import LeaderHint, StatusAnswer
 from raftudp.gateways.http.dashboard.recorder import Recorder
 
 SECOND = 1_000_000
+CLUSTER = Cluster(bytes(16), 1, bytes(16))
+MEMBERS = Membership(tuple(Member(name, f"{name}:1", bytes(16)) for name in "abc"))
 FOLLOWER = StatusAnswer(
     *(0, "a", bytes(16), "follower", "ready", "disk", 2, LeaderHint("b", "b:1")),
     *(5, 5, 5, 2, None, 0, "0.3.0", NO_MEMBERSHIP, False, True, ()),

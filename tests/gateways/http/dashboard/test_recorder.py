@@ -5,11 +5,18 @@ import pytest
 from raftudp.diagnosis.evidence import Evidence, LocalProcesses
 from raftudp.diagnosis.reports import ServerReport
 from raftudp.formats.wire.admin_messages import HistoryAnswer, PastEvent
+from raftudp.formats.wire.client_messages import Follower
 from raftudp.gateways.http.dashboard import recorder as module
 from raftudp.gateways.http.dashboard.recorder import Recorder
 from raftudp.timeline.lanes import spans
 from raftudp.timeline.story import story
-from tests.gateways.http.dashboard.recorded_answers import FOLLOWER, SECOND, late_election
+from tests.gateways.http.dashboard.recorded_answers import (
+    CLUSTER,
+    FOLLOWER,
+    MEMBERS,
+    SECOND,
+    late_election,
+)
 
 
 def answer(recorder: Recorder, second: int, *past: tuple[float, str], **status: object) -> None:
@@ -149,3 +156,95 @@ def test_a_status_does_not_undo_a_later_election(has_history: bool) -> None:
     lane = [span.role for span in spans(events, 20 * SECOND) if span.server == "a"]
     assert lane == ["follower", "pre-candidate", "candidate", "leader"]
     assert [one.server for one in story(events, 20 * SECOND).outages].count(None) == 1
+
+
+def pre_votes_s(recorder: Recorder) -> list[float]:
+    return [event.at_us / SECOND for event in recorder.events() if event.name == "pre_campaign"]
+
+
+def test_repeated_pre_votes_are_recorded_once() -> None:
+    """The last repetition arrives together with its end."""
+    recorder = Recorder()
+    answer(recorder, 10, (1, "Follow"), (9.5, "PreCampaign"))
+    answer(recorder, 20, (1, "Follow"), (19.5, "PreCampaign"))
+    answer(recorder, 30, (28.5, "PreCampaign"), (29, "Follow"))
+    answer(recorder, 31, (28.5, "PreCampaign"), (29, "Follow"))
+    assert pre_votes_s(recorder) == [9.5]
+
+
+@pytest.mark.parametrize("second", [12, 40])
+def test_a_pre_vote_after_a_leader_was_heard_is_new(second: int) -> None:
+    """The server was cut off and healed. Then its leader fails, in the same term."""
+    recorder = Recorder()
+    answer(recorder, 10, (1, "Follow"), (9.5, "PreCampaign"))
+    answer(recorder, 11, (10.25, "PreCampaign"), (10.5, "Follow"))
+    answer(recorder, second, (10.5, "Follow"), (second - 0.5, "PreCampaign"))
+    answer(recorder, second + 5, (10.5, "Follow"), (second + 4.5, "PreCampaign"))
+    assert pre_votes_s(recorder) == [9.5, second - 0.5]
+
+
+def test_two_short_cuts_in_a_row_are_both_recorded() -> None:
+    recorder = Recorder()
+    answer(recorder, 10, (9.25, "PreCampaign"), (9.75, "Follow"))
+    answer(recorder, 11, (9.75, "Follow"), (10.5, "PreCampaign"))
+    answer(recorder, 12, (10.5, "PreCampaign"), (11.25, "Follow"))
+    names = [event.name for event in recorder.events() if event.other]
+    assert names == ["pre_campaign", "follow"] * 2
+
+
+def poll_leader(
+    recorder: Recorder, second: int, heard_s: float | None, *, answers: bool = True
+) -> None:
+    """The leader b last heard a in the second `heard_s`. `answers`: whether a answers the poll."""
+    last_heard_us = None if heard_s is None else int((second - heard_s) * SECOND)
+    follower = Follower("a", 5, 0, None, last_heard_us)
+    own = FOLLOWER._replace(uptime_s=second, cluster=CLUSTER, membership=MEMBERS)
+    leader = own._replace(name="b", role="leader", followers=(follower,))
+    reports = [
+        ServerReport("a:1", "a", own if answers else None, None),
+        ServerReport("b:1", "b", leader, None),
+        ServerReport("c:1", "c", own._replace(name="c"), None),
+    ]
+    recorder.observe(Evidence(reports), *[second * SECOND] * 3)
+
+
+@pytest.mark.parametrize("heard_s", [10, None])
+def test_a_follower_that_is_cut_off_has_a_sentence(heard_s: int | None) -> None:
+    """It still answers the gateway, and no button has caused its fault."""
+    recorder = Recorder()
+    poll_leader(recorder, 9, 9)
+    for second in range(10, 18):
+        poll_leader(recorder, second, heard_s)
+    poll_leader(recorder, 18, 18)
+    poll_leader(recorder, 19, 19)
+    assert sentences(recorder) == [
+        "b leads term 2",
+        "a stopped answering the leader",
+        "a answers the leader again after 8 s",
+    ]
+
+
+def test_a_late_follower_has_no_sentence() -> None:
+    recorder = Recorder()
+    for second, heard_s in ((10, None), (11, None), (12, 11.5), (13, 11.5), (14, 14)):
+        poll_leader(recorder, second, heard_s)
+    assert sentences(recorder) == ["b leads term 2"]
+
+
+def test_a_silence_with_a_known_cause_is_told_once() -> None:
+    recorder = Recorder()
+    poll_leader(recorder, 10, 10)
+    recorder.note("a", "cut_off", 10 * SECOND + 1)
+    poll_leader(recorder, 15, 10)
+    recorder.note("a", "healed", 16 * SECOND)
+    poll_leader(recorder, 17, 17)
+    for second in (18, 19, 20):
+        poll_leader(recorder, second, 17, answers=False)
+    poll_leader(recorder, 21, 17)
+    poll_leader(recorder, 22, 22)
+    assert sentences(recorder)[1:] == [
+        "a was cut off",
+        "a is connected again after 6 s",
+        "a stopped answering",
+        "a answers again after 4 s",
+    ]
