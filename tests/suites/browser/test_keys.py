@@ -81,6 +81,37 @@ def test_browse_search_and_watch(page: Page, gateway: LocalGateway, client: Clie
     expect(names).to_have_count(400)
 
 
+def test_the_focus_stays_in_the_keys(page: Page, gateway: LocalGateway, client: Client) -> None:
+    """A folder and "More" both disappear when they are pressed."""
+    for start in range(0, 250, 50):
+        client.transact(put={f"many/{n:03}": "1" for n in range(start, start + 50)})
+    open_folder(page, gateway, "many/")
+    assert page.evaluate("document.activeElement.matches('#path :last-child')")
+
+    page.press("#more", "Enter")
+    expect(page.locator("#keys button")).to_have_count(250)
+    assert page.locator(":focus").all_inner_texts() == ["200"]
+
+
+def test_a_double_click_opens_only_the_folder(
+    page: Page, gateway: LocalGateway, client: Client
+) -> None:
+    """The folder's first key is under the mouse at the second click."""
+    client.put("twice/inner/a", "1")
+    open_folder(page, gateway, "twice/")
+    press(page, "inner/")
+    expect(page.locator("#keys:not(.outdated) button")).to_have_text(["a"])
+    page.evaluate("livePage.editor.open = (key) => { window.opened = key; }; null")
+
+    page.mouse.down(click_count=2)
+    page.mouse.up(click_count=2)
+    assert page.evaluate("window.opened") is None
+
+    page.mouse.down()
+    page.mouse.up()
+    assert page.evaluate("window.opened") == "twice/inner/a"
+
+
 def test_a_change_is_deliberate(page: Page, gateway: LocalGateway, client: Client) -> None:
     """It needs the switch, overwrites no other change, and keeps bytes and line ends."""
     key = b"edit/\xff?"
@@ -183,6 +214,26 @@ def test_a_slow_save_keeps_to_its_editor(page: Page, gateway: LocalGateway, clie
     press(page, "Save")
     expect(value).to_be_hidden()
     assert [item.value for item in client.list("slow/")] == [b"next", b"next"]
+
+
+def test_slow_requests_say_that_they_wait(
+    page: Page, gateway: LocalGateway, client: Client
+) -> None:
+    client.put("waiting/a", "old")
+    open_folder(page, gateway, "waiting/")
+    press(page, "Allow changes")
+    held = press_and_hold_answer(page, "a")
+    expect(page.locator("#notice")).to_contain_text("The read waits for a majority.")
+    held.pop().continue_()
+    page.fill("#editor-value", "new")
+    assert page.locator("#notice").is_hidden()
+    assert "waits" not in page.inner_text("#editor")
+
+    held = press_and_hold_answer(page, "Save")
+    assert "The change waits for a majority." in page.inner_text("#editor")
+    held.pop().abort()
+    expect(page.locator("#editor-error")).to_contain_text("does not answer")
+    assert "waits" not in page.inner_text("#editor")
 
 
 def test_a_slow_read_leaves_an_editor_alone(
@@ -298,7 +349,9 @@ def test_a_deleted_key_is_named(
 
 
 def test_the_text_outlives_the_session(page: Page, gateway: LocalGateway, client: Client) -> None:
-    """The editor and its question make room for the sign-in, and the text can be saved after it."""
+    """The editor and its question make room for the sign-in, and the text can be saved after it.
+    The new session begins read-only, so Save asks first.
+    """
     client.put("session/a", "old")
     open_folder(page, gateway, "session/")
     press(page, "Allow changes")
@@ -311,7 +364,12 @@ def test_the_text_outlives_the_session(page: Page, gateway: LocalGateway, client
 
     page.get_by_label("Token", exact=True).fill(gateway.token)
     press(page, "Sign in")
+    expect(page.locator("#editor")).to_be_visible()
+    assert page.get_attribute("#allow", "aria-pressed") == "false"
     press(page, "Save")
+    expect(page.locator("#question-title")).to_have_text("Allow changes?")
+    assert client.get("session/a").value == b"old"
+    confirm(page)
     expect(page.locator("#keys td").nth(1)).to_have_text("new")
 
 

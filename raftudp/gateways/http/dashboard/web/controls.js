@@ -37,6 +37,10 @@ class Controls {
     this.onChange();
   }
 
+  forbid() {
+    this.#setAllowed(false);
+  }
+
   /** Resolves to whether changes are allowed. Asks if the switch is off. */
   async allow() {
     if (!this.isAllowed) this.#setAllowed(await confirmed("Allow changes", "So far this page only reads. Its buttons act on the real servers and their data."));

@@ -2,6 +2,9 @@
 
 /** Locks, tokens and the like. A lock that was saved here would never expire. */
 const SYSTEM_PREFIX = "raftudp/";
+/** A key that opens within this time needs no message. */
+const SLOW_READ_MS = 500;
+const READ_WAITS = "The read waits for a majority.";
 
 function timeLeft(seconds) {
   const [size, unit] = [[86400, "day"], [3600, "hour"], [60, "minute"]].find(([length]) => seconds >= 2 * length) ?? [1, "second"];
@@ -29,12 +32,15 @@ class KeyEditor {
     $("editor").addEventListener("close", () => this.session && !$("editor").open && this.#end());
     window.addEventListener("beforeunload", (event) => this.#isChanged() && event.preventDefault());
     $("editor-form").addEventListener("input", () => this.#updateFields());
-    $("editor-form").addEventListener("submit", (event) => {
+    $("editor-form").addEventListener("submit", async (event) => {
       event.preventDefault();
-      if (this.#edit.canSave) this.#send(this.#edit, "PUT", $("editor-value").value.replaceAll("\n", this.#edit.lineEnd));
+      const edit = this.#edit;
+      // The editor outlives a session, but "Allow changes" does not.
+      if (edit.canSave && await controls.allow()) this.#send(edit, "PUT", $("editor-value").value.replaceAll("\n", edit.lineEnd));
     });
     $("editor-delete").addEventListener("click", async () => {
       const edit = this.#edit;
+      if (!await controls.allow()) return;
       if (await confirmed("Delete the key", `${readable(edit.key)} can't be restored without a backup.`)) this.#send(edit, "DELETE", null);
     });
   }
@@ -111,6 +117,7 @@ class KeyEditor {
 
   async open(key) {
     const opening = ++this.#openings;
+    const timer = setTimeout(() => notify(READ_WAITS, "warning"), SLOW_READ_MS);
     let response, bytes, lease, seconds;
     try {
       response = await request("GET", `v1/keys?key=${inAddress(key)}`);
@@ -120,6 +127,9 @@ class KeyEditor {
     } catch (error) {
       notify(error.message, "error");
       return;
+    } finally {
+      clearTimeout(timer);
+      if ($("notice-text").textContent === READ_WAITS) notify("");
     }
     if (opening !== this.#openings) return;
     // A text area turns every line end into \n, so only one kind can be restored.
@@ -153,11 +163,13 @@ class KeyEditor {
     $("editor-value").readOnly = !canSave || isSending;
     Object.assign($("editor-save"), { hidden: !canSave, disabled: isSending || !this.#isChanged() });
     Object.assign($("editor-delete"), { hidden: !canDelete, disabled: isSending });
+    setText($("editor-progress"), isSending ? "The change waits for a majority." : "");
   }
 
   async #send(edit, method, body) {
     const key = edit.key ?? bytesOf($("editor-key").value);
     edit.isSending = true;
+    setText($("editor-error"), "");
     this.#updateFields();
     try {
       if (key.startsWith(SYSTEM_PREFIX)) throw new Error(`Keys that begin with ${SYSTEM_PREFIX} belong to raftudp. Choose another name.`);

@@ -95,16 +95,19 @@ class Keys {
   constructor(editor) {
     this.editor = editor;
     $("new-key").addEventListener("click", () => editor.create(this.#prefix));
-    $("more").addEventListener("click", () => this.#readMore());
+    $("more").addEventListener("click", () => this.#showMore());
     $("search").addEventListener("input", () => this.#restart("Searching…", 250));
   }
 
   /** The watch starts before the first page is read, so no change is missed. */
   start(prefix = this.#prefix) {
     this.stop();
-    if (prefix !== this.#prefix) this.#changes = [];
+    const isOtherFolder = prefix !== this.#prefix;
+    const losesFocus = document.activeElement.closest(isOtherFolder ? "#keys, #path" : "#path") !== null;
+    if (isOtherFolder) this.#changes = [];
     this.#prefix = prefix;
     this.#drawPath();
+    if (losesFocus) $("path").lastChild.focus({ preventScroll: true });
     this.#setState(this.#state || "Reading…");
     this.listing = new Listing(prefix, $("search").value);
     const failed = ({ data }) => (data ? this.#restart(errorText(JSON.parse(data).error), 2000) : this.#explainFailure());
@@ -162,6 +165,14 @@ class Keys {
     }
   }
 
+  /** The button "More" disappears, so the focus waits on the last row, and then moves to the first new one. */
+  async #showMore() {
+    const lastRow = $("keys").lastChild, focus = (row) => row?.querySelector("button").focus({ preventScroll: true });
+    focus(lastRow);
+    await this.#readMore();
+    if (lastRow?.contains(document.activeElement)) focus(lastRow.nextSibling);
+  }
+
   async #handleChange(change) {
     this.listing.apply(change);
     const value = change.value === null ? null : preview(change.value);
@@ -206,7 +217,11 @@ class Keys {
   }
 
   #rowElement(key) {
-    const click = () => (element.row.isFolder ? location.assign(`#keys/${inAddress(key)}`) : this.editor.open(key));
+    const click = ({ detail }) => {
+      if (detail > 1) return; // after the first click of a double click, another row is under the mouse
+      if (element.row.isFolder) location.assign(`#keys/${inAddress(key)}`);
+      else this.editor.open(key);
+    };
     const element = this.#elements.get(key) ?? html("tr", { click }, html("td", {}, html("button")), html("td"), html("td", { class: "figure" }));
     const row = this.listing.rows.get(key), [name, value, revision] = element.children;
     if (row.isChanged && row !== element.row) element.animate({ background: ["#f0a81c55", "transparent"] }, 1500);

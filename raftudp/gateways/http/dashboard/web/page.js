@@ -28,6 +28,7 @@ class LivePage {
     this.seesCluster = session.rights.includes("status");
     this.seesKeys = session.read.length + session.write.length > 0 || !this.seesCluster;
     this.#view = null;
+    this.controls.forbid();
     this.keys.clear();
     document.title = "raftudp";
     $("sign-in").reset();
