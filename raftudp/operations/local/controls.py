@@ -27,6 +27,13 @@ class Faults(NamedTuple):
     cut_off: Sequence[str]
 
 
+class RunningAction(NamedTuple):
+    """An action that has begun and not ended, with the names of its replicas."""
+
+    action: str
+    names: Sequence[str]
+
+
 class _PastAction(NamedTuple):
     at_us: int
     action: str
@@ -45,6 +52,7 @@ class Controls:
         self._lock = threading.Lock()
         self._isolated: list[str] = []
         self._past: list[_PastAction] = []
+        self.running: RunningAction | None = None
         self.done: deque[tuple[str, str, int]] = deque()
         """The completed actions that the dashboard has not yet taken for its timeline. Each is a
         tuple of the replica's name, an event name such as "killed", and the monotonic time in
@@ -120,6 +128,7 @@ class Controls:
         if not self._lock.acquire(blocking=False):
             raise RaftudpError("another action is still running; try again when it has ended")
         try:
+            self.running = RunningAction(action, names)
             leader = self._leader() if action in _FAILURES else None
             self._actions[action](names)
 
@@ -127,6 +136,7 @@ class Controls:
             past = _PastAction(monotonic_us(), action, names, ends_term or action == "recover")
             self._past = [*self._recent_actions(), past]
         finally:
+            self.running = None
             self._lock.release()
 
     def _leader(self) -> str | None:

@@ -2,6 +2,7 @@
 
 import os
 import re
+import threading
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -9,6 +10,8 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from raftudp import LocalCluster
+from raftudp.system.marker.content import MarkerContent
+from raftudp.system.marker.file_marker import FileMarker
 from tests.suites.browser.live_page import (
     confirm,
     gateway_with_buttons,
@@ -78,6 +81,40 @@ def test_revisions_after_a_recovery_are_whole(page: Page, local: LocalCluster) -
     for screen in (DESKTOP, PHONE):
         page.set_viewport_size(screen)
         assert cell.evaluate("cell => cell.scrollWidth - cell.clientWidth") == 0
+
+
+def test_a_running_recovery_is_not_called_interrupted(
+    page: Page, local: LocalCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The recovery is held after it has changed the marker file."""
+    may_continue = threading.Event()
+    replace = FileMarker.replace
+
+    def replace_and_wait(marker: FileMarker, old: MarkerContent, new: MarkerContent) -> bool:
+        is_replaced = replace(marker, old, new)
+        may_continue.wait()
+        return is_replaced
+
+    local.wipe("ss-0", "ss-1")
+    monkeypatch.setattr(FileMarker, "replace", replace_and_wait)
+    press(page, "Recover from ss-2")
+    confirm(page)
+    try:
+        expect(page.locator("#problem")).to_contain_text("being recovered with the data of ss-2")
+        expect(page.locator("#remedy")).to_be_hidden()
+    finally:
+        may_continue.set()
+
+    expect(page.locator("#problem")).to_contain_text("The cluster works")
+
+
+def test_a_partition_without_a_button_has_a_sentence(page: Page, local: LocalCluster) -> None:
+    follower = min(set(local.names) - {leader_of_all(page)})
+    local.partition(follower)
+    expect(page.locator("#story")).to_contain_text(f"{follower} stopped answering the leader")
+
+    local.partition()
+    expect(page.locator("#story")).to_contain_text(re.compile(f"{follower} .{{5,20}} again after"))
 
 
 def test_the_keyboard_stays_on_the_main_button(page: Page, local: LocalCluster) -> None:

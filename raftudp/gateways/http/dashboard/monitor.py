@@ -17,7 +17,7 @@ from raftudp.diagnosis.places import Places
 from raftudp.errors import ClientError
 from raftudp.gateways.http.dashboard.recorder import Recorder
 from raftudp.gateways.http.dashboard.view import cluster_view
-from raftudp.operations.local.controls import Controls
+from raftudp.operations.local.controls import Controls, RunningAction
 from raftudp.timeline.chart_data import chart_data
 
 VIEW_AGE_US: Final = 200_000
@@ -65,13 +65,20 @@ class Monitor:
             return self._view
 
     async def _new_view(self) -> JsonObject:
+        running = self._running_action()
         evidence = await self._ask()
         faults = None if self._controls is None else self._controls.faults()
         evidence = await survey(self._client, evidence, asyncio.to_thread, SILENT_TIMEOUT_S)
+        # The evidence may show the middle of an action that began or ended during the poll.
+        running = self._running_action() or running
+
         now_us = monotonic_us()
         chart = chart_data(self._recorder.events(), list(evidence.addresses), 0, now_us)
         chart["start"] = round(time.time_ns() // 1_000 - monotonic_us(), -4)
-        return {**cluster_view(evidence, faults, self._recorder.ended()), "chart": chart}
+        return {**cluster_view(evidence, faults, self._recorder.ended(), running), "chart": chart}
+
+    def _running_action(self) -> RunningAction | None:
+        return None if self._controls is None else self._controls.running
 
     async def _ask(self) -> Evidence:
         """Ask the servers for their status and history, record the new events, and return the

@@ -5,15 +5,16 @@ from typing import Final
 
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.common.sentences import Names
-from raftudp.diagnosis.advice import WORKS
+from raftudp.diagnosis.advice import ELECTION, WORKS
 from raftudp.diagnosis.cluster_rules.local_processes import add_process_problems
 from raftudp.diagnosis.cluster_rules.order import diagnose_cluster
 from raftudp.diagnosis.commands import INIT
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding
+from raftudp.diagnosis.voters import Voters
 from raftudp.formats.wire.replica_states import ReplicaRole
 from raftudp.gateways.http.dashboard.recorder import role_of
-from raftudp.operations.local.controls import Faults
+from raftudp.operations.local.controls import Faults, RunningAction
 from raftudp.timeline.lanes import STARTING
 
 _ROLES: Final[dict[ReplicaRole, str]] = {"blank": "empty", "learner": "catching up"}
@@ -21,15 +22,32 @@ _WITHOUT_MAJORITY: Final = {"members-down", "members-catching-up", "quorum-lost"
 """The values of `Finding.cause` which mean that there is no majority. The page then shows no
 leader, because a server that still claims to lead will step down.
 """
-_PASSING: Final = {"election", "catching-up", "members-catching-up"}
+_PASSING: Final = {"catching-up", "members-catching-up"}
+_MAJORITY_GONE: Final = Finding("members-down", "Too few members are left for a majority.")
+_PROGRESS: Final = {
+    "recover": "The cluster is being recovered with the data of {servers}.",
+    "init": "A new cluster is being created.",
+}
+"""The summary while one of these actions runs. The diagnosis can't tell that from an interruption.
+"""
 
 
-def cluster_view(evidence: Evidence, faults: Faults | None, ended: Collection[str]) -> JsonObject:
+def cluster_view(
+    evidence: Evidence,
+    faults: Faults | None,
+    ended: Collection[str],
+    running: RunningAction | None = None,
+) -> JsonObject:
     """The JSON of the page. `faults` is None if the page has no buttons. `ended` has the servers
     that have not answered since their process ended.
     """
+    starting = [name for name in evidence.silent if name in ended and evidence.runs(name)]
     finding = diagnose_cluster(evidence)
     leader = None if finding.cause in _WITHOUT_MAJORITY else evidence.leader
+    if leader is not None and faults is not None and not _has_majority(evidence, faults, starting):
+        leader = None
+        finding = add_process_problems(_MAJORITY_GONE, evidence)
+
     cluster = evidence.newest[0].cluster if evidence.newest else None
     if leader is None or not leader.is_open:
         severity = "error"
@@ -38,18 +56,33 @@ def cluster_view(evidence: Evidence, faults: Faults | None, ended: Collection[st
         severity = "warning" if has_faults or finding.cause != WORKS.cause else "good"
 
     paused = () if faults is None else faults.paused
-    starting = [name for name in evidence.silent if name in ended and evidence.runs(name)]
     if awaited := [name for name in starting if name not in paused]:
         finding = _while_starting(Names(awaited), evidence, works=severity != "error")
+
+    if severity == "error" and running is not None and running.action in _PROGRESS:
+        problem = _PROGRESS[running.action].format(servers=Names(running.names))
+        why = _why(Finding("catching-up", problem))
+    else:
+        why = _why(finding) | ({} if faults is None else _button(finding, faults))
 
     return {
         "cluster": cluster and {"id": cluster.cluster_id.hex(), "epoch": cluster.epoch},
         "leader": leader and {"name": leader.name, "term": leader.term},
         "severity": severity,
-        "why": _why(finding) | ({} if faults is None else _button(finding, faults)),
+        "why": why,
         "servers": [_server(evidence, name, starting) for name in evidence.addresses],
         "faults": faults and faults._asdict(),
     }
+
+
+def _has_majority(evidence: Evidence, faults: Faults, starting: Collection[str]) -> bool:
+    """Whether the voters without a known fault are a majority. A leader takes about a second to
+    notice that they are not.
+    """
+    voters = Voters(evidence)
+    working = {*voters.answering, *voters.silent}.difference(starting, *faults)
+    votes = max(1, len(working))  # a server that is cut off still has its own vote
+    return votes >= voters.needed
 
 
 def _while_starting(names: Names, evidence: Evidence, *, works: bool) -> Finding:
@@ -68,7 +101,7 @@ def _why(finding: Finding) -> JsonObject:
     remedy = finding.remedy
     if remedy is not None:
         step = f"{step} {remedy.text}:".strip()
-    elif finding.cause in _PASSING:
+    elif finding.cause == ELECTION.cause or (finding.cause in _PASSING and not step):
         step = f"Wait. {step}".strip()
     elif not step and finding.cause != WORKS.cause:
         names = Names(finding.servers or ["each server"])
