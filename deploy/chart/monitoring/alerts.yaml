@@ -11,6 +11,7 @@ groups:
       # 2. a process that does not answer Prometheus, until 5 minutes after it has left the targets;
       # 3. a member that does not answer the leader;
       # 4. the process of such a member.
+      # Each rule names the labels that match its kept alert, because users add their own, such as `team`.
       - record: alert:raftudp_unconfirmed:firing
         expr: |
           ALERTS{job=~".+", alertname=~"Raftudp.+", alertstate="firing"}
@@ -171,10 +172,13 @@ groups:
           summary: "The leader of {{ $labels.job }} changed more than 8 times in 15 minutes."
           description: Look for restarts, a CPU limit, swapping or lost datagrams. If the network stalls, raise the election timeout. See raftudp/docs/guides/operate/troubleshoot.md#the-leader-changes-often.
 
+      # This alert has all labels of its target. With `alertstate` too, the kept one would count as a new alert.
       - alert: RaftudpSlowDisk
         expr: |
           histogram_quantile(0.99, rate(raftudp_disk_sync_duration_seconds_bucket{job=~".+"}[5m])) > 0.1
-          or group without (alertname, alertstate, severity) (alert:raftudp_unconfirmed:firing{job=~".+", alertname="RaftudpSlowDisk"})
+          or on (namespace, job, instance, pod) label_replace(
+            alert:raftudp_unconfirmed:firing{job=~".+", alertname="RaftudpSlowDisk"}, "alertstate", "", "alertstate", ".*"
+          )
         for: 10m
         labels:
           severity: warning

@@ -1,9 +1,12 @@
 """Alerts through a sequence of faults, on series with the shape that real replicas give."""
 
+import re
 from collections import defaultdict
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
+
+import pytest
 
 from tests.suites.deployment.promtool import (
     GROUP,
@@ -171,6 +174,13 @@ def the_alert_of_an_idle_disk_ends_although_another_member_is_down() -> Story:
     return samples, {(630, 900): ["SlowDisk", "MemberDown"], (1_200, END_S): ["MemberDown"]}
 
 
+def a_slow_disk_is_reported_through_an_election() -> Story:
+    """For the first minute of the new leader, the alert is both measured and kept."""
+    samples = scrape(lambda member, now_s: member == 0 and 900 <= now_s < 930, members=5)
+
+    return samples | slow_syncs(until_s=END_S), {(630, END_S): ["SlowDisk"]}
+
+
 def a_replica_that_is_no_target_keeps_its_alerts_while_it_is_a_member() -> Story:
     """Its pod is deleted at second 900, and the member is removed at second 1,500."""
     samples = scrape(lambda member, now_s: member == 4 and now_s >= 900, members=5)
@@ -213,8 +223,18 @@ def a_dead_member_does_not_flap_with_its_leader() -> Story:
     return scrape(is_dead), {(900, END_S): ["MemberDown", "MemberFlapping", "NoFailureTolerated"]}
 
 
+def group_with(labels: dict[str, str]) -> dict[str, Any]:
+    """The rules, after a user has added `labels` to each alert."""
+    rules = [
+        rule | {"labels": rule["labels"] | labels} if "alert" in rule else rule
+        for rule in GROUP["rules"]
+    ]
+    return {**GROUP, "rules": rules}
+
+
 @needs_promtool
-def test_exactly_the_expected_alerts_fire(tmp_path: Path) -> None:
+@pytest.mark.parametrize("labels", [{}, {"team": "storage"}], ids=["plain", "with a team"])
+def test_exactly_the_expected_alerts_fire(tmp_path: Path, labels: dict[str, str]) -> None:
     """A failure names the story as its `job`."""
     stories = {
         "the leader dies second": a_second_death_resolves_nothing_until_the_repair(0),
@@ -229,10 +249,39 @@ def test_exactly_the_expected_alerts_fire(tmp_path: Path) -> None:
         "stuck restore": a_stuck_restore_is_reported_after_its_interruption(),
         "hanging disk": a_slow_disk_is_reported_while_it_hangs(),
         "idle disk": the_alert_of_an_idle_disk_ends_although_another_member_is_down(),
+        "slow disk and election": a_slow_disk_is_reported_through_an_election(),
         "deleted replica": a_replica_that_is_no_target_keeps_its_alerts_while_it_is_a_member(),
         "deleted gateway": a_gateway_that_is_no_target_keeps_its_alerts_for_five_minutes(),
         "flapping leader": a_dead_member_does_not_flap_with_its_leader(),
     }
 
     cases = [case_of(job, *story) for job, story in stories.items()]
-    check_with_promtool(tmp_path, {"groups": [GROUP]}, side_by_side(cases), f"{SCRAPE_S}s")
+    rules = {"groups": [group_with(labels)]}
+    check_with_promtool(tmp_path, rules, side_by_side(cases), f"{SCRAPE_S}s")
+
+
+@needs_promtool
+def test_a_slow_disk_has_the_labels_of_its_target_also_while_it_is_kept(tmp_path: Path) -> None:
+    """Users route alerts by such labels."""
+    samples, expected = a_slow_disk_is_reported_while_it_hangs()
+    samples = {name.replace("{", '{zone="a",'): values for name, values in samples.items()}
+    case = case_of("store", samples, expected)
+
+    query = 'ALERTS{alertname="RaftudpSlowDisk"}'
+    labels = (
+        'ALERTS{alertname="RaftudpSlowDisk",alertstate="firing",severity="warning",'
+        'job="store",instance="4",zone="a"}'
+    )
+    case["promql_expr_test"] = [
+        {"expr": query, "eval_time": f"{now_s}s", "exp_samples": [{"labels": labels, "value": 1}]}
+        for now_s in range(630, END_S + 1, SCRAPE_S)
+    ]
+    check_with_promtool(tmp_path, {"groups": [GROUP]}, [case], f"{SCRAPE_S}s")
+
+
+def test_each_rule_names_the_labels_that_match_its_kept_alert() -> None:
+    """With any other label, the alert could be in the result twice, and the rule would fail."""
+    for rule in GROUP["rules"]:
+        assert "without" not in rule["expr"]
+        if "alert" in rule:
+            assert re.search(r"or (group by|on) \([\w, ]+\) \w*\(\s*alert:", rule["expr"]), rule
