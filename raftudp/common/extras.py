@@ -1,5 +1,6 @@
 """Builds the command that installs an extra (a group of optional dependencies). raftudp is not on
-PyPI, so the command must name the installation's source.
+PyPI, so the command must name the installation's source. It also names its Python, because the
+machine's own may be too old, and the virtual environment may not be active.
 """
 
 import json
@@ -16,15 +17,22 @@ def how_to_install(extra: str) -> str:
 
     installed = next(iter(distributions(name="raftudp")), None)
     source = _source(installed.read_text("direct_url.json")) if installed else ""
+
+    # pipx and `uv tool` may create the environment again, so they get the Python outside of it.
+    base_python = str(Path(sys.executable).resolve())
     if Path(sys.prefix, "pipx_metadata.json").exists():
-        command = ["pipx", "install", "--force"]
+        command = ["pipx", "install", "--force", "--python", base_python]
     elif Path(sys.prefix, "uv-receipt.toml").exists():
-        command = ["uv", "tool", "install"]
+        command = ["uv", "tool", "install", "--python", base_python]
     else:
         by_uv = installed is not None and (installed.read_text("INSTALLER") or "").strip() == "uv"
-        command = ["uv", "pip", "install"] if by_uv else ["pip", "install"]
+        if by_uv:
+            command = ["uv", "pip", "install", "--python", sys.executable]
+        else:
+            command = [sys.executable, "-m", "pip", "install"]
         if source.startswith("file:") and not source.endswith((".whl", ".tar.gz")):
             source = ""  # a clone, which may have moved
+
     where = "" if source else " this in the folder of raftudp's source"
     command.append(f"raftudp[{extra}] @ {source}" if source else f".[{extra}]")
     return f"To install them, run{where}:\n{shlex.join(command)}"

@@ -13,7 +13,7 @@ _STATEMENT_ROWS: Final = 64
 statement.
 """
 NO_SQLITE: Final = (
-    "this Python lacks the module sqlite3. Use the Python of your distribution, or install"
+    "this Python lacks the module sqlite3. Install Python 3.15 as README.md says, or install"
     " libsqlite3-dev and build Python again"
 )
 
