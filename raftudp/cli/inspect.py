@@ -27,8 +27,8 @@ def inspect_command(directory: Path, with_keys: bool, as_json: bool) -> None:
 
     DIR can also be a folder `set-aside-...` in a data directory, a backup, a snapshot of etcd, or
     `-` for one of the two on standard input. Nothing is changed. While a replica uses the
-    directory, the end of its log may look incomplete. Exit status: 0 intact, 1 damaged or not
-    restorable, 2 wrong usage.
+    directory, the end of its log may look incomplete. Exit status: 0 intact, 1 damaged, not
+    restorable, or a copy that a start refuses, 2 wrong usage.
     """
     is_stream = str(directory) == STANDARD_STREAM or directory.is_fifo()
     if is_stream or directory.is_file() or etcd_file_in(directory):

@@ -19,6 +19,7 @@ from raftudp.system.disk.inspection import (
     inspect,
     read_items,
 )
+from raftudp.system.disk.live_copies import LiveCopy, find_live_copy
 
 
 def inspect_directory(directory: Path, *, with_keys: bool, as_json: bool) -> None:
@@ -35,26 +36,28 @@ def inspect_directory(directory: Path, *, with_keys: bool, as_json: bool) -> Non
             WRONG_SETTINGS,
         )
 
+    copy = None if is_set_aside else find_live_copy(directory)
     if as_json:
-        for line in _objects(found):
+        for line in _objects(found, copy):
             click.echo(json.dumps(line))
     else:
-        for text in _lines(found, directory if is_set_aside else None):
+        for text in _lines(found, copy, directory if is_set_aside else None):
             click.echo(text)
     if with_keys:
         show_keys(lambda: read_items(files, found), as_json=as_json)
 
-    if found.damage or any(each.damage for each in found.segments + found.snapshots):
+    if copy or found.damage or any(each.damage for each in found.segments + found.snapshots):
         sys.exit(FAILED)
 
 
-def _objects(found: Inspection) -> list[dict[str, Any]]:
+def _objects(found: Inspection, copy: LiveCopy | None) -> list[dict[str, Any]]:
     """Build the JSON output: an object for the directory, then one per log segment and snapshot."""
     log = found.log
     hard_state = found.hard_state
     cluster = None if log is None else log.log_state.cluster
     voted_for = None if hard_state is None else hard_state.voted_for
 
+    at_start = "blank" if cluster is None or found.damage is not None else "resumes"
     directory = {
         "kind": "directory",
         "server": found.server,
@@ -66,7 +69,8 @@ def _objects(found: Inspection) -> list[dict[str, Any]]:
         "snapshot_index": found.base_index,
         "last_log_index": None if log is None else log.log_state.last_index,
         "feature_level": found.level,
-        "at_a_start": "blank" if cluster is None or found.damage is not None else "resumes",
+        "at_a_start": at_start if copy is None else "refused",
+        "refusal": None if copy is None else str(copy),
         "damage": found.damage,
         "set_aside": found.set_aside,
     }
@@ -83,6 +87,7 @@ def _objects(found: Inspection) -> list[dict[str, Any]]:
             "is_torn": each.is_torn,
             "is_unannounced": each.is_unannounced,
             "is_before_gap": each.is_before_gap,
+            "is_replaced": each.is_replaced,
             "damage": each.damage,
         }
         for each in found.segments
@@ -92,13 +97,13 @@ def _objects(found: Inspection) -> list[dict[str, Any]]:
     return [directory, *segments, *snapshots]
 
 
-def _lines(found: Inspection, set_aside: Path | None) -> list[str]:
+def _lines(found: Inspection, copy: LiveCopy | None, set_aside: Path | None) -> list[str]:
     """Format the report on a data directory as lines of text.
 
     `set_aside` is None for a normal data directory. It is the inspected path if that is a folder
     into which a replica has moved files that it no longer uses.
     """
-    facts = _objects(found)[0]
+    facts = _objects(found, copy)[0]
     lines = [f"server       {found.server or 'none: no replica has used this directory'}"]
     if facts["cluster_id"] is not None:
         lines += [
@@ -112,6 +117,7 @@ def _lines(found: Inspection, set_aside: Path | None) -> list[str]:
     at_start = {
         "blank": "starts empty, and gets the data from the other replicas",
         "resumes": "continues with this data",
+        "refused": f"refused: {copy}",
     }
     if set_aside is None:
         lines.append(f"next start   {at_start[facts['at_a_start']]}")
@@ -132,7 +138,7 @@ def _lines(found: Inspection, set_aside: Path | None) -> list[str]:
 
 def _segment_line(each: SegmentFacts) -> str:
     state = each.damage or ("last write incomplete" if each.is_torn else "complete")
-    if each.is_before_gap or (each.is_unannounced and each.damage is None):
+    if each.is_before_gap or each.is_replaced or (each.is_unannounced and each.damage is None):
         state = "removed at next start"
     numbers = [each.first_index, each.last_index, each.last_term]
     first, last, term = ["-" if number is None else str(number) for number in numbers]

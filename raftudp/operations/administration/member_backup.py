@@ -35,6 +35,7 @@ from raftudp.system.disk import manifest
 from raftudp.system.disk.disk_log import SET_ASIDE
 from raftudp.system.disk.files import ReadOnlyFiles
 from raftudp.system.disk.inspection import inspect, replay_directory
+from raftudp.system.disk.live_copies import find_live_copy
 from raftudp.system.disk.replay import Replay
 
 READ_ATTEMPTS: Final = 3
@@ -170,6 +171,12 @@ def back_up_directory(
     """Save the data of a data directory, which is only read. Raises BackupError."""
     if isinstance(place, Path) and place.parent.resolve() == directory.resolve():
         raise _not_made(f"{place} is in the data directory. Write it to another place.")
+    if not _is_set_aside(directory) and (copy := find_live_copy(directory)) is not None:
+        raise _not_made(
+            f"{directory}: {copy.problem}. Give {copy.original} instead. If you want the data of"
+            f" this copy, name it {SET_ASIDE}000001."
+        )
+
     with writing(place, tell, _OTHER_PLACES) as destination, _explaining(machine):
         return _save(_read_directory(directory, machine), destination)
 

@@ -348,17 +348,21 @@ class DiskLog:
 
     @property
     def fallback_index(self) -> Index:
-        """The log index after which all entries are kept, in case the latest snapshot is damaged.
+        """The log index after which all entries are kept: see `fallback_index_of`."""
+        return fallback_index_of(self._snapshots, self._last_index_before)
 
-        This is the index of the previous snapshot. Without one, it is 0 if the log is complete from
-        its start. Otherwise it is the index of the latest snapshot, because no entries precede a
-        snapshot that was installed from the leader.
-        """
-        snapshots = self._snapshots
-        if len(snapshots) < SNAPSHOTS_KEPT:
-            latest = snapshots[-1] if snapshots else 0
-            return 0 if first_segment_for(0, self._last_index_before) is not None else latest
-        return snapshots[-SNAPSHOTS_KEPT]
+
+def fallback_index_of(snapshots: Sequence[Index], covered: dict[int, Index]) -> Index:
+    """The log index after which all entries are kept, in case the latest snapshot is damaged.
+
+    This is the index of the previous snapshot. Without one, it is 0 if the log is complete from its
+    start. Otherwise it is the index of the latest snapshot, because no entries precede a snapshot
+    that was installed from the leader.
+    """
+    if len(snapshots) < SNAPSHOTS_KEPT:
+        latest = snapshots[-1] if snapshots else 0
+        return 0 if first_segment_for(0, covered) is not None else latest
+    return snapshots[-SNAPSHOTS_KEPT]
 
 
 def first_segment_for(index: Index, covered: dict[int, Index]) -> int | None:
