@@ -8,7 +8,7 @@ from raftudp.core.consensus import membership
 from raftudp.core.consensus.inputs import MemberRemovalRequested, OpenRequested, ReadRequested
 from raftudp.core.consensus.messages import AddressedMessage, RequestVoteResponse
 from raftudp.core.consensus.outputs import Outputs, ReadGrant
-from raftudp.core.consensus.trace import Action, TraceEvent
+from raftudp.core.consensus.trace import LOST_WRITES, REMOVED, Action, TraceEvent
 from raftudp.core.consensus.vocabulary import (
     Entry,
     EntryKind,
@@ -253,6 +253,19 @@ def test_a_truncation_of_committed_entries_is_found() -> None:
     cluster.checks.after_step(state, Outputs(trace=(allowed,)))
     with pytest.raises(Violation, match="committed truncated"):
         cluster.checks.after_step(state, Outputs(trace=(wrong,)))
+
+
+def test_an_instance_must_not_end_because_of_lost_writes() -> None:
+    """A real replica survives that. Other ends are allowed."""
+    cluster = opened()
+    state = cluster.machines["b"].state
+    lost, removed = (
+        Outputs(instance_ended=True, trace=(TraceEvent(Action.OVER, 2, 2, detail=why),))
+        for why in (LOST_WRITES, REMOVED)
+    )
+    with pytest.raises(Violation, match="committed truncated"):
+        cluster.checks.after_step(state, lost)
+    cluster.checks.after_step(state, removed)
 
 
 @pytest.mark.parametrize(

@@ -7,6 +7,7 @@ Once the snapshot is complete, the core replaces store and log by it.
 
 from raftudp.core.congestion.runs import Run, only, piece_of
 from raftudp.core.consensus.inputs import SnapshotArrived, SnapshotDamaged, SnapshotProduced
+from raftudp.core.consensus.lost_writes import check_entry
 from raftudp.core.consensus.messages import Message
 from raftudp.core.consensus.outputs import PieceReceived, PieceToSend
 from raftudp.core.consensus.progress import Mode, Progress
@@ -246,7 +247,7 @@ def install(
     """Replace the log by the received snapshot, unless the log has reached further meanwhile.
 
     The snapshot's content is committed, whichever server leads now. Returns its head and the answer
-    to the leader that sent it.
+    to the leader that sent it. Raises `CommittedEntryContradicted`, before it changes the log.
     """
     incoming = state.snapshots.incoming
     head = arrived.head
@@ -257,7 +258,11 @@ def install(
         return None
 
     state.snapshots.incoming = None
-    if head.index != incoming.index or head.index <= state.commit_index:
+    if head.index != incoming.index:
+        return None
+
+    check_entry(state, head.index, head.term)
+    if head.index <= state.commit_index:
         return None
 
     state.log.install(head)

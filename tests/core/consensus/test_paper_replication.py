@@ -24,7 +24,7 @@ def test_a_new_leader_appends_an_entry_of_its_own_term() -> None:
 
 @pytest.mark.parametrize(
     ("previous_index", "previous_term", "hint"),
-    [(9, 3, (4, 3)), (4, 4, (4, 3)), (4, 2, (3, 2)), (3, 1, (1, 1)), (4, 0, (0, 0))],
+    [(9, 3, (4, 3)), (4, 4, (4, 3)), (4, 2, (3, 2)), (3, 1, (1, 1)), (4, 1, (1, 1))],
 )
 def test_a_follower_rejects_where_it_holds_no_entry_of_that_index_and_term(
     previous_index: int, previous_term: int, hint: tuple[int, int]

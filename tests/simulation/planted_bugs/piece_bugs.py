@@ -15,7 +15,7 @@ from raftudp.core.consensus.role_state import Leadership
 from raftudp.core.consensus.server import Server
 from raftudp.core.consensus.state import State
 from raftudp.core.consensus.vocabulary import Index, ServerId
-from raftudp.simulation.planted_bugs.planting import ASSERTION, STUCK, bug, replaces
+from raftudp.simulation.planted_bugs.planting import STUCK, bug, replaces
 from tests.simulation.schedules.text_schedules import schedule
 
 _handle_pieces_received = replication.handle_pieces_received
@@ -88,7 +88,11 @@ def _match_at_any_report(
     )
 
 
-@bug("pieces-of-an-old-term-accepted", [ASSERTION], script=schedule("pieces_of_a_deposed_leader"))
+@bug(
+    "pieces-of-an-old-term-accepted",
+    ["committed truncated"],
+    script=schedule("pieces_of_a_deposed_leader"),
+)
 @replaces(Server, "_on_append_entries")
 def _skip_the_term_of_pieces(
     self: Server, addressed: AddressedMessage, message: AppendEntries | EntryPiece, now_us: int

@@ -17,7 +17,7 @@ from raftudp.core.store.keys.commands import Compare, PutKey, Relation, Target, 
 from raftudp.limits import SECTOR_BYTES, SNAPSHOT_LOG_WORK
 from raftudp.system.disk.sectors import to_sectors
 from tests.child_programs import run_program
-from tests.suites.integration.commands import call
+from tests.suites.integration.commands import call, shell
 from tests.suites.integration.failing_disk import (
     FailingCalls,
     remount,
@@ -250,6 +250,44 @@ def test_a_directory_that_was_put_back_is_found_out(tmp_path: Path) -> None:
         wait_until_ready(client)
         assert instance_ids(run)[victim] != before[victim]
         assert has(client, 20)
+
+
+def test_writes_that_an_old_copy_loses_are_set_aside(tmp_path: Path) -> None:
+    """An old copy and a replica that missed writes elect a leader while the third is away."""
+    with cluster(tmp_path) as run, run.client(timeout=TIMEOUT_S) as client:
+        away = run.leader(client)
+        copied, behind = (name for name in NAMES if name != away)
+        directory = disks(tmp_path)[copied]
+        run.kill(copied)
+        shutil.copytree(directory, tmp_path / "copy")
+        run.start(copied)
+        wait_until_ready(client)
+        run.kill(behind)
+        write(client, 0, 20)
+        wait_until_stored(disks(tmp_path)[away], 19)
+        client.put("last", "so that each replica knows the others as committed")
+
+        run.pause(away)
+        run.kill(copied)
+        shutil.rmtree(directory)
+        (tmp_path / "copy").rename(directory)
+        run.start(copied, behind)
+        with run.client(timeout=TIMEOUT_S) as later:
+            later.put("later", "write")
+            run.resume(away)
+            line = wait_for_line(run, away, "writes_lost")
+            wait_until(lambda: len(run.lines(away, "incarnation")) == 2)
+            wait_until_ready(later)
+            wait_until(lambda: later.explain().cause == "writes-lost")
+
+        folder = disks(tmp_path)[away] / "set-aside-000001"
+        assert line["set_aside"] == str(folder)
+        told = shell(run, "why").stdout
+        assert f"{away} has moved its data to the folder {folder.name}" in told
+
+        run.restart(away)
+        saved = call("inspect", folder, "--keys").stdout
+        assert all(f"value-{number}" in saved for number in range(20))
 
 
 def test_two_copies_in_use_are_told_and_lose_nothing(tmp_path: Path) -> None:
