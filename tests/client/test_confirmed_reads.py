@@ -237,7 +237,7 @@ async def test_the_refusal_of_a_deposed_leader_does_not_end_the_read(
     origin, _, (*_, sent) = cluster.network.latest[ConfirmedRead]
     number = sent.gets[0].request if type(sent) is Read else sent.request
     hint = old.replica.service.availability.leader
-    refusal = RequestRefused((number,), RefusalReason.RESTORING, hint)
+    refusal = RequestRefused((number,), RefusalReason.RESTORING, hint, None)
     cluster.receivers[origin](old, refusal)
     assert await reading == b"new"
 
@@ -391,7 +391,7 @@ async def test_the_refusal_of_an_older_confirmer_does_not_end_the_read(
     origin, name, sent = cluster.network.latest[TermRequest]
     node = cluster.nodes[name]
     hint = node.replica.service.availability.leader
-    refusal = RequestRefused((sent.request,), RefusalReason.UNKNOWN_REQUEST, hint)
+    refusal = RequestRefused((sent.request,), RefusalReason.UNKNOWN_REQUEST, hint, None)
     cluster.receivers[origin](node, refusal)
     assert await reading == 3
 

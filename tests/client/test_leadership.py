@@ -9,7 +9,13 @@ from raftudp.client.session.leadership import ASKED_AT_A_TIME, MANY_FORMER_ADDRE
 from raftudp.client.session.roster import AnswerSource, KnownServer, Roster
 from raftudp.client.session.timers import Timers
 from raftudp.core.consensus.vocabulary import ServerId
-from raftudp.formats.wire.client_messages import Hello, HelloAnswer, LeaderHint, RefusalReason
+from raftudp.formats.wire.client_messages import (
+    PROTOCOL,
+    Hello,
+    HelloAnswer,
+    LeaderHint,
+    RefusalReason,
+)
 from tests.client.world import CLUSTER, MS, NOBODY, SECOND
 
 
@@ -49,7 +55,7 @@ class Search:
         server = self.server(number)
         assert self.roster.admit(source, server, now_us)
         self.search.receive(
-            server, source, HelloAnswer(request, source.process, hint, True), now_us
+            server, source, HelloAnswer(request, source.process, hint, True, PROTOCOL, 0), now_us
         )
 
 
@@ -203,7 +209,7 @@ def test_another_server_at_the_leaders_address_is_noticed() -> None:
     assert search.roster.take_addresses_to_look_up() == set()
     source = AnswerSource("host-2", ServerId("ss-0", bytes(16)), b"ss-0".ljust(16), CLUSTER)
     request = next(h.request for server, h in reversed(search.asked) if server == "host-2")
-    answer = HelloAnswer(request, source.process, LeaderHint("ss-2", "host-2"), True)
+    answer = HelloAnswer(request, source.process, LeaderHint("ss-2", "host-2"), True, PROTOCOL, 0)
     search.roster.admit(source, search.server(2), SECOND)
     search.search.receive(search.server(2), source, answer, SECOND)
     assert search.roster.take_addresses_to_look_up() == {"host-2"}
@@ -240,7 +246,9 @@ def test_an_empty_server_with_the_leaders_name_is_not_the_leader() -> None:
     source = AnswerSource("host-0", ServerId("ss-0", bytes(16)), b"blank".ljust(16), None)
     hint = LeaderHint("ss-0", "new place")
     search.roster.admit(source, server, SECOND)
-    search.search.receive(server, source, HelloAnswer(request, source.process, hint, False), SECOND)
+    search.search.receive(
+        server, source, HelloAnswer(request, source.process, hint, False, PROTOCOL, 0), SECOND
+    )
     assert search.search.leader is None
     assert search.asked[-1][0] == "new place"
 

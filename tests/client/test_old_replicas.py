@@ -1,4 +1,4 @@
-"""A session at replicas of 0.11, and at replicas that are too old for it."""
+"""A session at a cluster with a low feature level, and at replicas that are too old for it."""
 
 import pytest
 
@@ -11,7 +11,7 @@ from raftudp.client.session.client_session import PROTOCOL_MINIMUM
 from raftudp.core.store.commands import Put
 from raftudp.core.store.keys.commands import Increment
 from raftudp.errors import ClientError, NoAnswer, NotDone
-from raftudp.feature_level import COUNTERS, FLOOR
+from raftudp.feature_level import FLOOR
 from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as wire
 from tests.client.world import CLUSTER, SECOND, SessionWorld, expect
@@ -20,9 +20,8 @@ PUT = Put(b"k", b"v")
 
 
 def test_reads_and_writes_raise_no_level() -> None:
-    """A cluster of 0.11 may have level 9, from which it can still go back to 0.10.0."""
+    """So an upgraded cluster can still go back."""
     world = SessionWorld()
-    world.state.level = COUNTERS
 
     reads = (Get(b"k"), ListKeys(stale=True), new_watch("", 1).next_request(1))
     writes = (PUT, calls.put("lock", "1", 5), Put(bytes(2_000), b""), Increment(b"n", 5))
@@ -48,7 +47,7 @@ def test_replicas_that_are_too_old_are_named(operation: ClientOperation, kind: t
     world.change(protocol=PROTOCOL_MINIMUM - 1)
 
     for _ in range(2):
-        expect(world.ask(operation, SECOND), kind, "ss-", "too old", "Install 0.11.13")
+        expect(world.ask(operation, SECOND), kind, "ss-", "too old", "Upgrade the cluster")
     assert {type(request) for request in world.received(object)} == {wire.Hello}
 
     for replica in world.replicas.values():
@@ -91,7 +90,7 @@ def test_an_empty_replica_does_not_know_the_level() -> None:
 def test_the_newest_level_is_one_that_a_server_supports(
     supported: tuple[int, int], newest: int, outdated: tuple[str, ...]
 ) -> None:
-    """So a new client can raise a cluster of 0.12.0 from 10 to 11."""
+    """So a new client can raise a cluster of the previous release to its highest level."""
     status = next(iter(SessionWorld().replicas.values())).status(0)
     reports = [ServerReport(f"{name}:1", name, status, None) for name in "ab"]
     told = {

@@ -13,7 +13,6 @@ from raftudp.common.old_data.levels import KEYSPACE, ONE_REVISION, TIMES_TO_LIVE
 from raftudp.core.store.commands import Command, Operation, Put, Transaction
 from raftudp.core.store.keys.commands import (
     AdvanceEpoch,
-    AdvanceRevision,
     Compact,
     Failure,
     GetRange,
@@ -150,20 +149,6 @@ def test_a_compaction_stops_only_new_reads(level: int) -> None:
     world.listing(ListKeys(b"k", b"", is_one_page=True, revision=revision))
     expect(world.ask(ListKeys(b"k", revision=revision)), Compacted, f"revision {revision} was")
     expect(world.ask(ListKeys(b"k", revision=2**40)), FutureRevision, "does not exist yet")
-
-
-def test_a_list_continues_while_the_level_rises() -> None:
-    """After a restore by 0.5.0, log indexes and revisions differ. A list keeps its kind."""
-    world = Changing()
-    world.execute(AdvanceRevision(10**9))
-    world.shuffle()
-    index = world.machine.last_applied  # a replica of 0.6.0 has named it in the first page
-    world.moments[index] = list(world.machine.store.items())
-    world.execute(Put(b"new", b""))
-    world.machine.apply_level(index + 2, ONE_REVISION)
-    world.shuffle()
-    world.listing(ListKeys(b"k", b"k02", is_one_page=True, revision=index))
-    assert world.listing(ListKeys(b"k")).revision > 10**9
 
 
 def test_a_list_of_log_indexes_does_not_continue_after_a_recovery() -> None:

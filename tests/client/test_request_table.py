@@ -46,8 +46,8 @@ def test_a_request_ends_without_a_trace(operation: ClientOperation, is_refused: 
     def script(request: wire.Request) -> list[wire.Answer] | None:
         if isinstance(request, wire.Hello):
             return None
-        refusal = wire.RequestRefused((request[0],), wire.RefusalReason.FORBIDDEN, NOBODY)
-        return [refusal if is_refused else wire.LifetimeAnswer(request[0], 1)]
+        refusal = wire.RequestRefused((request[0],), wire.RefusalReason.FORBIDDEN, NOBODY, None)
+        return [refusal if is_refused else wire.LifetimeAnswer(request[0], 1, b"", False, 0)]
 
     world = SessionWorld()
     world.change(script=script)

@@ -148,7 +148,7 @@ def test_a_list_that_waits_for_a_leader_does_not_mix_two_epochs() -> None:
             world.state.leader = None
             world["ss-0"].script = lambda _: None
             return [
-                RequestRefused(tuple(gets), RefusalReason.NOT_LEADER, NOBODY),
+                RequestRefused(tuple(gets), RefusalReason.NOT_LEADER, NOBODY, None),
                 range_page(request.request, b"k", (b"k",), more=True),
             ]
         return None

@@ -70,7 +70,7 @@ def refusing(
 
     def script(request: Request) -> list[Answer] | None:
         if isinstance(request, Hello) and not lead:
-            return [HelloAnswer(request.request, world["ss-0"].process, NOBODY, True, PROTOCOL)]
+            return [HelloAnswer(request.request, world["ss-0"].process, NOBODY, True, PROTOCOL, 0)]
         if not isinstance(request, Write):
             return None
         number = request.attempt if attempt is None else attempt

@@ -152,7 +152,7 @@ def test_two_servers_that_name_each_other_are_not_asked_without_end() -> None:
             if isinstance(request, Hello):
                 return [
                     messages.HelloAnswer(
-                        request.request, world[me].process, hint, True, messages.PROTOCOL
+                        request.request, world[me].process, hint, True, messages.PROTOCOL, 0
                     )
                 ]
             if isinstance(request, Read):

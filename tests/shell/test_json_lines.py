@@ -32,7 +32,7 @@ def test_status_has_one_object_for_each_server(capsys: Captured) -> None:
     Only the leader has `followers`, and a silent server has only `name` and `error`.
     """
     followers = [Follower("ss-1", 4, 0, 250, 12_500)]
-    cluster = three_replicas(stopped={"ss-2"}, version="0.11.13+native")
+    cluster = three_replicas(stopped={"ss-2"}, version="0.13.0")
     change_answers(cluster, "ss-0", followers=followers)
     leader, follower, silent = printed_json(capsys, cluster, "status")
     assert list(leader) == [*STATUS_FIELDS, "followers", *DATA_FIELDS]
@@ -41,7 +41,7 @@ def test_status_has_one_object_for_each_server(capsys: Captured) -> None:
     assert silent["name"] == "ss-2"
     assert leader["cluster_id"] == CLUSTER.cluster_id.hex()
     assert leader["epoch"] == 1
-    assert leader["version"] == "0.11.13"  # the replica reports 0.11.13+native
+    assert leader["version"] == "0.13.0"
     assert follower["incarnation"] == MEMBERSHIP.members[1].instance_id.hex()
     assert leader["membership"][0] == {
         "name": "ss-1",

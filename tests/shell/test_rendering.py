@@ -48,14 +48,14 @@ def test_status_in_80_columns(capsys: Captured) -> None:
 
 
 def test_status_shows_the_versions_while_they_differ(capsys: Captured) -> None:
-    versions = {"ss-0": "0.13.0", "ss-1": "0.11.13+native", "ss-2": "0.13.0"}
+    versions = {"ss-0": "0.14.0", "ss-1": "0.13.0", "ss-2": "0.14.0"}
     cluster = three_replicas()
     for name, version in versions.items():
         change_answers(cluster, name, version=version)
 
     lines = printed(capsys, cluster, "status").splitlines()
 
-    assert [line.split()[-1] for line in lines] == ["VERSION", "0.13.0", "0.11.13", "0.13.0"]
+    assert [line.split()[-1] for line in lines] == ["VERSION", "0.14.0", "0.13.0", "0.14.0"]
 
 
 @pytest.mark.parametrize(("leader", "deposed"), [("ss-0", "ss-1"), ("ss-1", "ss-0")])

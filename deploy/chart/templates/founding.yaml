@@ -41,7 +41,6 @@ spec:
       env:
         {{- include "raftudp.env.administrator" $names | nindent 8 }}
         {{- if not .Values.persistence.enabled }}
-        {{- /* A variable, because the image of 0.11.13 would refuse the option. */}}
         - name: RAFTUDP_IN_MEMORY
           value: "true"
         {{- end }}

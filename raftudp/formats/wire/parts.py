@@ -31,12 +31,10 @@ type TransferKey = tuple[bytes, int]
 """The identity of a message that arrives in parts: the sender's process ID and `Part.transfer`."""
 
 FIRST_TRANSFER: Final = 1 << 62
-"""The lowest `Part.transfer` that a sender uses. Clients and replicas of 0.11 acknowledge a lower
-number with a message whose type code is retired.
-"""
+"""The lowest `Part.transfer` that a sender uses."""
 FIRST_DEFERRABLE: Final = FIRST_TRANSFER + (1 << 60)
 """The lowest `Part.transfer` of a *deferrable* write, whose answer may replace the acknowledgement
-of its parts. A further field would keep replicas of 0.12.0 from joining the parts into runs.
+of its parts. A further field would keep the previous release from joining the parts into runs.
 """
 DEFERRAL_US: Final = 5_000
 """How long the acknowledgement of a deferrable write waits for the write's answer."""

@@ -36,4 +36,4 @@ def substitute_for(answer: Answer, error: EncodeError) -> Answer | None:
         requests = (request,)
     else:
         return None
-    return RequestRefused(requests, RefusalReason.NOT_ENCODED, LeaderHint("", ""))
+    return RequestRefused(requests, RefusalReason.NOT_ENCODED, LeaderHint("", ""), member=None)

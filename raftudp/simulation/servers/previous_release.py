@@ -1,27 +1,45 @@
-"""The previous release, as far as other replicas and clients can observe it.
+"""Earlier releases, as far as other replicas and clients can observe them.
 
-Its replicas run the current code, and support the feature levels up to `FLOOR`. It has the current
-protocol, so its clients need no imitation.
+Their replicas run the current code with other feature levels. They have the current protocol, so
+their clients need no imitation.
 """
 
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.errors import DamageError
-from raftudp.feature_level import FLOOR
+from raftudp.feature_level import EXPLICIT_TTL, FIXED_EXPIRY, FLOOR, LASTING_TIMES
 from raftudp.system.disk.files import Files
 from raftudp.system.disk.manifest import read_manifest
 
-PREVIOUS_VERSION: Final = "0.11.13"
-PREVIOUS_FLOOR: Final = 9
-"""The feature level to which leaders of the previous release raise their logs."""
+
+class OldRelease(NamedTuple):
+    """The release that the replicas run before they are upgraded."""
+
+    version: str
+    floor: int
+    """The feature level to which its leaders raise their logs."""
+    level: int
+    """The highest feature level that it supports."""
+    first_levels: tuple[int, ...]
+    """The feature levels at which its clusters may begin."""
+
+    def can_start_on(self, files: Files) -> bool:
+        """Whether this release supports the feature level in this disk's manifest. Also True if
+        the manifest is missing or damaged.
+        """
+        try:
+            manifest = read_manifest(files)
+        except DamageError:
+            return True
+        return manifest is None or manifest.level <= self.level
 
 
-def can_start_on(files: Files) -> bool:
-    """Whether the previous release supports the feature level in this disk's manifest. Also True
-    if the manifest is missing or damaged.
-    """
-    try:
-        manifest = read_manifest(files)
-    except DamageError:
-        return True
-    return manifest is None or manifest.level <= FLOOR
+PREVIOUS_RELEASE: Final = OldRelease(
+    version="0.13.0",
+    floor=LASTING_TIMES,
+    level=EXPLICIT_TTL,
+    first_levels=(LASTING_TIMES, FIXED_EXPIRY, EXPLICIT_TTL),
+)
+"""The previous release. Its lower first levels stand for clusters that were upgraded to it."""
+EARLY_RELEASE: Final = OldRelease(version="0.0.0", floor=0, level=FLOOR, first_levels=(0,))
+"""A stand-in for the releases that wrote logs below the floor. It never raises the level."""

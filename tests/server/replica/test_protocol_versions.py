@@ -24,8 +24,8 @@ def test_an_unknown_request_is_refused(
 
 def test_an_unknown_reason_is_a_refusal() -> None:
     """The client does not wait until its time is over."""
-    refused = decode_answer(cbor.encode((45, (7,), 999, ("", ""))))
-    assert refused == w.RequestRefused((7,), w.RefusalReason.UNKNOWN, w.LeaderHint("", ""))
+    refused = decode_answer(cbor.encode((45, (7,), 999, ("", ""), None)))
+    assert refused == w.RequestRefused((7,), w.RefusalReason.UNKNOWN, w.LeaderHint("", ""), None)
 
 
 def test_nothing_is_served_below_the_serving_level() -> None:

@@ -6,13 +6,14 @@ from typing import Final
 
 from raftudp.core.consensus.vocabulary import Cluster, EntryKind, Role
 from raftudp.core.store.restores.commands import LeaseRule, Source
-from raftudp.feature_level import LASTING_TIMES, SHORT_MARGIN
+from raftudp.feature_level import COUNTERS, LASTING_TIMES, SHORT_MARGIN
 from raftudp.formats.encoding.records import decode_command
 from raftudp.server.replica.snapshots.compaction import Compaction
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.environment.simulated_clock import MILLION
 from raftudp.simulation.models.old_logs import level_needed
 from raftudp.simulation.restores.commands import BackupCommand
+from raftudp.simulation.servers.previous_release import EARLY_RELEASE
 from raftudp.simulation.servers.process import Process
 from raftudp.simulation.settings import DrawnFaults
 from raftudp.simulation.users.operators import creation
@@ -33,6 +34,8 @@ EVENTS_S = 380
 """The run's events, such as crashes, are planned between `BACKUP_S` and this time."""
 OUTAGE_S_MAXIMUM: Final = 40
 WAIT_S_MAXIMUM: Final = 120
+BELOW_FLOOR: Final = EARLY_RELEASE._replace(floor=COUNTERS)
+"""The release before `updates`. Stored logs can have times to live that began without ticks."""
 
 
 def random_long_run(seed: int) -> Counts:
@@ -83,6 +86,7 @@ class LongWorld(ScriptedWorld):
             disks=float("disks" in conditions),
             compaction=Compaction(16, 20_000) if "compaction" in conditions else Compaction(),
             heartbeat_ms=HEARTBEAT_MS,
+            old_release=BELOW_FLOOR,
         )
 
     def run_events(self, events: Sequence[str]) -> Counts:

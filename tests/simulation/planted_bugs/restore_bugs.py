@@ -71,7 +71,7 @@ def _without_placeholder(state: State, request: OpenRequested, now_us: int) -> P
 
 def level_long_before_opening(seed: int) -> None:
     """Check that a new cluster refuses reads until it is opened, even if its log already has a
-    feature level. After a total loss, a leader of 0.11.0 sets that level when it is elected.
+    feature level.
     """
     with schedules.NewClusterWorld(seed, is_in_use=False) as world:
         operator = world.start_creation()

@@ -44,7 +44,7 @@ def _open(session: Session) -> None:
     (hello,) = (one.request for one in session.take_outgoing(0))
     assert isinstance(hello, wire.Hello)
     hint = wire.LeaderHint("a", _LEADER.server)
-    answer = wire.HelloAnswer(hello.request, _LEADER.process, hint, True, PROTOCOL)
+    answer = wire.HelloAnswer(hello.request, _LEADER.process, hint, True, PROTOCOL, 0)
     session.receive_answer(_LEADER, answer, 0)
     session.take_outgoing(0)
     session.receive_answer(_LEADER, wire.SessionOpened(_CLIENT_ID, 5, FLOOR, None), 0)

@@ -77,11 +77,8 @@ def test_a_parent_chart_is_told_the_whole_name_of_the_value(tmp_path: Path) -> N
 
 @needs_helm
 def test_the_job_of_the_chart_accepts_memory_only_without_volumes() -> None:
-    """It gets a variable, because the image of 0.11.13 would refuse an unknown option."""
     in_memory = templated("persistence.enabled=false")
     assert pods_that_accept_memory(in_memory) == ["init"]
-    assert "--in-memory" not in str(in_memory)
-
     assert pods_that_accept_memory(templated("persistence.enabled=true")) == []
 
 

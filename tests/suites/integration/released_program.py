@@ -134,6 +134,11 @@ def leave_data(client: Client) -> list[tuple[str, str, int]]:
     return items(client)
 
 
+def renew_lease(client: Client) -> None:
+    """Renew the lease of `leave_data`."""
+    client.renew_lease(7)
+
+
 def use_typed_data(client: Client) -> None:
     """Continue with the objects, the counter and the jobs of `leave_data`."""
     assert client.view("mails/", Mail).get("first") == Mail("ann")

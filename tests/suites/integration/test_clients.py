@@ -307,7 +307,7 @@ def test_a_command_that_helps_names_the_marker(servers: ScriptedServers) -> None
 
     def script(request: Request) -> list[Answer] | None:
         if isinstance(request, Hello):
-            return [RequestRefused((request.request,), RefusalReason.QUORUM_LOST, NOBODY)]
+            return [RequestRefused((request.request,), RefusalReason.QUORUM_LOST, NOBODY, None)]
         return []
 
     for replica in servers.replicas.values():

@@ -68,7 +68,7 @@ def test_a_stopped_cluster_starts(release: str, real: RealCluster, tmp_path: Pat
         with cluster.client(timeout=TIMEOUT_S) as client:
             if has_lasting_times:
                 wait_for_tick(client)
-                client.renew_lease(7)  # after a tick, this is an entry of the log
+                run_program(release, cluster, "renew_lease")  # now an entry of the log
             leader = cluster.last_elected()
             cluster.end()
             back_up_directory(

@@ -52,6 +52,8 @@ RETIRED = {
     "PartsReceived",
 }
 """Their type codes of the first release must stay unused."""
+EXTENDED = {"HelloAnswer", "RequestRefused"}
+"""These have gained fields that each supported release sends."""
 
 
 def released_keys() -> KeyRing:
@@ -85,6 +87,11 @@ def test_messages() -> None:
         decrypted = decryptor.decrypt(bytes.fromhex(message["datagram"]))
         if message["type"] in RETIRED:
             check_unknown(decrypted.kind, decrypted.body)
+            continue
+
+        if message["type"] in EXTENDED:
+            with pytest.raises(DecodeError, match=f"not a valid {message['type']}"):
+                decode_answer(decrypted.body)
             continue
 
         decoded = DECODERS[decrypted.kind](decrypted.body)

@@ -12,7 +12,7 @@ from raftudp.limits import COUNTER_MAXIMUM
 
 NEEDS_TTL: Final = 1
 """The number in the receipt of an `Increment` that failed as `DIFFERENT`, because it has no time
-and the key has its own time to live. Clients of 0.12.0 could not decode a new `Failure`.
+and the key has its own time to live. Released clients expect this `Failure` for it.
 """
 _DIGITS_MAXIMUM: Final = len(str(COUNTER_MAXIMUM))
 
