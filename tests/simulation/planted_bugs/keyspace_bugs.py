@@ -12,9 +12,12 @@ from raftudp.core.store.keys.slices import RecordsSlice
 from raftudp.core.store.keys.times_to_live import TimeToLive
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.core.store.work import Stepwise
+from raftudp.feature_level import LASTING_TIMES
 from raftudp.server.replica.expiry.ttl_expiry import LeaseExpiry
 from raftudp.server.replica.requests.keyspace_requests import KeyspaceRequests
-from raftudp.simulation.planted_bugs.planting import SHORT, bug, replaces
+from raftudp.simulation import settings
+from raftudp.simulation.planted_bugs.planting import SHORT, Patch, also, bug, replaces
+from raftudp.simulation.servers.previous_release import PREVIOUS_RELEASE
 
 QUIET: Final = SHORT._replace(faults=(), uses_keyspace=True)
 _load = KeyValueStore.load
@@ -115,6 +118,7 @@ def _always_restart(self: ReplicatedState, level: int) -> None:
     ["keyspace", "store", "watch"],
     settings=QUIET._replace(seconds=10, faults=("updates",)),
 )
+@also(Patch(settings, "PREVIOUS_RELEASE", PREVIOUS_RELEASE._replace(first_levels=(LASTING_TIMES,))))
 @replaces(ReplicatedState, "_set_level")
 def _never_restart(self: ReplicatedState, level: int) -> None:
     """The rule of feature level 11 also applies to the entries before that level."""

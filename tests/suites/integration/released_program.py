@@ -156,7 +156,7 @@ def use_failure_and_expiring_counter(client: Client, *, has_lease: bool) -> None
     """Continue with those of `leave_data`. The counter's lease ends, if it has one."""
     (failure,) = client.queue("jobs/", Mail).failures()
     assert "ZeroDivisionError" in failure.reason
-    assert client.increment("hourly") == 2 and client.lifetime("hourly") > HOUR_S / 2
+    assert client.increment("hourly", ttl=1) == 2 and client.lifetime("hourly") > HOUR_S / 2
     lease = client.get("hourly").lease
     assert bool(lease) == has_lease
     if has_lease:

@@ -94,7 +94,7 @@ def test_a_stopped_cluster_starts(release: str, real: RealCluster, tmp_path: Pat
         options = ("--marker", real.marker_file, "--leases", "backup")
         assert loaded(real, "restore", file, *options) == pairs
     if "0.4.0" in since:
-        assert loaded(real, "import", export, "--yes") == pairs
+        assert loaded(real, "import", export, "--yes", "--permanent") == pairs
 
 
 @pytest.mark.release
