@@ -12,8 +12,8 @@ from raftudp.server.replica.snapshots.compaction import Compaction
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.environment.simulated_clock import MILLION
 from raftudp.simulation.models.old_logs import level_needed
+from raftudp.simulation.old_releases import EARLY_RELEASE
 from raftudp.simulation.restores.commands import BackupCommand
-from raftudp.simulation.servers.previous_release import EARLY_RELEASE
 from raftudp.simulation.servers.process import Process
 from raftudp.simulation.settings import DrawnFaults
 from raftudp.simulation.users.operators import creation

@@ -16,8 +16,8 @@ from raftudp.feature_level import LASTING_TIMES
 from raftudp.server.replica.expiry.ttl_expiry import LeaseExpiry
 from raftudp.server.replica.requests.keyspace_requests import KeyspaceRequests
 from raftudp.simulation import settings
+from raftudp.simulation.old_releases import PREVIOUS_RELEASE
 from raftudp.simulation.planted_bugs.planting import SHORT, Patch, also, bug, replaces
-from raftudp.simulation.servers.previous_release import PREVIOUS_RELEASE
 
 QUIET: Final = SHORT._replace(faults=(), uses_keyspace=True)
 _load = KeyValueStore.load
