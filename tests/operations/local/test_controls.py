@@ -1,4 +1,4 @@
-"""Which of the user's actions excuse an election or a pause."""
+"""Which of the user's actions is running, and which excuse an election or a pause."""
 
 from unittest.mock import Mock
 
@@ -12,7 +12,7 @@ from raftudp.errors import RaftudpError
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer, Figure
 from raftudp.formats.wire.recent_figures import ELECTIONS, RECENT_US
 from raftudp.operations.local import controls as module
-from raftudp.operations.local.controls import Controls
+from raftudp.operations.local.controls import Controls, RunningAction
 
 NAMES = ("ss-0", "ss-1", "ss-2")
 
@@ -79,3 +79,23 @@ def test_an_intended_pause_hides_no_other_stall() -> None:
     assert "ss-1" in found.problem
     assert "ss-0" not in found.problem
     assert delayed_server(evidence(after("pause ss-0 ss-1 ss-2"), stall)) is None
+
+
+def test_an_action_is_reported_only_while_it_runs() -> None:
+    """Otherwise the live page would call its own recovery interrupted, or show it for ever."""
+    cluster = Mock(names=NAMES)
+    controls = Controls(cluster)
+    seen: list[RunningAction | None] = []
+
+    def fail(name: str) -> None:
+        seen.append(controls.running)
+        raise OSError(f"{name} has no process")
+
+    cluster.processes.start = fail
+    cluster.processes.is_running.return_value = False
+
+    with pytest.raises(OSError, match="ss-1 has no process"):
+        controls.run("start", ["ss-1"])
+
+    assert seen == [RunningAction("start", ["ss-1"])]
+    assert controls.running is None
