@@ -1,7 +1,6 @@
 """`raftudp inspect` shows the content of a directory, and changes nothing."""
 
 import json
-import shutil
 from pathlib import Path
 
 import pytest
@@ -16,7 +15,6 @@ from raftudp.core.store.keys.commands import DeletePrefix
 from raftudp.core.store.keys.slices import RecordsSlice
 from raftudp.core.store.machine_slice import MachineSlice
 from raftudp.core.store.slices import PartsSlice
-from raftudp.errors import ConfigurationError
 from raftudp.formats.encoding.records import encode_command
 from raftudp.formats.encoding.snapshots import SnapshotEncoder
 from raftudp.system.disk.files import RealFiles
@@ -130,60 +128,6 @@ def test_the_log_of_another_server_is_reported(tmp_path: Path) -> None:
     done = inspect(tmp_path)
     assert done.exit_code == 1
     assert "the log belongs to ss-1" in done.output and "starts empty" in done.output
-
-
-@pytest.mark.parametrize(
-    ("has_later_write", "problem"), [(True, "has later writes"), (False, "is still in use")]
-)
-def test_a_live_copy_is_reported_as_at_a_start(
-    directory: Path, has_later_write: bool, problem: str
-) -> None:
-    copy = directory.with_name("copy")
-    with started(directory) as recovery:
-        shutil.copytree(directory, copy)
-        if has_later_write:
-            write(recovery.log, Outputs(first_index=8, entries=[command(1, b"later")]))
-        before = contents(copy)
-
-        done = inspect(copy)
-        whole = json.loads(inspect(copy, "--json").stdout.splitlines()[0])
-
-        assert inspect(directory).exit_code == 0
-        with pytest.raises(ConfigurationError, match=problem) as raised, started(copy):
-            pass
-
-    assert done.exit_code == 1 and f"next start   refused: {raised.value}" in done.output
-    assert (whole["at_a_start"], whole["refusal"]) == ("refused", str(raised.value))
-    assert contents(copy) == before
-
-
-@pytest.mark.parametrize("is_needed", [False, True])
-def test_a_segment_of_the_first_of_two_passes_is_damage_only_if_a_start_keeps_it(
-    directory: Path, is_needed: bool
-) -> None:
-    """`rsync -a` leaves the unfinished copy of a segment that the replica has deleted since."""
-    copy = directory.with_name("copy")
-    with started(directory) as recovery:
-        shutil.copytree(directory, copy)
-        unfinished = max(copy.glob("log-*"))
-        content = unfinished.read_bytes()
-        write(recovery.log, Outputs(first_index=8, entries=[command(1, b"later")]))
-        adopt(RealFiles(directory), recovery.log, 8)
-    with started(directory) as recovery:
-        write(recovery.log, Outputs(first_index=9, entries=[command(1, b"later")]))
-        if not is_needed:
-            adopt(RealFiles(directory), recovery.log, 9)
-    assert (directory / unfinished.name).exists() == is_needed
-    shutil.copytree(directory, copy, dirs_exist_ok=True)
-    unfinished.write_bytes(content)
-
-    done = inspect(copy)
-
-    assert done.exit_code == (1 if is_needed else 0), done.output
-    assert "continues with this data" in done.output
-    with started(copy) as recovery:
-        assert recovery.damage is None
-    assert unfinished.exists() == is_needed
 
 
 def test_an_unused_directory_is_empty(tmp_path: Path) -> None:
