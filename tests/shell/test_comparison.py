@@ -33,7 +33,7 @@ def test_a_server_that_differs(capsys: Captured) -> None:
     assert run(cluster, "compare") is ExitStatus.FAILED
     told = capsys.readouterr().out
     assert told.startswith("Different data at index 4: ss-1.\n")
-    assert "stop it, delete its data directory" in told
+    assert "stop it, move its data directory away" in told and "delete" not in told
     run(cluster, "compare", processes=FakeProcessManager())
     assert capsys.readouterr().out.endswith("\nNext, run:\nforget ss-1\n")
 
