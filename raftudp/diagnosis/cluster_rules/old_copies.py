@@ -1,7 +1,6 @@
 """The rule for writes that were lost after a start on an old copy of a data directory."""
 
-from functools import reduce
-
+from raftudp.diagnosis import advice
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.lost_writes import lost_writes
@@ -9,15 +8,18 @@ from raftudp.diagnosis.lost_writes import lost_writes
 
 def add_lost_writes(found: Finding, evidence: Evidence) -> Finding:
     """Name the data that replicas have given up. A problem that needs action remains the cause."""
-    losses = [
-        report.finding(evidence.names[address])
+    reports = [
+        (evidence.names[address], report)
         for address, diagnosis in evidence.diagnoses.items()
         if (report := lost_writes(diagnosis)) is not None
     ]
-    if not losses:
+    if not reports:
         return found
 
-    loss = reduce(Finding.then, losses)
+    steps = [report.finding(name).step for name, report in reports]
+    loss = advice.WRITES_LOST.found(servers=[name for name, _ in reports])
+    loss = loss._replace(step=" ".join(steps))
+
     needs_action = found.is_urgent or found.remedy is not None or evidence.leader is None
     return found._replace(
         cause=found.cause if needs_action else loss.cause,
