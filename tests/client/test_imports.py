@@ -35,6 +35,11 @@ def test_no_package_of_the_client_loads_its_own_modules() -> None:
     assert [name for name in loaded if name.rpartition(".")[0] in packages] == []
 
 
+def test_each_name_that_can_be_imported_is_exported() -> None:
+    classes = {name for name in dir(raftudp) if name[0].isupper()} - {"TYPE_CHECKING"}
+    assert classes == set(raftudp.__all__) - {"__version__"}
+
+
 def test_each_export_is_found() -> None:
     """Two classes of one name would be confused."""
     assert all(getattr(raftudp, name) for name in raftudp.__all__)

@@ -6,7 +6,7 @@ import shlex
 import subprocess
 import sys
 from dataclasses import dataclass, replace
-from datetime import date
+from datetime import date, timedelta
 from enum import Enum
 from typing import Any, Literal
 
@@ -160,6 +160,59 @@ def test_update_keeps_unknown_fields(client: Any, other: Client, done: Any) -> N
     users = client.view("users/", User)
     assert done(users.update("ada", lambda user: replace(user, visits=1))) == User("Ada", 1)
     assert json.loads(other.get("users/ada").value) == {"name": "Ada", "visits": 1, "blocked": True}
+
+
+@tries(TypedView="encode")
+def test_an_encoded_value_is_what_put_stores(client: Any, other: Client, done: Any) -> None:
+    for kind, value in ((User, User("Ada")), (Order, ORDER), (Level, Level.INFO), (bytes, b"\xff")):
+        view = client.view("v/", kind)
+        done(view.put("put", value))
+        assert done(client.transact(put={"v/encoded": view.encode(value)}))
+
+        assert other.get("v/encoded").value == other.get("v/put").value
+        assert done(view.get("encoded")) == value
+
+
+def test_present_and_finish_take_encoded_values(other: Client) -> None:
+    users = other.view("users/", User)
+    jobs = other.queue("jobs/", str, attempts=1)
+    jobs.put("Bob")
+
+    jobs.work(
+        lambda job: job.finish(put={"users/bob": users.encode(User(job.value))}), until_empty=True
+    )
+    with other.present("users/ada", users.encode(User("Ada")), ttl=600):
+        assert users.items() == [("ada", User("Ada")), ("bob", User("Bob"))]
+
+
+@pytest.mark.parametrize(
+    ("kind", "value", "problem"),
+    [
+        (User, User(b"Ada"), r"\$\.name"),
+        (Login, Login(password="secret"), "password"),
+        (Literal["on", "off"], "dark", "dark"),
+    ],
+)
+def test_encode_has_the_checks_of_put(client: Any, kind: Any, value: Any, problem: str) -> None:
+    with pytest.raises(InvalidValue, match=f"prefix 'v/' does not fit .*{problem}"):
+        client.view("v/", kind).encode(value)
+
+
+@tries(TypedView="renew")
+def test_a_view_renews_a_key_by_its_name(client: Any, other: Client, done: Any) -> None:
+    users = client.view("users/", User)
+    done(users.put("ada", User("Ada"), ttl=600))
+    done(users.put("bob", User("Bob")))
+    before = other.list()
+
+    assert done(users.renew("ada", ttl=timedelta(days=1)))
+    assert not done(users.renew("absent", ttl=600))
+    with pytest.raises(InvalidRequest, match="users/bob"):
+        done(users.renew("bob", ttl=600))
+
+    assert other.lifetime("users/ada") > 80_000
+    assert other.lifetime("users/bob") is None
+    assert other.list() == before
 
 
 def test_a_view_has_short_keys(client: Any, other: Client, done: Any) -> None:

@@ -92,9 +92,10 @@ from raftudp import AsyncClient, Client, Held, TypedView
 
 async def use(client: Client, other: AsyncClient) -> None:
     numbers, lists = client.view("n/", int), other.view("l/", list[str])
-    either: TypedView[int | str] = client.view("e/", int | str)
+    assert_type(client.view("e/", int | str), TypedView[int | str])
     assert_type(numbers.get("a"), int | None)
-    assert_type(numbers.update("a", lambda old: (old or 0) + 1), int | None)
+    assert_type(numbers.update("a", lambda old: (old or 0) + 1), int)
+    assert_type(numbers.update("a", lambda old: old), int | None)
     assert_type(numbers.mirror().get("a", 0), int)
     assert_type(next(numbers.watch()).value, int | None)
     assert_type(await lists.get("a", []), list[str])
@@ -110,6 +111,12 @@ def test_views_and_queues_have_their_type(user_python: Path, tmp_path: Path) -> 
     """The only error is text for a number."""
     (error,) = errors_in({"views": VIEWS}, user_python, tmp_path).splitlines()
     assert '"put" of "TypedView" has incompatible type "str"' in error
+
+
+def test_a_misspelt_import_is_an_error(user_python: Path, tmp_path: Path) -> None:
+    program = "from raftudp import OutcomeUnknown, OutcomeUnkown"
+    (error,) = errors_in({"misspelt": program}, user_python, tmp_path).splitlines()
+    assert 'has no attribute "OutcomeUnkown"' in error
 
 
 SUBCLASSES = """
