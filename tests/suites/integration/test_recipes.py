@@ -39,7 +39,7 @@ def test_the_pages_need_no_internal_terms() -> None:
     """And this file knows each of their recipes."""
     for recipe in RECIPES.values():
         assert not re.findall("(?i)marker|epoch|session", recipe.page.read_text()), recipe.page
-    assert len(RECIPES) == 17
+    assert len(RECIPES) == 19
 
 
 def test_the_nightly_job_is_repeated_until_it_is_done(
@@ -55,7 +55,8 @@ def test_the_nightly_job_is_repeated_until_it_is_done(
     assert [machine.wait() for machine in machines] == [0, 0, 0]
     assert sum("making the report" in machine.output for machine in machines) == 1
     assert report.read_text() == "all is well\n"
-    assert len(client.list("nightly/done/")) == 1
+    (record,) = client.list("nightly/done/")
+    assert client.lifetime(record.key) > timedelta(days=29).total_seconds()
 
 
 @pytest.mark.parametrize(
@@ -96,6 +97,29 @@ def test_fastapi_has_live_settings_and_a_queue(start: Start, client: Client) -> 
     service.fetch("POST", "/emails?to=ada")
     service.expect("hi ada")
     wait_until(lambda: b'"sent":1' in service.fetch())
+    (sent,) = client.list("sent/")
+    assert client.lifetime(sent.key)
+
+
+def test_a_look_keeps_the_cart(start: Start, client: Client) -> None:
+    """It creates no cart, and does not write one."""
+    start("python cart.py").expect(r"\[\]")
+    assert client.list() == []
+    start("python cart.py tea").expect(r"\['tea'\]")
+    cart = client.get("carts/ada")
+    assert client.renew("carts/ada", ttl=600)
+
+    start("python cart.py").expect(r"\['tea'\]")
+
+    assert client.lifetime("carts/ada") > 1_000
+    assert client.get("carts/ada") == cart
+
+
+def test_the_result_of_a_job_is_typed_and_expires(start: Start, client: Client) -> None:
+    start("python invoices.py").expect(r"Invoice\(total=7\)")
+
+    (invoice,) = client.list()
+    assert client.lifetime(invoice.key) > 80_000
 
 
 def test_a_bad_setting_is_ignored(start: Start) -> None:
