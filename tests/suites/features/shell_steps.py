@@ -30,6 +30,8 @@ WITH_ONE_REPLICA: list[Step] = [
     ("increment b -6 --ttl 10m", {"value": "-2"}),
     ("increment b", {"operation": "increment", "error": re.compile("Add --ttl TIME")}),
     ("get b --ttl", {"left_s": re.compile(r"^(5\d\d|60\d)\.")}),
+    ("expire b 2m", {"operation": "expire", **DONE}),
+    ("get b --ttl", {"left_s": re.compile(r"^1\d\d\.")}),
     ("lease grant 10m", {"ttl_s": 600}),
     ("put leased 5 --lease {lease}", DONE),
     ("lease", {"lease": re.compile("[0-9a-f]+")}),

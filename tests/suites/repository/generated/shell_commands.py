@@ -8,7 +8,10 @@ from tests.suites.repository.generated import ROOT, table
 
 PAGE = ROOT / "raftudp/docs/reference/shell.md"
 SECTIONS = {
-    "keys": ("submit", "increment", "watch", "history", "revert", "du", "export", "import"),
+    "keys": (
+        *("submit", "increment", "expire", "watch"),
+        *("history", "revert", "du", "export", "import"),
+    ),
     "leases and locks": ("lease", "locks", "unlock"),
     "cluster": (
         *("status", "why", "servers", "members", "member"),
