@@ -123,10 +123,15 @@ async def query_without_body(request: Request, *known: str) -> Query:
     """Parse a request's query parameters. A body other than `{}` is refused, so that a `ttl` in it
     is not ignored.
     """
-    if await read_body(request, HTTP_SMALL_BYTES) not in (b"", b"{}"):
-        advice = f"put {', '.join(known)} into the URL" if known else "leave it out"
-        raise HttpError(400, f"this request has no body: {advice}")
+    await refuse_body(request, *known)
     return Query(request, *known)
+
+
+async def refuse_body(request: Request, *parameters: str) -> None:
+    """Raise HttpError if the request has a body other than `{}`. The advice names `parameters`."""
+    if await read_body(request, HTTP_SMALL_BYTES) not in (b"", b"{}"):
+        advice = f"put {', '.join(parameters)} into the URL" if parameters else "leave it out"
+        raise HttpError(400, f"this request has no body: {advice}")
 
 
 def require_known(given: Iterable[str], known: tuple[str, ...], kind: str) -> None:

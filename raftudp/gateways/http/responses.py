@@ -1,11 +1,13 @@
 """The forms of the gateway's answers: values, events and errors."""
 
 import json
-from typing import Final
+from typing import Final, assert_never
 
 from starlette.responses import Response
 
-from raftudp.client.inspection.json_fields import text_or_base64
+from raftudp.client.inspection.json_fields import lease_text, text_or_base64
+from raftudp.client.renewing import NotRenewable, Obstacle
+from raftudp.client.session import refusals
 from raftudp.errors import (
     CallRejected,
     ClientError,
@@ -14,10 +16,12 @@ from raftudp.errors import (
     InvalidRequest,
     KeyNotFound,
     LeaseNotFound,
+    NotDone,
     OutcomeUnknown,
     RestoreInProgress,
     StoreFull,
 )
+from raftudp.formats.wire.client_messages import RefusalReason
 from raftudp.gateways.shared.responses import (
     MAY_STILL_CHANGE,
     TEMPORARY,
@@ -41,6 +45,8 @@ def http_error(error: ClientError, *, with_reason: bool) -> HttpError:  # noqa: 
     """
     reason = str(error) if with_reason or isinstance(error, RestoreInProgress) else ""
     match error:
+        case NotRenewable():
+            return _not_renewable(error)
         case InvalidRequest():
             return HttpError(400, str(error))
         case CallRejected():
@@ -57,6 +63,10 @@ def http_error(error: ClientError, *, with_reason: bool) -> HttpError:  # noqa: 
         case Compacted():
             text = "the revision is no longer in the history: read without it"
             return HttpError(410, f"{text}. For a list, discard its pages and begin again")
+        case NotDone() if refusals.TEXTS[RefusalReason.LEVEL_TOO_LOW] in str(error):
+            # Not 503, because a retry can't help, and not 409, which means that a lock is lost.
+            text = "the cluster's feature level is too low for this write, and nothing was changed"
+            return HttpError(501, f"{text}. Ask the administrator to run `raftudp level raise`")
         case StoreFull():
             return HttpError(507, reason or "the store is full: delete keys that are not needed")
         case OutcomeUnknown():
@@ -69,6 +79,23 @@ def http_error(error: ClientError, *, with_reason: bool) -> HttpError:  # noqa: 
                 or "the cluster can't serve this request now, and nothing was changed. Try again,"
                 " or ask the administrator: the gateway's log has the reason",
             )
+
+
+def _not_renewable(refusal: NotRenewable) -> HttpError:
+    match refusal.obstacle:
+        case Obstacle.PERMANENT:
+            text = "the key never expires. To change that, write it with PUT and ?ttl=SECONDS"
+            return HttpError(409, text)
+        case Obstacle.LEASE:
+            path = f"/v1/leases/{lease_text(refusal.lease)}"
+            return HttpError(409, f"the key ends with its lease. Renew that with PUT {path}")
+        case Obstacle.LOCK:
+            text = "the key is a lock, which only its holder renews: use PUT /v1/locks/NAME"
+            return HttpError(400, text)
+        case Obstacle.RESERVED:
+            return HttpError(400, "the key is reserved for raftudp: use another key")
+        case _:
+            assert_never(refusal.obstacle)
 
 
 def value_response(value: bytes, headers: Headers = ()) -> Response:

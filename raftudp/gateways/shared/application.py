@@ -28,7 +28,7 @@ DEFAULT_HEADERS: Final = {
 }
 """Headers that every HTTP/1.1 answer of `Application` gets, unless the answer sets them itself."""
 _DEFAULT_PAIRS: Final = tuple(DEFAULT_HEADERS.items())
-_METHODS: Final = ("GET", "HEAD", "PUT", "POST", "DELETE")
+_METHODS: Final = ("GET", "HEAD", "PUT", "PATCH", "POST", "DELETE")
 type SendWhole = Callable[[int, list[tuple[bytes, bytes]], bytes], None]
 """A function that sends the status, headers and body of an answer in one call. The headers must
 state the length of the body.

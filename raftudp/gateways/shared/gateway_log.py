@@ -138,22 +138,25 @@ class GatewayLog:
         keys: Sequence[bytes],
         size_bytes: int,
         leases: Sequence[int] = (),
+        ttl_s: float | None = None,
     ) -> None:
         """Write the audit lines of a write: usually one, but more for many keys or several leases.
 
         `change` is the tuple (token name, address, operation, outcome). `leases` has the lease of
         each key, or 0 for a key without one; it may be empty if no key has one. For a write
-        without keys, it has the lease that the write is about.
+        without keys, it has the lease that the write is about. `ttl_s` is the time to live that
+        the write gives its keys, if any.
         """
         texts = list(map(key_text, keys))
+        expiry = {} if ttl_s is None else {"ttl_s": ttl_s}
         fits = len(keys) == 1 or sum(map(len, keys)) + len(keys) <= _SHORT_KEYS_BYTES
-        if fits and not any(leases):
-            self.audit(*change, keys=texts, bytes=size_bytes)  # the usual case, and faster
+        if fits and not any(leases):  # the usual case, and faster
+            self.audit(*change, keys=texts, bytes=size_bytes, **expiry)
             return
 
         token_name, address, operation, outcome = change
         for line in numbered(_lines_by_lease(texts, leases)):
-            self.audit(token_name, address, operation, outcome, **line, bytes=size_bytes)
+            self.audit(token_name, address, operation, outcome, **line, bytes=size_bytes, **expiry)
             size_bytes = 0  # so that a sum over all lines is right
 
     def audit_users(

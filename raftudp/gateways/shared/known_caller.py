@@ -102,15 +102,16 @@ class KnownCaller:
         *keys: bytes,
         size_bytes: int = 0,
         leases: tuple[int, ...] = (),
+        ttl_s: float | None = None,
         has_waited: bool = False,
     ) -> AuditedWrite:
         """A context manager around one write, which logs an audit line when it exits. `size_bytes`
-        is the size of the keys and values to be written. `leases` is as for
+        is the size of the keys and values to be written. `leases` and `ttl_s` are as for
         `GatewayLog.audit_change`.
 
         It first calls `wait_for_log`, unless `has_waited` says that this was just done.
         """
-        return AuditedWrite(self, operation, keys, size_bytes, leases, has_waited=has_waited)
+        return AuditedWrite(self, operation, keys, size_bytes, leases, ttl_s, has_waited=has_waited)
 
     def note_executed(
         self, keys: tuple[bytes, ...], size_bytes: int, leases: tuple[int, ...]
@@ -127,6 +128,8 @@ class KnownCaller:
         size_bytes: int,
         leases: tuple[int, ...],
         error: BaseException | None,
+        *,
+        ttl_s: float | None = None,
     ) -> None:
         """Write the audit line of a finished write, and count its bytes if it succeeded. `error` is
         the exception that ended the write, or None.
@@ -153,7 +156,8 @@ class KnownCaller:
                     del written[dropped]
             written[name] += size_bytes
 
-        gateway.log.audit_change((name, self.address, operation, outcome), keys, size_bytes, leases)
+        change = (name, self.address, operation, outcome)
+        gateway.log.audit_change(change, keys, size_bytes, leases, ttl_s)
 
 
 @dataclass(slots=True, eq=False)
@@ -166,6 +170,7 @@ class AuditedWrite:
     size_bytes: int
     leases: tuple[int, ...]
     """The leases for the audit line. A grant sets this when it learns the ID."""
+    ttl_s: float | None
     has_waited: bool
 
     async def __aenter__(self) -> Self:
@@ -188,7 +193,9 @@ class AuditedWrite:
         self, _kind: object, error: BaseException | None, _traceback: object
     ) -> None:
         self.caller._connection.task_to_cancel = None
-        self.caller.audit_change(self.operation, self.keys, self.size_bytes, self.leases, error)
+        self.caller.audit_change(
+            self.operation, self.keys, self.size_bytes, self.leases, error, ttl_s=self.ttl_s
+        )
 
 
 def _outcome_after(error: BaseException) -> str:

@@ -155,11 +155,11 @@ def test_a_transaction_of_the_wrong_form(
     assert text in answer["error"]
 
 
-@pytest.mark.parametrize("query", ["ttl=5", "lock=job&token=1"])
+@pytest.mark.parametrize("query", ["keep_lease", "lock=job&token=1"])
 def test_a_transaction_with_parameters_is_refused(
     http: Served, world: GatewayWorld, query: str
 ) -> None:
-    """Otherwise it would write without the time to live or the lock that its caller wants."""
+    """Otherwise it would write without the expiry or the lock that its caller wants."""
     answer = http(f"POST /v1/transaction?{query}", {"put": {"a": "1"}})
     assert (answer.status, world.store.value(b"a")) == (400, None)
 

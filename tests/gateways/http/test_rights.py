@@ -48,6 +48,7 @@ def test_every_route_needs_a_valid_token(http: Served, token: str) -> None:
         ("GET /v1/keys?prefix=sec", b"", "read", "sec"),
         ("GET /v1/watch?prefix=sec", b"", "read", "sec"),
         ("PUT /v1/keys/settings/1", b"x", "write", "settings/1"),
+        ("PATCH /v1/keys/settings/1?ttl=5", b"", "write", "settings/1"),
         ("DELETE /v1/keys/settings/1", b"", "write", "settings/1"),
         ("POST /v1/transaction", {"expect": {"reports/1": ""}}, "read", "reports/1"),
         ("POST /v1/transaction", {"put": {"reports/2": "", "b": ""}}, "write", "b"),

@@ -1,4 +1,4 @@
-"""`/v1/keys`: read, list, write and delete keys."""
+"""`/v1/keys`: read, list, write, renew and delete keys."""
 
 from collections.abc import Awaitable
 from typing import Final
@@ -8,7 +8,7 @@ from starlette.responses import Response
 
 from raftudp.client.inspection.json_fields import item_fields, lease_text, number_fields
 from raftudp.gateways.http.caller import Caller
-from raftudp.gateways.http.request_input import Query, path_after
+from raftudp.gateways.http.request_input import Query, path_after, refuse_body
 from raftudp.gateways.http.responses import quoted, value_response
 from raftudp.gateways.http.routes.conditions import conditions_of, etag_of, etag_template
 from raftudp.gateways.http.routes.once import once
@@ -18,7 +18,7 @@ from raftudp.gateways.http.unsupported_headers import refuse_unsupported_headers
 from raftudp.gateways.http.versioned_keys import Lifetime, Versioned
 from raftudp.gateways.shared.requests import header, read_body
 from raftudp.gateways.shared.responses import DONE, JSON, BytesResponse, HttpError, json_response
-from raftudp.limits import VALUE_BYTES_MAXIMUM
+from raftudp.limits import HTTP_SMALL_BYTES, VALUE_BYTES_MAXIMUM
 
 _PATH: Final = b"/v1/keys/"
 _FOR_EVER: Final = Lifetime()
@@ -124,6 +124,19 @@ async def _put(request: Request, caller: Caller) -> Response:
     return BytesResponse(_WRITTEN % version.revision, JSON, headers=[etag])
 
 
+async def _renew(request: Request, caller: Caller) -> Response:
+    refuse_unsupported_headers(request, has_etag=False)
+    await refuse_body(request, "ttl")
+
+    key, query = _key_and_query(request, "ttl")
+    ttl_s = query.ttl_s() if query else None
+    if ttl_s is None:
+        raise HttpError(400, "the new time to live is missing: add ?ttl=SECONDS")
+
+    await caller.renew(key, ttl_s)
+    return json_response({"outcome": DONE})
+
+
 async def _delete(request: Request, caller: Caller) -> Response:
     key, _ = _key_and_query(request)
     if (conditions := conditions_of(request)) is None:
@@ -137,6 +150,8 @@ async def _delete(request: Request, caller: Caller) -> Response:
 
 _CHANGES: Final = {
     "PUT": once(_put, VALUE_BYTES_MAXIMUM),
+    # Unlike the renewal of a lock, this one can shorten a time. So a repetition could do harm.
+    "PATCH": once(_renew, HTTP_SMALL_BYTES),
     "DELETE": once(_delete, VALUE_BYTES_MAXIMUM),
 }
 ROUTES: Final = [
