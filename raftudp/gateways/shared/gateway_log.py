@@ -147,14 +147,16 @@ class GatewayLog:
         without keys, it has the lease that the write is about. `ttl_s` is the time to live that
         the write gives its keys, if any.
         """
+        token_name, address, operation, outcome = change
         texts = list(map(key_text, keys))
         expiry = {} if ttl_s is None else {"ttl_s": ttl_s}
         fits = len(keys) == 1 or sum(map(len, keys)) + len(keys) <= _SHORT_KEYS_BYTES
         if fits and not any(leases):  # the usual case, and faster
-            self.audit(*change, keys=texts, bytes=size_bytes, **expiry)
+            self.audit(
+                token_name, address, operation, outcome, keys=texts, bytes=size_bytes, **expiry
+            )
             return
 
-        token_name, address, operation, outcome = change
         for line in numbered(_lines_by_lease(texts, leases)):
             self.audit(token_name, address, operation, outcome, **line, bytes=size_bytes, **expiry)
             size_bytes = 0  # so that a sum over all lines is right
