@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from raftudp.client.blocking_client import Client
 
 CHARACTERS_JOINED: Final = 65_536
+_EXPIRES_TEXTS: Final = {True: "yes", False: "no", None: "unknown"}
 _LOCKS_NOTE: Final = (
     f"Keys that begin with {LOCK_PREFIX.decode()} are locks that clients hold: don't change them."
     " See 'locks'.\n"
@@ -102,7 +103,11 @@ class _RowMaker:
 
     def titles(self) -> tuple[str, str, str]:
         if self._has_details:
-            return "KEY", "VALUE", self._details("REVISION", "CREATED", "VERSION", "LEASE")
+            return (
+                "KEY",
+                "VALUE",
+                self._details("REVISION", "CREATED", "VERSION", "LEASE", "EXPIRES"),
+            )
         return "KEY", "VALUE", "REVISION"
 
     def row(self, item: Item) -> ItemRow:
@@ -113,11 +118,16 @@ class _RowMaker:
         numbers = str(changed)
         if self._has_details:
             lease = lease_text(item.lease) if item.lease else "-"
-            numbers = self._details(changed, item.create_revision, item.version, lease)
+            expires = _EXPIRES_TEXTS[item.expires]
+            numbers = self._details(changed, item.create_revision, item.version, lease, expires)
         return visible(text_of(key)), beginning_of(value), numbers
 
-    def _details(self, changed: object, created: object, version: object, lease: str) -> str:
-        return f"{changed}  {created:>{self._created_width}}  {version:>7}  {lease:>16}"
+    def _details(
+        self, changed: object, created: object, version: object, lease: str, expires: str
+    ) -> str:
+        return (
+            f"{changed}  {created:>{self._created_width}}  {version:>7}  {lease:>16}  {expires:>7}"
+        )
 
 
 def item_texts(

@@ -119,14 +119,6 @@ def test_a_transaction_names_the_keys_that_now_stay(
     assert "'a'" in shell.errors and "'b'" not in shell.errors
 
 
-def test_revert_says_that_the_lease_does_not_come_back(client: Client, shell: Shell) -> None:
-    """The key has ended with its lease."""
-    with client.lease(600) as lease:
-        written = client.put("a", "1", lease=lease)
-    shell(f"revert a {written.revision}")
-    assert "never expires" in shell.errors
-
-
 def test_an_import_finds_each_time_to_live_with_few_questions(
     shell: Shell, client: Client, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -45,7 +45,7 @@ def test_reads_at_a_revision(client: Client, shell: Shell) -> None:
         [{"key": "a", "value": "2", **numbers}],
     )
     assert shell.json("get a").items() >= numbers.items()
-    assert shell("ls a --details").split()[-4:] == [str(second), str(first), "2", "-"]
+    assert shell("ls a --details").split()[-5:] == [str(second), str(first), "2", "-", "no"]
     for command in ("get a", "ls", "export"):
         assert not shell(f"{command} --revision {second + 1_000}", status=1)
         for wrong in ("0", "-1", "last", "9" * 30):

@@ -200,9 +200,9 @@ def test_typing_does_not_wait_for_a_completion(monkeypatch: pytest.MonkeyPatch) 
     ("line", "hint"),
     [
         ("rev", ""),
-        ("rev ", "KEY REVISION [--keep-lease] [--permanent]"),
+        ("rev ", "KEY REVISION [--keep-lease] [--permanent] [--ttl TIME]"),
         ("revert 'a b", ""),
-        ("revert 'a b'", " REVISION [--keep-lease] [--permanent]"),
+        ("revert 'a b'", " REVISION [--keep-lease] [--permanent] [--ttl TIME]"),
         ("member ", "remove|add"),
         ("leader", " [transfer]"),
         ("watch a --count ", "N"),

@@ -1,11 +1,13 @@
 """`ls`: the keys that begin with a prefix, at one revision."""
 
+from collections.abc import Iterator
 from functools import partial
 
 from raftudp.client import counting
 from raftudp.client.client_base import state_of
 from raftudp.client.coroutines import blocking
 from raftudp.client.inspection.json_fields import JsonObject, text_or_base64
+from raftudp.core.store.keys.items import Item
 from raftudp_shell.parsing.arguments import WrongUsage, typed_revision
 from raftudp_shell.parsing.texts import bytes_of, revision_note, text_of
 from raftudp_shell.printing.command_results import (
@@ -25,6 +27,7 @@ from raftudp_shell.printing.long_results import (
 from raftudp_shell.printing.reserved_keys import check_printable, is_hidden
 from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.key_hints import star_hint
+from raftudp_shell.running.listed_expiry import batches, expiry_at
 
 
 def run(
@@ -59,13 +62,27 @@ def run(
         lines = joined(f"{text_of(each)}\n" for each in column)
         objects = ({"key" if keys else "value": text_or_base64(each)} for each in column)
         context.show(LongResult(lambda _: lines, with_items(fields, objects, outcome), is_raw=True))
+    elif details:
+        marked = _with_expiry(context, start, items)
+        texts = partial(item_texts, start, marked, revision=items.revision, has_details=True)
+        objects = (full_fields(item) | {"expires": item.expires} for item in marked)
+        context.show(LongResult(texts, with_items(fields, objects, outcome)))
     else:
-        texts = partial(item_texts, start, items, revision=items.revision, has_details=details)
+        texts = partial(item_texts, start, items, revision=items.revision)
         context.show(LongResult(texts, with_items(fields, map(full_fields, items), outcome)))
 
     is_named = context.is_terminal and not (keys or values)
     note = revision_note(items.revision) if context.shows_routine and not is_named else None
     return CommandResult(hint=star or note)
+
+
+def _with_expiry(context: CommandContext, prefix: bytes, pages: KeyPages) -> Iterator[Item]:
+    """Yield the items of `pages`, each with `Item.expires` as it was at their revision."""
+    for batch in batches(pages):
+        expires = expiry_at(context.client, prefix, batch, pages.revision)
+        for item in batch:
+            item.expires = expires[item.key]
+            yield item
 
 
 def _count(context: CommandContext, prefix: bytes, at: int | None) -> CommandResult:
