@@ -20,6 +20,8 @@ PASSED_PER_KEY: Final = 8
 """The number of keys that are compared, sorted or freed in one unit of work."""
 CHANGE_WORK: Final = 4
 """The units of work to write or delete a key."""
+TTL_WORK: Final = 6
+"""The units of work to begin the time to live of a key, and for the leader to start its timer."""
 PUT_WORK: Final = 2
 """The units of work to apply one put of a batch, not counting its bytes. No write costs less."""
 COMMAND_WORK: Final = 16

@@ -52,11 +52,17 @@ class KeyspaceModel:
     records the changes of keys that `witness.Model` makes.
     """
 
-    def __init__(self, change: Callable[[bytes, int, bytes | None], None]) -> None:
+    def __init__(
+        self,
+        change: Callable[[bytes, int, bytes | None], None],
+        begin_time: Callable[[bytes, int], None],
+    ) -> None:
         """Create an empty model. `change(key, index, value)` must change a key in `witness.Model`,
-        which then calls `note_change`.
+        which then calls `note_change`. `begin_time(key, index)` must begin the key's own time to
+        live there.
         """
         self._change = change
+        self._begin_time = begin_time
         self.keys: ModelKeys = {}
         self.moments = [KeysAt(0, 0, {})]
         self.events: list[tuple[int, bytes, KeyValue | None, KeyValue | None]] = []
@@ -331,6 +337,8 @@ class KeyspaceModel:
                     step.key, index, keys[step.key].value if step.keeps_value else step.value
                 )
                 self._lease = 0
+                if branches.ttl_ms and not (step.lease or step.keeps_lease):
+                    self._begin_time(step.key, index)
         return Execution(tuple(succeeded), tuple(read))
 
 

@@ -15,6 +15,7 @@ from raftudp.core.store.keys.commands import (
     KEYSPACE_DECLARATIONS,
     KEYSPACE_OPERATIONS,
     AdvanceEpoch,
+    Txn,
 )
 from raftudp.core.store.restores.commands import RESTORE_OPERATIONS
 
@@ -38,6 +39,8 @@ LEVEL_OF_EXPLICIT_TTL: Final = 12
 """The lowest feature level at which an increment without a time of its own fails for a key that has
 a time to live.
 """
+LEVEL_OF_TIMED_TRANSACTIONS: Final = 13
+"""The lowest feature level at which a transaction can have a time to live."""
 _LEVELS: Final[dict[type, int]] = {
     Transaction: 1,
     **dict.fromkeys((PutWithTtl, RenewTtl, ExpireKey), 2),
@@ -53,4 +56,6 @@ def level_needed(operation: Operation) -> int:
     """
     if isinstance(operation, AdvanceEpoch) and operation.confirmed is not None:
         return 6
+    if isinstance(operation, Transaction | Txn) and operation.ttl_ms:
+        return LEVEL_OF_TIMED_TRANSACTIONS
     return _LEVELS.get(type(operation), 0)

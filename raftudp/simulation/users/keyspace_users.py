@@ -264,6 +264,8 @@ class KeyspaceUser(CoroutineCaller):
     async def _transact(self) -> None:
         keys = self._random.sample(KEYS, len(KEYS))
         txn = self._draw_txn(keys, is_nested=False)
+        if txn.may_write and self._random.random() < 0.25:
+            txn = txn._replace(ttl_ms=TTL_MS_MINIMUM)
         request_id = ""
 
         def check(model: KeyspaceModel, result: TxnResult, before: int, after: int) -> None:

@@ -115,12 +115,14 @@ def draw(random: Random, machine: ReplicatedState) -> Any:
         k.FinishRestore(7, 0),
         c.Put(key * (1_025 // len(key) + 1), value),
     )
+    if random.random() < 0.002:
+        return MANY
+
     weights = (10, 10, 4) if machine.level >= 5 else (10, 1, 1)
-    return (
-        MANY
-        if random.random() < 0.002
-        else choice(random.choices((older, newer, rare), weights)[0])
-    )
+    operation = choice(random.choices((older, newer, rare), weights)[0])
+    if isinstance(operation, c.Transaction | k.Txn) and random.random() < 0.3:
+        return operation._replace(ttl_ms=ttl_ms)
+    return operation
 
 
 def draw_restore(random: Random, machine: ReplicatedState, backups: list[Any]) -> Any:
