@@ -1,9 +1,11 @@
 """A write that needs a feature level is sent only to a cluster that has it."""
 
-from raftudp.core.store.commands import Put
+import pytest
+
+from raftudp.core.store.commands import Put, Transaction
 from raftudp.core.store.restores.commands import CancelRestore
 from raftudp.errors import ClientError, NotDone
-from raftudp.feature_level import RESTORES
+from raftudp.feature_level import RESTORES, TIMED_TRANSACTIONS
 from raftudp.formats.wire.admin_messages import Admin, RaiseLevel
 from raftudp.formats.wire.client_messages import Hello, LeaderHint, RefusalReason
 from tests.client.world import RECOVERED, SECOND, SessionWorld, expect, ignores, refuses
@@ -20,6 +22,23 @@ def test_the_level_is_requested_once() -> None:
     outcomes = [world.outcome(handle) for handle in handles]
     assert not any(isinstance(one, ClientError) for one in (*outcomes, world.ask(CANCEL)))
     assert [each.action for each in world["ss-0"].actions] == [RaiseLevel(RESTORES)]
+
+
+@pytest.mark.parametrize("reason", [RefusalReason.LEVEL_TOO_LOW, RefusalReason.NOT_SUPPORTED])
+def test_a_level_above_the_floor_is_only_checked(reason: RefusalReason) -> None:
+    """The second reason is that of a leader of 0.13.0. The same session notices a later raise."""
+    timed = Transaction((), ((b"a", b"1"),), (), ttl_ms=5_000)
+    world = SessionWorld()
+    world["ss-0"].script = refuses(reason, Admin, hint=MEMBER)
+    expect(world.ask(timed), NotDone, "raftudp level raise")
+    assert not isinstance(world.ask(timed._replace(ttl_ms=0)), ClientError)
+
+    machine = world.state.machine
+    machine.apply_level(machine.last_applied + 1, TIMED_TRANSACTIONS)
+    world["ss-0"].script = lambda _: None
+    assert not isinstance(world.ask(timed), ClientError)
+    check = RaiseLevel(TIMED_TRANSACTIONS, only_checks=True)
+    assert {each.action for each in world["ss-0"].actions} == {check}
 
 
 def test_the_error_names_the_member_with_the_old_version() -> None:

@@ -7,12 +7,13 @@ from typing import Any
 
 import pytest
 
-from raftudp.core.store.commands import Operation, Put, PutWithTtl
+from raftudp.core.store.commands import Operation, Put, PutWithTtl, Transaction
 from raftudp.core.store.keys.commands import GrantLease, Increment, PutKey, Txn
 from raftudp.core.store.keys.times_to_live import TimesToLive
-from raftudp.feature_level import LASTING_TIMES
+from raftudp.feature_level import LASTING_TIMES, TIMED_TRANSACTIONS
 from raftudp.limits import ITERATION_SHARE_WORK, LOCK_PREFIX
 from raftudp.server.replica.expiry.ttl_expiry import LeaseExpiry, TtlExpiry
+from raftudp.server.replica.requests.write_admission import THROTTLED_KEYS_MAXIMUM
 from raftudp.server.replica.scheduling.log_work import LogWork
 from tests import work_meter
 from tests.core.store.applying import execute
@@ -29,6 +30,11 @@ WRITES: dict[str, Callable[[int], list[Operation]]] = {
     "leases": lambda n: [GrantLease(n, TTL_MS)],
     "leased keys": lambda n: [GrantLease(n, TTL_MS), Txn((), (PutKey(b"%d" % n, b"", n),))],
 }
+
+
+def timed_transaction(number: int, count: int) -> Transaction:
+    puts = tuple((b"%d/%d" % (number, each), b"") for each in range(count))
+    return Transaction((), puts, (), TTL_MS)
 
 
 @pytest.mark.release
@@ -72,7 +78,7 @@ def test_the_delay_in_a_flood_is_bounded(
 @pytest.fixture
 def burst() -> Crowd:
     """As after a change of leader: many times have ended at once, 0.15 s ago."""
-    crowd = Crowd(metered_cluster(), 64)
+    crowd = Crowd(metered_cluster(level=TIMED_TRANSACTIONS), 64)
     crowd.add_times(list(map(key, range(10_000))), 1_000, are_leases=False)
     crowd.execute([PutWithTtl(LOCK, b"", 1_150, 0, 0), GrantLease(1, 1_130)])
     crowd.run(1_350_000)
@@ -96,6 +102,23 @@ def test_late_expiry_slows_only_the_writes_that_add_to_it(burst: Crowd) -> None:
     for kind in ("keys", "counters", "leases"):
         assert ended_during(lambda n, kind=kind: WRITES[kind](n + 100 * len(kind))[0]) > 640
     assert burst.store.get(key(9_998)), "they need not wait for the end of the burst"
+
+
+def test_slowed_transactions_add_fewer_keys_than_end_meanwhile(burst: Crowd) -> None:
+    before = len(burst.store.ttls)
+    burst.execute([timed_transaction(number, THROTTLED_KEYS_MAXIMUM) for number in range(64)])
+
+    assert burst.store.get(b"63/0") and burst.store.get(key(9_998))
+    assert len(burst.store.ttls) < before
+
+
+def test_a_larger_transaction_is_refused_until_expiry_has_caught_up(burst: Crowd) -> None:
+    large = timed_transaction(0, THROTTLED_KEYS_MAXIMUM + 1)
+    burst.execute([large._replace(ttl_ms=0)])
+    assert burst.store.get(b"0/0") and burst.store.get(key(9_998))
+
+    burst.execute([large])  # the crowd repeats a write that is refused as overloaded
+    assert burst.store.ttls.get(b"0/0") and len(burst.store.ttls) < 1_000
 
 
 def test_a_large_lease_ends_although_slowed_writes_fill_the_log() -> None:

@@ -6,12 +6,12 @@ import pytest
 from structlog.testing import capture_logs
 
 from raftudp.common.old_data.levels import KEYSPACE
-from raftudp.core.store.commands import CompareAndSet, Delete, Put, Transaction
+from raftudp.core.store.commands import CompareAndSet, Delete, Put, PutWithTtl, Transaction
 from raftudp.core.store.keys.commands import DeleteRange, PutKey, Txn
 from raftudp.core.store.keys.records import KeyValue, record_of
 from raftudp.core.store.keys.slices import RecordsSlice
 from raftudp.core.store.restores.commands import BeginRestore, RestoreBlock, Source, SwitchRestore
-from raftudp.feature_level import RESTORES
+from raftudp.feature_level import RESTORES, TIMED_TRANSACTIONS
 from raftudp.formats.encoding.stored_tokens import StoredTokens, TokenHash
 from raftudp.formats.wire.admin_messages import RaiseLevel
 from raftudp.gateways.shared.access.tokens import record_key
@@ -85,6 +85,18 @@ def test_a_line_has_the_rights_and_expiry(cluster: InMemoryCluster, client: InMe
         granted == [[["settings/"], ["reports/"], ["why"], ["never", "2040-01-31T00:00:00Z"]]] * 3
     )
     assert "abab" not in repr(lines) and "cdcd" not in repr(lines)
+
+
+def test_a_line_has_the_time_to_live(
+    cluster: InMemoryCluster, client: InMemoryClient, leader: Node
+) -> None:
+    """A token that the same transaction deletes has none."""
+    client.command(leader, RaiseLevel(TIMED_TRANSACTIONS))
+    client.execute(PutWithTtl(KEY, b"hash", 1_500, None, None))
+    client.execute(Transaction((), ((KEY, b"hash"),), (record_key("other"),), ttl_ms=60_000))
+    client.execute(Put(KEY, b"hash"))
+
+    assert [line.get("ttl_s") for line in audit_lines(cluster)] == [1.5, 60, None, None]
 
 
 @pytest.mark.parametrize("expires_s", [10**12, 10**18, 10**30])

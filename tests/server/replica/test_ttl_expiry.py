@@ -14,11 +14,13 @@ from raftudp.core.store.commands import (
     Put,
     PutWithTtl,
     RenewTtl,
+    Transaction,
 )
 from raftudp.core.store.keys import ordered_records
-from raftudp.core.store.keys.commands import DeletePrefix
+from raftudp.core.store.keys.commands import DeletePrefix, PutKey, Txn
 from raftudp.core.store.keys.history import HistoryLimits
 from raftudp.core.store.keys.items import Item
+from raftudp.feature_level import TIMED_TRANSACTIONS
 from raftudp.formats.wire.admin_messages import RaiseLevel
 from raftudp.formats.wire.client_messages import (
     LifetimeAnswer,
@@ -84,6 +86,23 @@ def test_a_key_lives_long_enough_for_a_client_with_a_slow_clock(
     client.result(LEASED)
     cluster.run(TTL_US * 13 // 11)
     assert stored(cluster.leader())
+
+
+def test_the_keys_of_transactions_expire_one_by_one(
+    cluster: InMemoryCluster, client: InMemoryClient, leader: Node
+) -> None:
+    client.command(leader, RaiseLevel(TIMED_TRANSACTIONS))
+    client.execute(Transaction((), ((b"a", b"1"), (b"renewed", b"1")), (), TTL_MS))
+    client.execute(Txn((), (PutKey(b"b", b"1"),), ttl_ms=TTL_MS))
+    keys = (b"a", b"b", b"renewed")
+
+    cluster.run(TTL_US - SECOND)
+    assert all(map(leader.state.get, keys))
+    client.execute(RenewTtl(b"renewed", b"1", TTL_MS))
+
+    cluster.run(LATEST_US - TTL_US + SECOND)
+    for node in cluster.nodes.values():
+        assert list(filter(node.state.get, keys)) == [b"renewed"]
 
 
 def test_a_renewed_key_lives_on(cluster: InMemoryCluster, client: InMemoryClient) -> None:

@@ -1,9 +1,11 @@
 """Planted bugs in what etcd's clients see."""
 
+from dataclasses import replace
 from typing import Final
 
 from raftudp.core.store.keys.changes import Place
-from raftudp.core.store.keys.commands import Prefixes
+from raftudp.core.store.keys.commands import Prefixes, PutKey
+from raftudp.core.store.keys.executor import KeyspaceExecutor, KeyWrites
 from raftudp.core.store.keys.history import ChangeHistory
 from raftudp.core.store.keys.intervals import ABOVE_ALL_KEYS
 from raftudp.core.store.keys.key_value_store import KeyValueStore
@@ -20,6 +22,8 @@ from raftudp.simulation.old_releases import PREVIOUS_RELEASE
 from raftudp.simulation.planted_bugs.planting import SHORT, Patch, also, bug, replaces
 
 QUIET: Final = SHORT._replace(faults=(), uses_keyspace=True)
+_change_in_steps = KeyspaceExecutor.change_in_steps
+_put = KeyspaceExecutor._put
 _load = KeyValueStore.load
 _position_of = ChangeHistory.position_of
 _set_level = ReplicatedState._set_level
@@ -82,6 +86,23 @@ def _check_first_key(self: Leases, lease: int, prefixes: Prefixes) -> Stepwise[b
 def _wait_too_short(self: LeaseExpiry, lease: TimeToLive) -> int:
     """The leader lets a lease expire after a tenth of its time to live."""
     return lease.ttl_ms * 100
+
+
+@bug("transaction-forgets-its-ttl", ["store"], settings=SHORT._replace(faults=(), seconds=10))
+@replaces(KeyspaceExecutor, "change_in_steps")
+def _change_without_time(self: KeyspaceExecutor, changes: KeyWrites, index: int) -> Stepwise[None]:
+    """The keys of a `Transaction` with a time to live are permanent."""
+    return _change_in_steps(self, replace(changes, ttl_ms=0), index)
+
+
+@bug("txn-times-a-leased-key", ["keyspace", "store", "watch"], settings=QUIET._replace(seconds=10))
+@replaces(KeyspaceExecutor, "_put")
+def _time_each_put(self: KeyspaceExecutor, step: PutKey, index: int, ttl_ms: int) -> int:
+    """A key with a lease also gets the time to live of its `Txn`, and so ends before the lease."""
+    work = _put(self, step, index, ttl_ms)
+    if ttl_ms:
+        self.store.ttls.begin(step.key, index, ttl_ms)
+    return work
 
 
 @bug("increment-needs-no-ttl", ["keyspace", "store", "watch"], settings=QUIET._replace(seconds=10))

@@ -199,6 +199,29 @@ def test_an_increment_restarts_a_time_until_the_level_is_raised(tmp_path: Path) 
         assert restarts_time(slide)
 
 
+def test_a_transaction_with_a_time_waits_for_level_raise(tmp_path: Path) -> None:
+    """It raises no level, whichever version leads. The same client can send it after the raise."""
+
+    def check_refused() -> None:
+        with pytest.raises(NotDone, match="raftudp level raise"):
+            client.transact(put={"result": "1"}, ttl=600)
+        assert client.get("result") is None
+        assert level_of(client) == PREVIOUS_LEVEL
+
+    with (
+        running_at(PREVIOUS_LEVEL, "disk", tmp_path, 1) as cluster,
+        cluster.client(timeout=LONG_TIMEOUT_S) as client,
+    ):
+        check_refused()
+        roll(cluster, client, NEW)
+        check_refused()
+        check_all_understood(cluster)
+
+        python_of(NEW, cluster, *RAFTUDP, "level", "raise", "--yes")
+        assert client.transact(put={"result": "1"}, ttl=600)
+        assert client.lifetime("result") is not None
+
+
 def test_a_release_refuses_a_directory_with_a_level_that_it_lacks(tmp_path: Path) -> None:
     """`level raise` reaches the highest level. The directory stays usable."""
     lacking = CREATORS[LEVEL_SUPPORTED - 1]
