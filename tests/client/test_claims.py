@@ -10,6 +10,7 @@ import pytest
 from raftudp.client.queues.async_queue import AsyncJob
 from raftudp.client.queues.queue_keys import JobClaim, JobOffer, QueueKeys
 from raftudp.client.queues.worker_group import WorkerGroup
+from raftudp.core.store.commands import Transaction
 from raftudp.core.store.keys.commands import Failure, Receipt, Txn
 from raftudp.errors import InvalidRequest, JobLost, OutcomeUnknown
 from tests.in_memory_async_client import InMemoryAsyncClient, no_fault
@@ -40,9 +41,9 @@ class TwoJobs:
         (job,) = self.run(self.queue.read([b"q/running/a"]))
         return self.queue.offer_again(job, self.lease)
 
-    def job(self) -> AsyncJob[str]:
-        """What the function of a worker gets, while it believes that its lease lives."""
-        return AsyncJob(self.queue, self.claim, mock.Mock(left_s=60), WorkerGroup())
+    def job(self, left_s: int = 60) -> AsyncJob[str]:
+        """What the function of a worker gets, which believes that its lease has `left_s` left."""
+        return AsyncJob(self.queue, self.claim, mock.Mock(left_s=left_s), WorkerGroup())
 
     def expire(self) -> None:
         self.run(self.client.delete("q/claims/a"))
@@ -182,6 +183,63 @@ def test_a_job_whose_claim_was_deleted_is_not_finished(jobs: TwoJobs) -> None:
     with pytest.raises(JobLost):
         jobs.run(jobs.job().finish(put={"q/result": "1"}))
     assert jobs.keys() == {"running/a", "waiting/b"}
+
+
+LOCK = {"raftudp/lock/night": "1 ada"}
+"""A lock's key with its value, which is also its condition."""
+
+
+@pytest.mark.parametrize("has_expired", [False, True])
+def test_a_job_is_finished_under_a_lock(jobs: TwoJobs, has_expired: bool) -> None:
+    jobs.run(jobs.client.transact(put=LOCK))
+    job = jobs.job(left_s=0 if has_expired else 60)
+    if has_expired:
+        jobs.expire()
+
+    assert jobs.run(job.finish(LOCK, {"q/result": "1"}, ttl=600))
+
+    assert jobs.keys() == {"result", "waiting/b"}
+    assert jobs.client.replicas.ttl_s(b"q/result") == 600
+
+
+def test_a_job_whose_lock_is_lost_can_still_be_finished_without_it(jobs: TwoJobs) -> None:
+    job = jobs.job()
+    before = jobs.contents()
+
+    assert not jobs.run(job.finish(LOCK, {"q/result": "1"}, ttl=600))
+
+    assert jobs.contents() == before
+    assert jobs.run(job.finish())
+
+
+@pytest.mark.parametrize("left_s", [0, 60])
+@pytest.mark.parametrize("is_after_read", [False, True])
+def test_a_lock_does_not_replace_the_claim(jobs: TwoJobs, left_s: int, is_after_read: bool) -> None:
+    jobs.run(jobs.client.transact(put=LOCK))
+    offer = jobs.offer_again()
+
+    async def take_over(operation: object) -> None:
+        if isinstance(operation, Transaction) or not is_after_read:
+            jobs.client.before = no_fault
+            await jobs.client.delete("q/claims/a")
+            assert await jobs.queue.claim(offer)
+
+    jobs.client.before = take_over
+    with pytest.raises(JobLost):
+        jobs.run(jobs.job(left_s).finish(LOCK, {"q/result": "1"}, ttl=600))
+
+    assert jobs.keys() == {"claims/a", "running/a", "waiting/b"}
+
+
+def test_a_finish_neither_changes_a_lock_nor_takes_a_lease_under_it(jobs: TwoJobs) -> None:
+    jobs.run(jobs.client.transact(put=LOCK))
+    before = jobs.contents()
+
+    for options in ({"put": LOCK}, {"delete": list(LOCK)}, {"lease": jobs.lease}):
+        with pytest.raises(InvalidRequest, match="such as locks"):
+            jobs.run(jobs.job().finish(LOCK, **options))
+
+    assert jobs.contents() == before
 
 
 def test_a_finish_whose_receipt_is_forgotten_is_unknown(jobs: TwoJobs) -> None:
