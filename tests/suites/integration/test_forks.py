@@ -108,6 +108,7 @@ def child():
         refuses("parent process", use, lease)
     refuses("parent process", client.put, "a", "", lease=lease)
     refuses("another client holds", lock.__enter__)
+    assert not client.compare_and_set("p", "other", "")  # only the parent's writes are checked
     with unused as own:
         own.check()
     for block in (*blocks, watch, client):

@@ -436,9 +436,9 @@ def test_present_renews_its_key(client: Client) -> None:
 
 
 def test_present_keeps_only_its_own_value(client: Client) -> None:
-    """The value of another client stays after the block."""
+    """A value that was taken off the lease stays after the block."""
     with client.present("here", "a"):
-        client.put("here", "b")
+        client.put("here", "b", lease=0)
     assert client.get("here").value == b"b"
     for ttl in (0, None, "1"):
         with pytest.raises(InvalidRequest), client.present("here", "a", ttl=ttl):
