@@ -65,8 +65,8 @@ def run(
     elif details:
         marked = _with_expiry(context, start, items)
         texts = partial(item_texts, start, marked, revision=items.revision, has_details=True)
-        objects = (full_fields(item) | {"expires": item.expires} for item in marked)
-        context.show(LongResult(texts, with_items(fields, objects, outcome)))
+        detailed = (full_fields(item) | {"expires": item.expires} for item in marked)
+        context.show(LongResult(texts, with_items(fields, detailed, outcome)))
     else:
         texts = partial(item_texts, start, items, revision=items.revision)
         context.show(LongResult(texts, with_items(fields, map(full_fields, items), outcome)))
