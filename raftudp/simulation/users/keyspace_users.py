@@ -265,7 +265,7 @@ class KeyspaceUser(CoroutineCaller):
         keys = self._random.sample(KEYS, len(KEYS))
         txn = self._draw_txn(keys, is_nested=False)
         if txn.may_write and self._random.random() < 0.25:
-            txn = txn._replace(ttl_ms=TTL_MS_MINIMUM)
+            txn = self._with_ttl(txn)
         request_id = ""
 
         def check(model: KeyspaceModel, result: TxnResult, before: int, after: int) -> None:
@@ -278,6 +278,17 @@ class KeyspaceUser(CoroutineCaller):
 
         await self._observe(self._space.txn(txn, within=self._draw_prefixes()), check)
         request_id = self._request_id
+
+    def _with_ttl(self, txn: Txn) -> Txn:
+        """Give a transaction a time to live, and a put of a key that is written so rarely that it
+        can expire.
+        """
+        random = self._random
+        key = b"g-timed%d" % random.randrange(8)
+        put = PutKey(key, self._new_value(), random.choice((0, self._lease)))
+        success = (*txn.success, put)
+        failure = (*txn.failure, put)
+        return txn._replace(success=success, failure=failure, ttl_ms=TTL_MS_MINIMUM)
 
     def _draw_prefixes(self) -> tuple[bytes, ...] | None:
         return self._random.choice((None, None, (b"e", b"g"), (b"e",), (b"e0", b"e1", b"g")))
