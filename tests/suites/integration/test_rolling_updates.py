@@ -71,7 +71,7 @@ def use(cluster: RealCluster, client: Client, watch: Watch, lease: int) -> None:
     with client.lock("job", ttl=600) as held:
         assert client.holder("job").token == held.token
     with cluster.client(timeout=LONG_TIMEOUT_S) as new:  # it does not know the level yet
-        assert new.increment("uses", ttl=600) + 1 == client.increment("uses")
+        assert new.increment("uses", ttl=600) + 1 == client.increment("uses", ttl=600)
 
 
 def level_of(client: Client) -> int:
