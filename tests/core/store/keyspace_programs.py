@@ -41,7 +41,9 @@ operations: st.SearchStrategy[Operation] = st.one_of(
     st.builds(k.PlainPut, keys, values),
     st.builds(Delete, keys),
     st.builds(PutWithTtl, keys, values, st.just(1_000), st.none(), st.none()),
-    st.builds(k.Txn, st.lists(compares, max_size=1).map(tuple), steps, steps, st.none()),
+    st.builds(
+        k.Txn, st.lists(compares, max_size=1).map(tuple), steps, steps, st.none(), st.just(0)
+    ),
     st.builds(k.GrantLease, leases.filter(bool), st.just(1_000)),
     st.builds(k.RevokeLease, leases, st.none()),
     st.builds(k.AdvanceEpoch, st.just(0), st.just(2), st.none() | st.integers(0, 40)),

@@ -32,7 +32,7 @@ prefixes = st.lists(keys | st.just(b""), max_size=5).map(tuple)
 puts = st.lists(st.builds(k.PutKey, keys, st.just(b""), leases), min_size=1, max_size=4).map(tuple)
 operations = st.one_of(
     st.builds(k.GrantLease, leases, st.just(1_000)),
-    st.builds(k.Txn, st.just(()), puts, st.just(()), st.none() | prefixes),
+    st.builds(k.Txn, st.just(()), puts, st.just(()), st.none() | prefixes, st.just(0)),
     st.builds(k.DeleteRange, keys, keys).map(lambda deletion: k.Txn((), (deletion,))),
     st.builds(k.RevokeLease, leases, prefixes),
 )
