@@ -143,7 +143,7 @@ def test_a_transaction_with_ttl_needs_the_level(capsys: Captured) -> None:
     line = 'submit transaction "write a 1" --ttl 2m'
 
     assert run(cluster, line) is ExitStatus.FAILED
-    assert "`raftudp level" in capsys.readouterr().err
+    assert "raftudp level raise" in capsys.readouterr().err
     assert cluster.value(b"a") is None
 
     printed(capsys, cluster, "level raise --yes", line)
