@@ -2,6 +2,7 @@
 
 import pytest
 
+from raftudp.client.session.refusals import LevelTooLow
 from raftudp.core.store.commands import Put, Transaction
 from raftudp.core.store.restores.commands import CancelRestore
 from raftudp.errors import ClientError, NotDone
@@ -30,7 +31,7 @@ def test_a_level_above_the_floor_is_only_checked(reason: RefusalReason) -> None:
     timed = Transaction((), ((b"a", b"1"),), (), ttl_ms=5_000)
     world = SessionWorld()
     world["ss-0"].script = refuses(reason, Admin, hint=MEMBER)
-    expect(world.ask(timed), NotDone, "raftudp level raise")
+    expect(world.ask(timed), LevelTooLow, "raftudp level raise")
     assert not isinstance(world.ask(timed._replace(ttl_ms=0)), ClientError)
 
     machine = world.state.machine

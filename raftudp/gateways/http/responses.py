@@ -7,7 +7,7 @@ from starlette.responses import Response
 
 from raftudp.client.inspection.json_fields import lease_text, text_or_base64
 from raftudp.client.renewing import NotRenewable, Obstacle
-from raftudp.client.session import refusals
+from raftudp.client.session.refusals import LevelTooLow
 from raftudp.errors import (
     CallRejected,
     ClientError,
@@ -16,12 +16,10 @@ from raftudp.errors import (
     InvalidRequest,
     KeyNotFound,
     LeaseNotFound,
-    NotDone,
     OutcomeUnknown,
     RestoreInProgress,
     StoreFull,
 )
-from raftudp.formats.wire.client_messages import RefusalReason
 from raftudp.gateways.shared.responses import (
     MAY_STILL_CHANGE,
     TEMPORARY,
@@ -63,7 +61,7 @@ def http_error(error: ClientError, *, with_reason: bool) -> HttpError:  # noqa: 
         case Compacted():
             text = "the revision is no longer in the history: read without it"
             return HttpError(410, f"{text}. For a list, discard its pages and begin again")
-        case NotDone() if refusals.TEXTS[RefusalReason.LEVEL_TOO_LOW] in str(error):
+        case LevelTooLow():
             # Not 503, because a retry can't help, and not 409, which means that a lock is lost.
             text = "the cluster's feature level is too low for this write, and nothing was changed"
             return HttpError(501, f"{text}. Ask the administrator to run `raftudp level raise`")
