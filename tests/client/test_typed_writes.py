@@ -21,7 +21,7 @@ from hypothesis import strategies as st
 from pydantic import BaseModel, Field, HttpUrl, RootModel, SecretStr
 from typing_extensions import TypedDict
 
-from raftudp import InvalidValue
+from raftudp import InvalidRequest, InvalidValue
 from raftudp.client.typed.typed_keys import TypedKeys
 from tests.client.record_classes import KINDS, record_class, unchecked
 
@@ -371,3 +371,26 @@ def test_a_class_that_loses_data_is_refused() -> None:
 
     for value in (Doubled(size=1), Unread(n=1)):
         assert "$.size" in copy_or_refusal(type(value), value)
+
+
+@pytest.mark.parametrize("base", [BaseModel, msgspec.Struct])
+def test_the_refusal_of_a_union_of_records_names_what_works(base: Any) -> None:
+    class Email(base):  # type: ignore[misc]
+        to: str
+
+    class Sms(base):  # type: ignore[misc]
+        number: int
+
+    with pytest.raises(InvalidRequest, match=r"tag=True.*RootModel"):
+        TypedKeys("messages/", Email | Sms)
+
+
+def test_the_unions_that_the_refusal_names_are_stored() -> None:
+    class Email(msgspec.Struct, tag=True):
+        to: str
+
+    class Sms(msgspec.Struct, tag=True):
+        number: int
+
+    keys: TypedKeys[Email | Sms] = TypedKeys("messages/", Email | Sms)
+    assert keys.decode(b"k", keys.encode(b"k", Sms(7))) == Sms(7)

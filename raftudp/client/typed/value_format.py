@@ -12,6 +12,7 @@ from dataclasses import is_dataclass
 from decimal import Decimal
 from functools import lru_cache
 from itertools import dropwhile
+from types import UnionType
 from typing import Any, Final
 
 import msgspec
@@ -38,6 +39,10 @@ from raftudp.client.typed.plain_values import CONVERT, full_name, plain_type_of,
 from raftudp.errors import InvalidRequest
 
 _TYPES: Final = "Use a dataclass, a model of pydantic, or a type such as str, int or dict[str, int]"
+_UNIONS: Final = (
+    "For a union of several such classes, make each a msgspec.Struct with tag=True, or put the"
+    " union into pydantic's RootModel"
+)
 
 
 class ValueFormat:
@@ -59,7 +64,8 @@ class ValueFormat:
             self._from_json = msgspec.json.Decoder(kind, dec_hook=_nested_model).decode
             described = inspect.type_info(kind)
         except (TypeError, NameError) as error:
-            raise InvalidRequest(f"{self.name} can't be stored: {error}. {_TYPES}") from None
+            advice = f"{_TYPES}. {_UNIONS}" if isinstance(kind, UnionType) else _TYPES
+            raise InvalidRequest(f"{self.name} can't be stored: {error}. {advice}") from None
         if isinstance(described, inspect.CustomType) and not is_model(described.cls):
             raise InvalidRequest(f"{self.name} can't be stored. {_TYPES}")
 
