@@ -215,6 +215,16 @@ def test_a_view_renews_a_key_by_its_name(client: Any, other: Client, done: Any) 
     assert other.list() == before
 
 
+def test_a_put_of_a_view_can_keep_the_expiry(client: Any, other: Client, done: Any) -> None:
+    users = client.view("users/", User)
+    done(users.put("ada", User("Ada"), ttl=600))
+
+    done(users.put("ada", User("Ada", visits=1), keep_lease=True))
+
+    assert done(users.get("ada")) == User("Ada", visits=1)
+    assert other.lifetime("users/ada") is not None
+
+
 def test_a_view_has_short_keys(client: Any, other: Client, done: Any) -> None:
     users = client.view("users/", User)
     assert (done(users.get("ada")), done(users.get("ada", 7))) == (None, 7)
