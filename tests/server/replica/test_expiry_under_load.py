@@ -4,6 +4,7 @@ import itertools
 from collections import deque
 from collections.abc import Callable
 from typing import Any
+from unittest import mock
 
 import pytest
 
@@ -13,7 +14,7 @@ from raftudp.core.store.keys.times_to_live import TimesToLive
 from raftudp.feature_level import LASTING_TIMES, TIMED_TRANSACTIONS
 from raftudp.limits import ITERATION_SHARE_WORK, LOCK_PREFIX
 from raftudp.server.replica.expiry.ttl_expiry import LeaseExpiry, TtlExpiry
-from raftudp.server.replica.requests.write_admission import THROTTLED_KEYS_MAXIMUM
+from raftudp.server.replica.requests.write_admission import THROTTLED_KEYS_MAXIMUM, WriteAdmission
 from raftudp.server.replica.scheduling.log_work import LogWork
 from tests import work_meter
 from tests.core.store.applying import execute
@@ -119,6 +120,19 @@ def test_a_larger_transaction_is_refused_until_expiry_has_caught_up(burst: Crowd
 
     burst.execute([large])  # the crowd repeats a write that is refused as overloaded
     assert burst.store.ttls.get(b"0/0") and len(burst.store.ttls) < 1_000
+
+
+def test_only_a_write_with_a_time_pays_for_the_check_of_late_expiry() -> None:
+    crowd = Crowd(metered_cluster(level=TIMED_TRANSACTIONS), 1)
+    timed = [timed_transaction(0, 1), Txn((), (PutKey(b"a"),), ttl_ms=TTL_MS)]
+    timed_counter = Increment(b"b", 1, 1, TTL_MS)
+
+    with mock.patch.object(WriteAdmission, "adds_to_late_expiry", return_value=False) as check:
+        for operation in (*timed, timed_counter):
+            crowd.execute([operation._replace(ttl_ms=0)])
+            crowd.execute([operation])
+
+    assert [call.args[0] for call in check.call_args_list] == [*timed, timed_counter]
 
 
 def test_a_large_lease_ends_although_slowed_writes_fill_the_log() -> None:
