@@ -185,6 +185,11 @@ def test_a_job_whose_claim_was_deleted_is_not_finished(jobs: TwoJobs) -> None:
     assert jobs.keys() == {"running/a", "waiting/b"}
 
 
+def test_a_removal_with_a_time_to_live_differs_in_nothing_else(jobs: TwoJobs) -> None:
+    plain = jobs.queue.removal(jobs.claim, Txn())
+    assert jobs.queue.removal(jobs.claim, Txn(ttl_ms=5_000)) == plain._replace(ttl_ms=5_000)
+
+
 LOCK = {"raftudp/lock/night": "1 ada"}
 """A lock's key with its value, which is also its condition."""
 
