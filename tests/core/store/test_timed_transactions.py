@@ -9,7 +9,8 @@ from raftudp.errors import DecodeError
 from raftudp.feature_level import TIMED_TRANSACTIONS
 from raftudp.formats.encoding import cbor
 from raftudp.formats.encoding.keyspace import decode_operation, encode_operation
-from raftudp.formats.encoding.records import encode_command
+from raftudp.formats.encoding.records import decode_command, encode_command
+from raftudp.limits import TTL_MS_MAXIMUM, TTL_MS_MINIMUM
 from tests.core.store.applying import (
     apply,
     execute,
@@ -109,3 +110,20 @@ def test_no_key_is_without_its_time_between_two_steps(timed: Transaction | Txn) 
 def test_a_misplaced_time_is_not_decoded(data: bytes) -> None:
     with pytest.raises(DecodeError):
         decode_operation(Txn, data)
+
+
+@both_kinds
+def test_only_a_time_within_the_limits_is_decoded(timed: Transaction | Txn) -> None:
+    for ttl_ms in (TTL_MS_MINIMUM, TTL_MS_MAXIMUM):
+        command = write(1, timed._replace(ttl_ms=ttl_ms))
+        assert decode_command(encode_command(command)) == command
+
+    for ttl_ms in (TTL_MS_MINIMUM - 1, TTL_MS_MAXIMUM + 1):
+        data = encode_command(write(1, timed._replace(ttl_ms=ttl_ms)))
+        with pytest.raises(DecodeError):
+            decode_command(data)
+
+
+def test_a_time_does_not_lift_the_restriction_to_prefixes() -> None:
+    restricted = BRANCHED._replace(within=(b"own/",))
+    assert decode_operation(Txn, encode_operation(restricted)) == restricted

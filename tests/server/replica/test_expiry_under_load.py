@@ -122,6 +122,15 @@ def test_a_larger_transaction_is_refused_until_expiry_has_caught_up(burst: Crowd
     assert burst.store.ttls.get(b"0/0") and len(burst.store.ttls) < 1_000
 
 
+def test_a_larger_txn_is_refused_until_expiry_has_caught_up(burst: Crowd) -> None:
+    """The puts are nested, like those that finish a job."""
+    puts = tuple(PutKey(b"0/%d" % each) for each in range(THROTTLED_KEYS_MAXIMUM + 1))
+
+    burst.execute([Txn((), (Txn((), puts),), ttl_ms=TTL_MS)])
+
+    assert burst.store.ttls.get(b"0/0") and len(burst.store.ttls) < 1_000
+
+
 def test_only_a_write_with_a_time_pays_for_the_check_of_late_expiry() -> None:
     crowd = Crowd(metered_cluster(level=TIMED_TRANSACTIONS), 1)
     timed = [timed_transaction(0, 1), Txn((), (PutKey(b"a"),), ttl_ms=TTL_MS)]
