@@ -236,6 +236,22 @@ def test_a_lock_does_not_replace_the_claim(jobs: TwoJobs, left_s: int, is_after_
     assert jobs.keys() == {"claims/a", "running/a", "waiting/b"}
 
 
+def test_a_finish_under_a_lock_notices_a_claim_that_has_just_ended(jobs: TwoJobs) -> None:
+    """The claim ends after the read, and no other worker has taken the job yet."""
+    jobs.run(jobs.client.transact(put=LOCK))
+
+    async def end_claim(operation: object) -> None:
+        if isinstance(operation, Transaction):
+            jobs.client.before = no_fault
+            await jobs.client.delete("q/claims/a")
+
+    jobs.client.before = end_claim
+    with pytest.raises(JobLost):
+        jobs.run(jobs.job().finish(LOCK, {"q/result": "1"}, ttl=600))
+
+    assert jobs.keys() == {"running/a", "waiting/b"}
+
+
 def test_a_finish_neither_changes_a_lock_nor_takes_a_lease_under_it(jobs: TwoJobs) -> None:
     jobs.run(jobs.client.transact(put=LOCK))
     before = jobs.contents()

@@ -13,6 +13,7 @@ from raftudp.core.store.keys.change_log import ChangesMissing
 from raftudp.core.store.keys.history import ChangeHistory
 from raftudp.limits import SINGLY_DELETED_KEYS_MAXIMUM
 from raftudp_shell.printing.command_results import ExitStatus
+from raftudp_shell.running.commands import history
 from tests.shell.running import Captured, printed, printed_json, run
 
 type Write = Callable[[Client], object]
@@ -83,8 +84,8 @@ def test_a_large_deleted_prefix_keeps_its_marks(client: Client, capsys: Captured
     client.transact(put=dict.fromkeys(permanent, ""))
     client.put("app/reset-code", "1", ttl=600)
     client.delete_prefix("app/")
-    (history,) = printed_json(capsys, client, "history app/reset-code")
-    revision = history["items"][-1]["revision"] - 1
+    (changes,) = printed_json(capsys, client, "history app/reset-code")
+    revision = changes["items"][-1]["revision"] - 1
 
     marks, errors = exported(capsys, client, f"app/ --revision {revision} --skip-expiring")
 
@@ -176,3 +177,23 @@ def test_a_plain_list_asks_for_no_times(client: Client, capsys: Captured) -> Non
 
     assert "expires" not in listed["items"][0]
     lifetime.assert_not_called()
+
+
+@pytest.mark.parametrize("option", ["--ttl 1h", "--permanent", "--keep-lease"])
+def test_revert_spares_a_change_that_it_has_not_seen(
+    client: Client, capsys: Captured, option: str
+) -> None:
+    revision = client.put("a", "1").revision
+    client.put("a", "2", ttl=600)
+    read = history._read
+
+    def read_and_change(client: Client, key: bytes) -> history.KeyHistory:
+        seen = read(client, key)
+        client.put(key, "3", ttl=600)
+        return seen
+
+    with mock.patch.object(history, "_read", read_and_change):
+        assert run(client, f"revert a {revision} {option}") is ExitStatus.FAILED
+
+    assert "another client has just changed a" in capsys.readouterr().err
+    assert client.get("a").value == b"3"
