@@ -375,10 +375,10 @@ def test_a_class_that_loses_data_is_refused() -> None:
 
 @pytest.mark.parametrize("base", [BaseModel, msgspec.Struct])
 def test_the_refusal_of_a_union_of_records_names_what_works(base: Any) -> None:
-    class Email(base):  # type: ignore[misc]
+    class Email(base):  # type: ignore[misc]  # the base is a parameter
         to: str
 
-    class Sms(base):  # type: ignore[misc]
+    class Sms(base):  # type: ignore[misc]  # the base is a parameter
         number: int
 
     with pytest.raises(InvalidRequest, match=r"tag=True.*RootModel"):
