@@ -12,6 +12,7 @@ from enum import IntEnum
 from raftudp.core.congestion.path import Path
 from raftudp.core.consensus.early_heartbeat import EarlyHeartbeat
 from raftudp.core.consensus.entry_transfer import EntryTransfer
+from raftudp.core.consensus.inputs import PathMeasured
 from raftudp.core.consensus.snapshot_transfer import Cut, SnapshotTransfer
 from raftudp.core.consensus.vocabulary import Index
 from raftudp.limits import DATAGRAM_BYTES_MAXIMUM, REORDER_BYTES_MAXIMUM
@@ -45,6 +46,7 @@ class Progress:
         "machine",
         "match_index",
         "matched_round",
+        "message_bytes",
         "mode",
         "next_index",
         "notice_us",
@@ -62,7 +64,11 @@ class Progress:
     until all of them have left.
     """
     body_bytes: int
-    """The size of the largest message in one datagram."""
+    """The size of the largest message in an ordinary datagram."""
+    message_bytes: int
+    """The size of the largest message with entries. It exceeds `body_bytes` while the path carries
+    blocks.
+    """
     rewound_at_round: int
     """The number of the first round of messages whose rejections count.
 
@@ -132,6 +138,7 @@ class Progress:
         self.snapshot: SnapshotTransfer | None = None
         """In snapshot mode: the snapshot that is being sent."""
         self.body_bytes = body_bytes
+        self.message_bytes = body_bytes
         self.snapshot_cut: Cut | None = None
         """How the snapshot is divided into pieces for this follower. The next transfer keeps this
         division, so that the pieces that have arrived stay usable.
@@ -189,18 +196,23 @@ class Progress:
             return self.next_index - 1
         return self.match_index
 
-    def resize(self, body_bytes: int, next_round: int) -> None:
-        """Set the size limit of messages to this follower. If an unacknowledged message exceeds a
+    def resize(self, measured: PathMeasured, next_round: int) -> None:
+        """Set the size limits of messages to this follower. If an unacknowledged message exceeds a
         reduced limit, it may never arrive, so all unacknowledged entries are resent in smaller
         messages.
         """
+        message_bytes = measured.block_bytes or measured.body_bytes
         first_index = self.entries.first_index
-        has_shrunk = body_bytes < self.body_bytes
-        if has_shrunk and first_index is not None and not self.entries.fits(body_bytes):
+        has_shrunk = message_bytes < self.message_bytes
+        if has_shrunk and first_index is not None and not self.entries.fits(message_bytes):
             self._continue_at(Mode.REPLICATE, max(first_index, self.match_index + 1))
             self.rewound_at_round = next_round
-        self.body_bytes = body_bytes
-        self.path.resize(body_bytes)
+
+        self.body_bytes = measured.body_bytes
+        self.message_bytes = message_bytes
+        # The link carries a block as packets of the ordinary size. Counted in blocks, the first
+        # window, the smallest window and a burst would each be 40 times too large for it.
+        self.path.resize(measured.body_bytes)
 
     def compacted(self, base_index: Index) -> None:
         """Adjust replication after the leader has compacted its log up to `base_index`. The

@@ -97,7 +97,8 @@ def flush(state: State, heartbeat: bool, now_us: int) -> list[PieceToSend]:
 def _cut_for(state: State, progress: Progress, own: OwnSnapshot) -> Cut:
     """Choose how the snapshot is cut into pieces for this follower."""
     # Pieces have the size of the follower's path. With a new size the transfer begins again: a lost
-    # piece may not fit any more, and its number can't get other bytes.
+    # piece may not fit any more, and its number can't get other bytes. Blocks end at any loss, so
+    # the pieces have the size of an ordinary datagram even while the path carries blocks.
     piece_bytes = min(progress.body_bytes - SNAPSHOT_PIECE_OVERHEAD_BYTES, own.piece_bytes_maximum)
     cut = progress.snapshot_cut
     transfer = progress.snapshot

@@ -284,8 +284,11 @@ class State:
 
     def new_progress(self, follower: ServerId, next_index: Index) -> Progress:
         """The progress of a follower that this leader knows nothing about yet."""
-        body_bytes = self.replication.body_bytes.get(follower.name, self.configuration.body_bytes)
-        return Progress(next_index, self.replication.round + 1, body_bytes)
+        next_round = self.replication.round + 1
+        progress = Progress(next_index, next_round, self.configuration.body_bytes)
+        if (measured := self.replication.paths.get(follower.name)) is not None:
+            progress.resize(measured, next_round)
+        return progress
 
     def note(
         self,

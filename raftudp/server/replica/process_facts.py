@@ -24,9 +24,8 @@ class ProcessFacts:
         self._ending = ending
         self._core_inputs.append(ending)
 
-    def note_path(self, name: str, body_bytes: int) -> None:
-        """Record the maximum size of an encoded message in one datagram to the server `name`."""
-        measured = PathMeasured(name, body_bytes)
-        if self._paths.get(name) != measured:
-            self._paths[name] = measured
+    def note_path(self, measured: PathMeasured) -> None:
+        """Record the maximum sizes of encoded messages to one server."""
+        if self._paths.get(measured.name) != measured:
+            self._paths[measured.name] = measured
             self._core_inputs.append(measured)

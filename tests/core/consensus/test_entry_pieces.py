@@ -7,6 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftudp.common.old_data.levels import WHOLE_COMMANDS
+from raftudp.core.congestion.path import FIRST_WINDOW_DATAGRAMS
 from raftudp.core.congestion.runs import cut_runs, run_of
 from raftudp.core.consensus.incoming_entries import IncomingEntries
 from raftudp.core.consensus.inputs import LevelRequested, LogCompacted, PathMeasured
@@ -399,6 +400,43 @@ def test_after_a_path_has_shrunk_a_whole_message_is_cut() -> None:
         assert not one.pieces()
         one.give(PathMeasured("b", BODY_BYTES_MINIMUM))
         assert b"".join(piece.data for piece in one.pieces()) == commands[-1]
+
+
+def test_an_entry_travels_in_a_block_and_in_pieces_after_blocks_have_ended() -> None:
+    one = Sending()
+    one.give(PathMeasured("b", 1_400, 59_000))
+    one.propose(COMMAND)
+    (whole,) = one.sent(AppendEntries, "b")
+    assert [entry.data for entry in whole.entries] == [COMMAND]
+
+    one.give(PathMeasured("b", 1_400))
+    assert b"".join(piece.data for piece in one.pieces()) == COMMAND
+    assert max(len(encode_message(piece)) for piece in one.pieces()) <= 1_400
+
+
+def test_small_messages_are_not_sent_again_after_blocks_have_ended() -> None:
+    one = Sending()
+    one.give(PathMeasured("b", 1_400, 59_000))
+    one.propose(bytes(1_000))
+    one.give(PathMeasured("b", 1_400))
+    assert not one.sent(AppendEntries, "b")
+    assert not one.pieces()
+
+
+def test_blocks_do_not_enlarge_the_first_window() -> None:
+    """Otherwise a new leader would send two megabytes at once."""
+    one = Sending()
+    one.give(PathMeasured("b", 1_400, 59_000))
+    one.propose(bytes(2_000_000))
+    assert one.b.path.window_bytes == FIRST_WINDOW_DATAGRAMS * 1_400
+    assert one.numbers() == [0]
+
+
+def test_a_new_follower_has_the_known_sizes_of_its_path() -> None:
+    one = Sending()
+    one.give(PathMeasured("d", 1_400, 59_000))
+    progress = one.state.new_progress(identity("d"), next_index=1)
+    assert (progress.body_bytes, progress.message_bytes) == (1_400, 59_000)
 
 
 def test_after_a_path_has_grown_only_the_next_entry_has_larger_pieces() -> None:

@@ -319,6 +319,28 @@ def test_a_transfer_follows_the_size_of_the_path() -> None:
     assert one.last.pieces[0].piece_bytes == sent[1].piece_bytes
 
 
+@pytest.mark.parametrize("first_block_bytes", [None, 59_000])
+def test_a_transfer_continues_when_blocks_begin_and_end(first_block_bytes: int | None) -> None:
+    """It is early enough for larger pieces, if the path itself had grown."""
+    one, base = leading()
+    one.give(PathMeasured("b", 1_400, first_block_bytes))
+    one.give(SnapshotProduced(1, base, 10**8, 32_000, True))
+    sent = list(one.last.pieces)
+
+    for block_bytes in (59_000, None, 59_000, None):
+        count = sum(run.pieces for run in sent)
+        one.now_us += 1_000
+        one.give(PathMeasured("b", 1_400, block_bytes))
+        assert not one.last.pieces
+
+        one.receive("b", PiecesReceived(2, one.state.replication.round, 1, count, ()))
+        assert one.last.pieces[0].message.number == count
+        sent += one.last.pieces
+
+    cuts = {(run.message.snapshot, run.piece_bytes) for run in sent}
+    assert cuts == {(1, 1_400 - SNAPSHOT_PIECE_OVERHEAD_BYTES)}
+
+
 def test_a_transfer_that_has_come_far_keeps_its_smaller_pieces() -> None:
     """To begin again would cost more than larger pieces save."""
     one, base = leading()

@@ -4,6 +4,7 @@ from raftudp.core.congestion.pieces import Joiner
 from raftudp.core.consensus import incoming_entries, replication
 from raftudp.core.consensus.entry_transfer import EntryTransfer
 from raftudp.core.consensus.incoming_entries import IncomingEntries
+from raftudp.core.consensus.inputs import PathMeasured
 from raftudp.core.consensus.messages import AddressedMessage, Message
 from raftudp.core.consensus.progress import Progress
 from raftudp.core.consensus.replication_messages import (
@@ -162,11 +163,12 @@ def _trust_reports(self: EntryTransfer, report: EntryPiecesReceived, now_us: int
 
 @bug("entry-not-cut-again", [STUCK], script=schedule("large_piece_after_the_path_shrank"))
 @replaces(Progress, "resize")
-def _resize_only_new_messages(self: Progress, body_bytes: int, next_round: int) -> None:
+def _resize_only_new_messages(self: Progress, measured: PathMeasured, next_round: int) -> None:
     """A leader resends lost pieces of an entry in their original size, although the path now
     carries only smaller datagrams.
     """
-    self.body_bytes = body_bytes
+    self.body_bytes = measured.body_bytes
+    self.message_bytes = measured.block_bytes or measured.body_bytes
 
 
 @bug(
