@@ -1,11 +1,16 @@
 """Keys, conditions and transactions."""
 
+from itertools import batched
 from typing import Any
+from unittest import mock
 
 import pytest
 
 from raftudp.client.requests import Get
+from raftudp.client.results import Listing
 from raftudp.core.store.commands import Put
+from raftudp.core.store.keys.commands import PutKey, Txn
+from raftudp.core.store.keys.items import Item
 from raftudp.errors import NoAnswer, StoreFull
 from raftudp.limits import LIST_BYTES_MAXIMUM, TRANSACTION_KEYS_MAXIMUM
 from tests.gateways.http.paging import pages_of
@@ -70,6 +75,44 @@ def test_a_page_ends_with_the_key_that_reaches_its_size(http: Served, world: Gat
     pages = pages_of(http, "/v1/keys", "")
     found = [[item["key"] for item in page["items"]] for page in pages]
     assert found == [["a", "b"], ["c", "d"], ["e"]]
+
+
+@pytest.mark.parametrize(
+    ("count", "value_bytes", "shown"), [(2_100, 1, 1_000), (120, 20_000, 53), (5, 400_000, 3)]
+)
+def test_a_full_page_reads_one_further_key(
+    http: Served, world: GatewayWorld, count: int, value_bytes: int, shown: int
+) -> None:
+    """A replica's page ends a little earlier than the gateway's, by its keys or by its size."""
+    puts = [PutKey(b"a/%04d" % number, bytes(value_bytes)) for number in range(count)]
+    for some in batched(puts, 100 if value_bytes == 1 else 1, strict=False):
+        world.store.write(Txn(success=some))
+
+    read: list[Item] = []
+    read_page = http.client.read_page
+
+    async def note(*arguments: Any, **options: Any) -> Listing:
+        listing = await read_page(*arguments, **options)
+        read.extend(listing.items)
+        return listing
+
+    with mock.patch.object(http.client, "read_page", note):
+        answer = http("GET /v1/keys?prefix=a/&limit=1000")
+
+    assert (len(answer["items"]), answer["more"]) == (shown, True)
+    assert len(read) == shown + 1
+
+
+def test_small_keys_fill_a_page_that_began_with_large_ones(
+    http: Served, world: GatewayWorld
+) -> None:
+    for number in range(3):
+        world.store.write(Put(b"a/%d" % number, bytes(300_000)))
+    for number in range(50):
+        world.store.write(Put(b"a/small-%02d" % number, bytes(5_000)))
+
+    pages = pages_of(http, "/v1/keys", "?prefix=a/&limit=1000")
+    assert [len(page["items"]) for page in pages] == [33, 20]
 
 
 @pytest.mark.parametrize("form", ['"{}"', 'W/"{}"', '"{}-gzip"', '"{}-br"', '"{}--gzip"', "{}"])
