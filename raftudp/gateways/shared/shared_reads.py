@@ -51,8 +51,8 @@ class SharedReads[RequestT, ResultT]:
             raise
 
     async def read_short(self, request: RequestT) -> ResultT:
-        """Like `read`, but for a single key. Such a request is usually sent directly, to avoid the
-        overhead of sharing.
+        """Like `read`, but for one key or lease. Such a request is usually sent directly, to avoid
+        the overhead of sharing.
 
         It is shared only if an identical direct request is running, or if the last shared request
         was identical and had several callers.

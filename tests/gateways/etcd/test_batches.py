@@ -10,10 +10,11 @@ import pytest
 
 from raftudp.client.async_state import AsyncState
 from raftudp.client.client_base import keyspace_of, state_of
-from raftudp.client.requests import Get
+from raftudp.client.requests import Get, Question
 from raftudp.core.store.commands import Delete, Put
-from raftudp.core.store.keys.commands import PlainPut
+from raftudp.core.store.keys.commands import GrantLease, PlainPut, PutKey, RevokeLease, Txn
 from raftudp.errors import ClientError, OutcomeUnknown
+from raftudp.formats.wire.client_messages import LeaseRequest
 from raftudp.gateways.etcd.calls import call_limits
 from raftudp.gateways.etcd.calls.unary_call import UnaryCall
 from raftudp.gateways.etcd.protocol.messages import pb
@@ -205,6 +206,57 @@ def test_only_reads_that_arrive_together_share_a_request(
     assert not client.responses[second].has_ended
     pause.resume()
     assert client.response(second).messages(pb.RangeResponse)[0].count == 0
+
+
+def time_to_live(lease: int, *, keys: bool = False, **headers: str) -> Call:
+    request = pb.LeaseTimeToLiveRequest(ID=lease, keys=keys)
+    return raw.grpc_fields("Lease/LeaseTimeToLive", headers), raw.message(request)
+
+
+def test_reads_of_a_lease_share_only_a_request_that_was_not_sent(
+    world: GatewayWorld, served: Served, client: RawClient
+) -> None:
+    """So they see a revocation that ended before they began."""
+    world.store.write(GrantLease(1, 600_000))
+    world.store.write(GrantLease(2, 700_000))
+    served.client.after = pause = Pause(lambda operation: isinstance(operation, Question))
+    (early,) = together(client, time_to_live(1))
+    world.until(lambda: pause.is_reached)
+
+    world.store.write(RevokeLease(1))
+    asked = []
+
+    async def note(operation: object) -> None:
+        if isinstance(operation, Question) and isinstance(operation.message, LeaseRequest):
+            asked.append(operation.message.lease)
+
+    def granted_s(stream: int) -> int:
+        return client.response(stream).messages(pb.LeaseTimeToLiveResponse)[0].grantedTTL
+
+    served.client.before = note
+    late = together(client, *[time_to_live(1)] * 4, time_to_live(2))
+    assert list(map(granted_s, late)) == [0, 0, 0, 0, 700]
+    assert sorted(asked) == [1, 2]
+
+    pause.resume()
+    assert granted_s(early) == 600
+
+
+def test_reads_of_a_lease_that_arrive_together_keep_their_own_rights(
+    world: GatewayWorld, client: RawClient
+) -> None:
+    token = world.add_token("app", read=["other/"])
+    world.store.write(GrantLease(1, 600_000))
+    world.store.write(Txn(success=(PutKey(b"secret", b"", 1),)))
+
+    allowed = time_to_live(1, keys=True)
+    without_keys = time_to_live(1, token=token)
+    forbidden = time_to_live(1, keys=True, token=token)
+    streams = together(client, allowed, without_keys, without_keys, forbidden)
+
+    assert statuses(client, streams) == [0, 0, 0, 7]
+    answers = [client.response(one).messages(pb.LeaseTimeToLiveResponse)[0] for one in streams[:3]]
+    assert [list(answer.keys) for answer in answers] == [[b"secret"], [], []]
 
 
 def test_a_call_that_waits_for_a_slot_is_checked_again(

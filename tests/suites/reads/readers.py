@@ -182,6 +182,8 @@ class EtcdCall(NamedTuple):
     method: str
     fields: Mapping[str, Any]
     """The fields of the request. The `revision` may be `LATEST`."""
+    callers: int = 1
+    """How many equal calls are sent together. The answer to the last one counts."""
 
 
 class GrpcReader(GatewayReader):
@@ -200,11 +202,15 @@ class GrpcReader(GatewayReader):
             sent.revision = self.revision
 
         kind = getattr(pb, sent.DESCRIPTOR.name.replace("Request", "Response"))
-        return str(self._call(method, sent, kind))
+        for _ in range(request.callers - 1):
+            self._begin(method, sent)
+        return str(self._answer(self._begin(method, sent), method, kind))
 
-    def _call(self, method: Method, sent: Any, kind: Any) -> Any:
+    def _begin(self, method: Method, sent: Any) -> int:
+        return self._connection.begin(grpc_fields("", {":path": method.path}), message(sent))
+
+    def _answer(self, stream: int, _method: Method, kind: Any, /) -> Any:
         """Return the first message of the answer. A stream stays open."""
-        stream = self._connection.begin(grpc_fields("", {":path": method.path}), message(sent))
         response = self._connection.responses[stream]
 
         self._connection.until(lambda: response.messages(kind) or response.has_ended)
@@ -215,10 +221,12 @@ class GrpcReader(GatewayReader):
 class JsonReader(GrpcReader):
     """A caller of etcd's API in JSON, with the same requests."""
 
-    def _call(self, method: Method, sent: Any, kind: Any) -> Any:
+    def _begin(self, method: Method, sent: Any) -> int:
         path = method.json_paths.split()[0]
         body = json.dumps(json_format.MessageToDict(sent, preserving_proto_field_name=True))
-        stream = self._connection.begin(json_fields(f"POST /v3/{path}"), body.encode())
+        return self._connection.begin(json_fields(f"POST /v3/{path}"), body.encode())
+
+    def _answer(self, stream: int, method: Method, kind: Any, /) -> Any:
         response = self._connection.responses[stream]
 
         self._connection.until(lambda: response.objects() or response.has_ended)

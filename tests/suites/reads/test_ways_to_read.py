@@ -224,6 +224,11 @@ OF_ETCD = [
         success=[{"request_range": {**PREFIX, "serializable": True}}, {"request_range": ONE_KEY}],
     ),
     etcd("Lease/LeaseTimeToLive", Signs("TTL: -1", "grantedTTL"), ID=NEW_LEASE),
+    calling(
+        "Lease/LeaseTimeToLive by callers that share a read",
+        EtcdCall("Lease/LeaseTimeToLive", {"ID": NEW_LEASE}, callers=3),
+        Signs("TTL: -1", "grantedTTL"),
+    ),
     etcd("Lease/LeaseTimeToLive with keys", ID=LEASE, keys=True),
     etcd("Lease/LeaseLeases", LEASES),
     etcd("Maintenance/Hash", REVISION),
