@@ -44,6 +44,31 @@ class EncryptedPacket(NamedTuple):
     content: object = None
 
 
+class Fragments(NamedTuple):
+    """Fragments of one block that arrive in one read."""
+
+    source: str
+    data: bytes
+    size_bytes: int
+    """The size of each fragment. The last may be shorter."""
+    block: bytes
+    packet: object
+    """What the receiver gets once it has joined `block`."""
+    is_whole: bool
+    """Whether `data` is known to have all fragments of the block, in order."""
+
+    def each(self) -> list[bytes]:
+        """The single fragments."""
+        starts = range(0, len(self.data), self.size_bytes)
+        return [self.data[start : start + self.size_bytes] for start in starts]
+
+
+class LossReport(NamedTuple):
+    """The report of the host `source` that a block did not arrive whole."""
+
+    source: str
+
+
 def message_in(packet: object) -> AddressedMessage | None:
     """The server-to-server message in `packet`, or None for a client's request or answer."""
     content = packet.content if isinstance(packet, EncryptedPacket) else packet
@@ -98,6 +123,10 @@ class Network:
         """The size limits of the paths, which stay when the faults end. With None, packets of any
         size arrive.
         """
+        self.cut_block: Callable[[str, str, object], Sequence[object]] | None = None
+        """Returns the packets that travel in place of one, which may be a block. It is called with
+        the source, the destination and the packet. With None, no path carries blocks.
+        """
         self.intercept: Callable[[str, str, object], bool] | None = None
         """A hook that may take packets out of the network. It is called with the source, the
         destination and the packet, and returns True if it takes the packet.
@@ -111,6 +140,13 @@ class Network:
 
     def send(self, source: str, destination: str, packet: object) -> None:
         """Accept a packet. It may be lost, repeated, delayed or held back."""
+        if self.cut_block is None:
+            self._send(source, destination, packet)
+            return
+        for travelling in self.cut_block(source, destination, packet):
+            self._send(source, destination, travelling)
+
+    def _send(self, source: str, destination: str, packet: object) -> None:
         self.sent += 1
         due_us: int | None = self._schedule.now_us
         if self.path_sizes is not None and not self.path_sizes.carries(source, destination, packet):

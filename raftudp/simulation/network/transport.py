@@ -16,7 +16,7 @@ from raftudp.formats.wire.codec import encode_message
 from raftudp.formats.wire.envelope import KeyRing
 from raftudp.server.replica.received import AnswerTo, ReceivedRequest
 from raftudp.server.runtime.transport.datagram_transport import DatagramTransport
-from raftudp.simulation.network.network import EncryptedPacket
+from raftudp.simulation.network.network import EncryptedPacket, Fragments, LossReport
 from raftudp.simulation.servers.process import Process
 from raftudp.system.network.addresses import AddressBook
 from raftudp.system.network.udp import Datagram, UdpSocket
@@ -67,6 +67,10 @@ def packet_bytes(packet: object) -> int:
     """The size that a packet would have on a real link."""
     if isinstance(packet, EncryptedPacket):
         return IP_HEADER_BYTES + len(packet.data)
+    if isinstance(packet, Fragments):
+        return IP_HEADER_BYTES * len(packet.each()) + len(packet.data)
+    if isinstance(packet, LossReport):
+        return IP_HEADER_BYTES + ENVELOPE_BYTES
     if isinstance(packet, AddressedMessage):
         body = encode_message(packet.message)
     elif isinstance(packet, RequestPacket):
@@ -77,7 +81,11 @@ def packet_bytes(packet: object) -> int:
 
 
 def body_bytes(packet: object) -> int:
-    """The size of a packet's body. For an encrypted packet it may be a few bytes off."""
+    """The size of a packet's body. For an encrypted packet it may be a few bytes off. Fragments
+    count as the largest of them.
+    """
+    if isinstance(packet, Fragments):
+        return min(packet.size_bytes, len(packet.data)) - ENVELOPE_BYTES
     return packet_bytes(packet) - IP_HEADER_BYTES - ENVELOPE_BYTES
 
 

@@ -57,7 +57,9 @@ _CLUSTER_COMMANDS: Final[dict[str, Callable[..., object]]] = {
     "members": transcript.render_members,
     "near-timeout": ScriptedCluster.approach_timeout,
     "open": lambda cluster, name: cluster.step(name, inputs.OpenRequested("open")),
-    "path": lambda cluster, sender, receiver, size: cluster.resize(sender, receiver, int(size)),
+    "path": lambda cluster, sender, receiver, *sizes: cluster.resize(
+        sender, receiver, *map(int, sizes)
+    ),
     "pre-vote": ScriptedCluster.ask,
     "read": lambda cluster, name, *tokens: cluster.step(name, *map(inputs.ReadRequested, tokens)),
     "recover": ScriptedCluster.recover,

@@ -22,6 +22,7 @@ from tests.simulation.schedules.text_schedules import schedule
 _handle_pieces_received = replication.handle_pieces_received
 _join_pieces = replication.join_pieces
 _joined = incoming_entries._joined
+_resize = Progress.resize
 _pieces_arrived = EntryTransfer.pieces_arrived
 _on_append_entries = Server._on_append_entries
 
@@ -169,6 +170,16 @@ def _resize_only_new_messages(self: Progress, measured: PathMeasured, next_round
     """
     self.body_bytes = measured.body_bytes
     self.message_bytes = measured.block_bytes or measured.body_bytes
+
+
+@bug("block-not-cut-again", [STUCK], script=schedule("lost_block"))
+@replaces(Progress, "resize")
+def _miss_the_end_of_blocks(self: Progress, measured: PathMeasured, next_round: int) -> None:
+    """A leader cuts its unacknowledged entries again only if the ordinary size has shrunk. So it
+    repeats a lost block on a path that no longer carries blocks.
+    """
+    self.message_bytes = self.body_bytes
+    _resize(self, measured, next_round)
 
 
 @bug(

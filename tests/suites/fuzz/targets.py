@@ -31,6 +31,7 @@ with atheris.instrument_imports(include=["raftudp"]):
     from tests.formats.wire.envelopes import KEYS, with_checksum
     from tests.formats.wire.one_at_a_time import DECODERS, Receivers
     from tests.gateways.etcd import http2_checks as http2
+    from tests.suites.fuzz import joiner_checks
     from tests.suites.fuzz.examples import INPUT_BYTES_MAXIMUM, examples
 
 DEFAULTS = [
@@ -161,6 +162,7 @@ ENTRY_PIECES = Run(EntryPiece(3, 1, 9, 2, 8, 3, 7, 2, 0, b"aabbccd"), 2)
 
 TARGETS: dict[str, tuple[Callable[[bytes], None], st.SearchStrategy[bytes]]] = {
     "envelope": (read_datagrams, batches(plain_datagrams())),
+    "blocks": (joiner_checks.check_reads, joiner_checks.valid_reads()),
     "message": (read_message, bodies_of(strategies.messages, SNAPSHOT_PIECES, ENTRY_PIECES)),
     "request": (read_request, bodies_of(strategies.requests, PARTS)),
     "answer": (read_answer, bodies_of(strategies.answers, PARTS)),
