@@ -160,11 +160,13 @@ def _skip_all(store: KeyValueStore, intervals: Sequence[Interval], place: Place)
 
 @bug("watch-skips-forgotten-deletions", ["watch"], script=watches_resume_late)
 @replaces(ChangeHistory, "add_deletion")
-def _keep_no_name(self: ChangeHistory, key: bytes, revision: int, previous: bytes) -> None:
+def _keep_no_name(
+    self: ChangeHistory, key: bytes, revision: int, previous: bytes, had_ttl: bool
+) -> None:
     """Deleted keys are overlooked, so a key range counts as unchanged if none of its remaining keys
     has changed.
     """
-    self.changes.add(key, (revision | _DELETED).to_bytes(REVISION_BYTES), previous)
+    self.changes.add(key, (revision | _DELETED).to_bytes(REVISION_BYTES), previous, had_ttl)
 
 
 @bug("quiet-watch-lost", ["quiet watch"], script=watches_resume_late)
