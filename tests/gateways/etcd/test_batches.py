@@ -1,6 +1,7 @@
 """Calls that arrive together share their work, but each has its own result."""
 
 import asyncio
+import json
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -17,6 +18,7 @@ from raftudp.errors import ClientError, OutcomeUnknown
 from raftudp.formats.wire.client_messages import LeaseRequest
 from raftudp.gateways.etcd.calls import call_limits
 from raftudp.gateways.etcd.calls.unary_call import UnaryCall
+from raftudp.gateways.etcd.protocol.answer_formats import PROTOBUF
 from raftudp.gateways.etcd.protocol.messages import pb
 from raftudp.gateways.etcd.services import kv_service
 from raftudp.gateways.etcd.transport import http2_socket
@@ -206,6 +208,29 @@ def test_only_reads_that_arrive_together_share_a_request(
     assert not client.responses[second].has_ended
     pause.resume()
     assert client.response(second).messages(pb.RangeResponse)[0].count == 0
+
+
+def test_equal_ranges_encode_their_keys_once_for_each_format(
+    world: GatewayWorld, served: Served, client: RawClient
+) -> None:
+    """A filtered range needs the same page, but has its own answer."""
+    world.store.write(Put(b"a/1", b"old"))
+    world.store.write(Put(b"a/2", b"new"))
+    revision = world.run(served.client.get("a/2")).revision
+
+    def listing(**fields: Any) -> Call:
+        request = pb.RangeRequest(key=b"a/", range_end=b"a0", **fields)
+        return raw.grpc_fields(), raw.message(request)
+
+    in_json = raw.json_fields("POST /v3/kv/range"), b'{"key": "YS8=", "range_end": "YTA="}'
+    calls = (listing(), listing(), listing(), listing(min_mod_revision=revision), in_json)
+    with mock.patch.object(PROTOBUF, "items", wraps=PROTOBUF.items) as encode:
+        *answers, json_answer = map(client.response, together(client, *calls))
+
+    values = [[item.value for item in one.messages(pb.RangeResponse)[0].kvs] for one in answers]
+    assert values == [[b"old", b"new"]] * 3 + [[b"new"]]
+    assert [item["value"] for item in json.loads(json_answer.body)["kvs"]] == ["b2xk", "bmV3"]
+    assert encode.call_count == 2
 
 
 def time_to_live(lease: int, *, keys: bool = False, **headers: str) -> Call:

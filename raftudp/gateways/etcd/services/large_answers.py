@@ -13,6 +13,7 @@ from raftudp.common.sizes import size_text
 from raftudp.core.store.keys.commands import Page
 from raftudp.core.store.keys.records import KeyValue, key_value_of, record_of
 from raftudp.gateways.etcd.context.etcd_caller import EtcdCaller
+from raftudp.gateways.etcd.context.shared_page import SharedPage
 from raftudp.gateways.etcd.protocol.answer_formats import JSON, PROTOBUF, Field, Parts
 from raftudp.gateways.etcd.protocol.failures import AnswerTooLarge
 from raftudp.gateways.shared.turns import CALL_WORK, PIECE_WORK, work_of
@@ -127,8 +128,12 @@ class LargeAnswer:
 class AnswerKeys:
     """Collects the keys of one range read, page by page. It keeps only their encoded form."""
 
-    def __init__(self, answer: LargeAnswer, field: Field, wanted: Range) -> None:
+    def __init__(
+        self, answer: LargeAnswer, field: Field, wanted: Range, shared: SharedPage | None = None
+    ) -> None:
+        """`shared` is the range's first page, if other calls may have it too."""
         self._answer = answer
+        self._shared = shared
         self._field = field
         self._wanted = wanted
         self._size_bytes = 0
@@ -142,14 +147,19 @@ class AnswerKeys:
 
     def add(self, page: Page) -> bool:
         """Encode and keep a page of keys. Returns False to stop the read for lack of memory."""
-        total, keys, records = page
+        total, keys, _ = page
         if not keys:
             return True
-        part = self._answer.format.items(self._field, keys, records)
+        part = self._encode(page)
         self._parts.append(part)
         left = min(total, self._wanted.limit - self._count) if self._wanted.limit else total
         self._count += len(keys)
         return self._grow(len(part), (left - len(keys)) * len(part) // len(keys))
+
+    def _encode(self, page: Page) -> bytes:
+        if self._shared is not None and page is self._shared.first.page:
+            return self._shared.encoded(self._answer.format, self._field)
+        return self._answer.format.items(self._field, page.keys, page.records)
 
     def _grow(self, more_bytes: int, expected_bytes: int) -> bool:
         self._size_bytes += more_bytes
@@ -235,8 +245,10 @@ def _memory_of(items: list[KeyValue]) -> int:
     return size_bytes * 4 // 3 + ITEM_BYTES * len(items)
 
 
-def keys_for(answer: LargeAnswer, field: Field, wanted: Range) -> AnswerKeys:
+def keys_for(
+    answer: LargeAnswer, field: Field, wanted: Range, shared: SharedPage | None = None
+) -> AnswerKeys:
     """Create the object that collects and encodes the pages of a range, sorting them if needed."""
     if ranges.needs_all(wanted):
         return SortedKeys(answer, field, wanted)
-    return AnswerKeys(answer, field, wanted)
+    return AnswerKeys(answer, field, wanted, shared)

@@ -97,13 +97,15 @@ async def read_many(caller: EtcdCaller, wanted: Range, *, stale: bool) -> Respon
     read = ReadRange(ranges.fetch_of(wanted), wanted.revision, stale=stale)
 
     async def attempt() -> Parts:
-        keys = keys_for(answer, _KVS, wanted)
         # The first page shows how much memory is needed. After a wait, that is known.
         if caller.has_reservation:
+            keys = keys_for(answer, _KVS, wanted)
             found = await caller.space.read_into(keys, read)
         else:
-            first = await caller.shared.first_pages.read(read)
-            found = await caller.space.finish_range(keys, read, first)
+            shared = await caller.shared.first_pages.read(read)
+            keys = keys_for(answer, _KVS, wanted, shared)
+            found = await caller.space.finish_range(keys, read, shared.first)
+
         response = caller.response(pb.RangeResponse, found.current)
         return await _range_parts(answer, response, keys, found.total)
 
