@@ -8,7 +8,7 @@ from typing import Any
 
 from raftudp.gateways.etcd.protocol.messages import pb
 from tests.suites.performance.etcd_members import etcd_generator
-from tests.suites.performance.measuring import AbsentError
+from tests.suites.performance.measuring import AbsentError, Throughput, processor_s
 from tests.suites.performance.sides import KEY, Etcd, Gateways, output_of
 
 RESERVE = 1.2
@@ -28,14 +28,21 @@ class Generated:
         self._rates: dict[tuple[str, Path], float] = {}
 
     def __call__(self, side: Etcd | Gateways, seconds: float) -> float:
-        """The rate of the first run that lasts at least so long."""
+        return self.throughput(side, seconds).rate_per_s
+
+    def throughput(self, side: Etcd | Gateways, seconds: float) -> Throughput:
+        """The result of the first run that lasts at least so long."""
         system = (side.system, side.source)
         while True:
             calls = max(ceil(self._rates.get(system, 0) * seconds * RESERVE), 2 * self._clients)
-            rate_per_s = self._run(side.grpc_port, calls)
+            port = side.grpc_port
+            before_s = processor_s(side.processes())
+            rate_per_s = self._run(port, calls)
+            used_s = processor_s(side.processes()) - before_s
+
             self._rates[system] = rate_per_s
             if calls / rate_per_s >= seconds:
-                return rate_per_s
+                return Throughput(rate_per_s, used_s / calls * 1e6)
 
     def _run(self, port: int, calls: int) -> float:
         """The generator's own rate, which is without the time to start and to connect."""

@@ -9,6 +9,7 @@ BRIEF_RUNS = {
     "model.long_searches survivor": r"complete, [\d,]+ states",
     "model.mutants update_term": r"\d+ of \d+ mutants survive",
     f"performance.compare http-read-1 http-write-32 {ONCE}": f"(?s)({RATIO}.*){{2}}",
+    f"performance.compare python-1 {ONCE}": RATIO,
     f"performance.compare lock-8 command failover {ONCE}": f"(?s)({RATIO}.*){{3}}",
     f"performance.compare restore backup memory --scale=0.01 {ONCE}": f"(?s)({RATIO}.*){{3}}",
     f"performance.compare read-1 write-1 --previous --no-peer {ONCE}": r"raftudp [\d.]+: \d",

@@ -45,6 +45,10 @@ class RaftudpClient:
         self.put = self._client.put
         self.close = self._client.close
 
+    def get(self, key: str) -> bytes | None:
+        item = self._client.get(key)
+        return None if item is None else item.value
+
     @contextmanager
     def lock(self, name: str) -> Iterator[int]:
         """Yields the fencing token."""
@@ -63,12 +67,19 @@ class EtcdClient:
         settings = [("grpc.use_local_subchannel_pool", 1), ("grpc.enable_http_proxy", 0)]
         channel = grpc.insecure_channel(options.servers, settings)
         self._put = channel.unary_unary("/etcdserverpb.KV/Put")
-        self._request = pb.PutRequest
+        self._range = channel.unary_unary("/etcdserverpb.KV/Range")
+        self._messages = pb
         self.close = channel.close
 
     def put(self, key: str, value: bytes) -> None:
-        request = self._request(key=key.encode(), value=value)
+        request = self._messages.PutRequest(key=key.encode(), value=value)
         self._put(request.SerializeToString(), timeout=TIMEOUT_S, wait_for_ready=True)
+
+    def get(self, key: str) -> bytes | None:
+        request = self._messages.RangeRequest(key=key.encode())
+        answer = self._range(request.SerializeToString(), timeout=TIMEOUT_S, wait_for_ready=True)
+        items = self._messages.RangeResponse.FromString(answer).kvs
+        return items[0].value if items else None
 
 
 class EtcdJsonClient:
@@ -170,6 +181,27 @@ def _take_turn(client: Any) -> Turn:
         return Turn(time.monotonic(), token)
 
 
+def calls_per_s(options: Namespace) -> float:
+    """One caller writes a key and reads it back, again and again. Both calls count."""
+    with closing(CLIENTS[options.client](options)) as client:
+        for _ in range(WARM_UP_CALLS):
+            _write_and_read(client, options.value_bytes)
+
+        calls = 0
+        began_s = time.monotonic()
+        while (took_s := time.monotonic() - began_s) < options.seconds:
+            _write_and_read(client, options.value_bytes)
+            calls += 2
+        return calls / took_s
+
+
+def _write_and_read(client: Any, value_bytes: int) -> None:
+    value = os.urandom(value_bytes)
+    client.put("key", value)
+    if client.get("key") != value:
+        sys.exit("a read did not return the value that was just written")
+
+
 def slowest_writes_ms(options: Namespace) -> float:
     """The mean of the slowest 2%. A percentile would jump, because few writes meet a loss."""
     value = b"v" * options.value_bytes
@@ -202,6 +234,7 @@ def failover_ms(options: Namespace) -> float:
 
 def main() -> None:
     loads = {
+        "calls": calls_per_s,
         "lock": locks_per_s,
         "slowest": slowest_writes_ms,
         "failover": failover_ms,

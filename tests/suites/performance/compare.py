@@ -24,7 +24,7 @@ from tests.suites.performance.figures import ROOT, Measured, Results, Run
 from tests.suites.performance.loads import groups
 from tests.suites.performance.measuring import AbsentError, parser_for, tell, write_bytecode
 from tests.suites.performance.release import released_source
-from tests.suites.performance.report import group_table
+from tests.suites.performance.report import group_tables
 from tests.suites.performance.rounds import Group, LoadError, Round, one_round
 from tests.suites.performance.sides import Side
 from tests.suites.repository.generated import render
@@ -108,7 +108,12 @@ def measure(group: Group, sides: Sides, options: argparse.Namespace) -> Results:
     results = {}
     for load in loads:
         values = {side: [one.values[load.name, side] for one in rounds] for side in sides}
-        results[load.name] = Measured(values, rounds[0].versions, run)
+        processor_us = None
+        if (load.name, "ours") in rounds[0].processor_us:
+            processor_us = {
+                side: [one.processor_us[load.name, side] for one in rounds] for side in sides
+            }
+        results[load.name] = Measured(values, rounds[0].versions, run, processor_us)
     return results
 
 
@@ -132,7 +137,7 @@ def run_groups(
             if options.output:
                 figures.save(options.output, results)
             missing = [name for name in missing if name not in results]
-            print(group_table(group, results), end="\n\n", flush=True)
+            print(group_tables(group, results), end="\n\n", flush=True)
             tell(f"{time.monotonic() - began_s:.0f} s have passed; {len(missing)} loads are left")
     except KeyboardInterrupt:
         tell("interrupted")

@@ -26,6 +26,8 @@ class Measured(NamedTuple):
     versions: dict[str, str]
     """Of each side."""
     run: Run
+    processor_us: dict[str, list[float]] | None = None
+    """Like `rounds`, with the servers' processor time for one call. None if the load has none."""
 
 
 type Results = Mapping[str, Measured]
@@ -34,8 +36,7 @@ type Results = Mapping[str, Measured]
 def read(file: Path = FILE) -> Results:
     loads = json.loads(file.read_bytes()) if file.exists() else {}
     return {
-        name: Measured(fields["rounds"], fields["versions"], Run(*fields["run"]))
-        for name, fields in loads.items()
+        name: Measured(**fields | {"run": Run(*fields["run"])}) for name, fields in loads.items()
     }
 
 

@@ -1,4 +1,7 @@
-"""Puts load on a cluster with the load generator of `raftudp benchmark`, and prints the rate."""
+"""Puts load on a cluster with the load generator of `raftudp benchmark`.
+
+It prints the number of calls, and the seconds that they took.
+"""
 
 import argparse
 import time
@@ -11,7 +14,7 @@ from raftudp.operations.benchmark.workload import Workload
 TIMEOUT_US = 10_000_000
 
 
-def run(options: argparse.Namespace) -> float:
+def run(options: argparse.Namespace) -> tuple[int, float]:
     """Measure one kind of operation for this time."""
     is_read = options.kind == "read"
     workload = Workload(16, options.value_bytes, float(is_read), options.keys)
@@ -37,7 +40,7 @@ def run(options: argparse.Namespace) -> float:
     if tally.errors or not tally.latencies.count:
         raise SystemExit(f"{sum(tally.errors.values())} operations failed, or none succeeded")
     # As in etcd's generator, the time lasts until the last answer, and all operations count.
-    return tally.latencies.count / took_s
+    return tally.latencies.count, took_s
 
 
 def main() -> None:
@@ -49,7 +52,7 @@ def main() -> None:
     parser.add_argument("--seconds", type=float, default=2)
     parser.add_argument("--value-bytes", type=int, default=64)
     parser.add_argument("--keys", type=int, default=10_000)
-    print(run(parser.parse_args()))
+    print(*run(parser.parse_args()))
 
 
 if __name__ == "__main__":

@@ -2,7 +2,7 @@
 
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from statistics import median
 
@@ -14,6 +14,7 @@ from tests.suites.performance.links.measurements import (
     DistantRaftudp,
     slowest_writes_ms,
 )
+from tests.suites.performance.measuring import Throughput, processor_s
 from tests.suites.performance.restores import KEY_COUNT, EtcdWithData, RaftudpWithData, memory_mb
 from tests.suites.performance.rounds import RATE, Group, Load, Measure
 from tests.suites.performance.sides import (
@@ -22,6 +23,7 @@ from tests.suites.performance.sides import (
     Etcd,
     Gateways,
     Raftudp,
+    module_figures,
     output_of,
     run_module,
 )
@@ -30,22 +32,38 @@ MS = " ms"
 SECONDS = " s"
 
 
-def _generated(kind: str, clients: int, value_bytes: int = 64) -> Measure:
+def _generated(
+    kind: str, clients: int, value_bytes: int = 64
+) -> Callable[[Raftudp | Etcd, float], Throughput]:
     """Each store gets the load from its own generator."""
     keys = min(10_000, 10_000_000 // value_bytes) if kind == "write" else 1
     on_etcd = Generated(kind, clients, value_bytes, keys)
 
-    def measure(side: Raftudp | Etcd, seconds: float) -> float:
+    def measure(side: Raftudp | Etcd, seconds: float) -> Throughput:
         if isinstance(side, Etcd):
             if kind == "read":
                 side.put_key_to_read(value_bytes)
-            return on_etcd(side, seconds)
+            return on_etcd.throughput(side, seconds)
 
         words = [f"--kind={kind}", f"--clients={clients}", f"--value-bytes={value_bytes}"]
         words += [f"--keys={keys}", f"--seconds={seconds}"]
-        return run_module("load_generator", side.source, *side.where, *words)
+        before_s = processor_s(side.processes())
+        calls, took_s = module_figures("load_generator", side.source, *side.where, *words)
+        used_s = processor_s(side.processes()) - before_s
+        return Throughput(calls / took_s, used_s / calls * 1e6)
 
     return measure
+
+
+def _large(kind: str, clients: int, value_bytes: int) -> Measure:
+    """Like `_generated`, but only the rate is published."""
+    measure = _generated(kind, clients, value_bytes)
+    return lambda side, seconds: measure(side, seconds).rate_per_s
+
+
+def _python_caller(side: Raftudp | Etcd, seconds: float) -> float:
+    words = ["calls", f"--client={side.system}", f"--seconds={seconds}"]
+    return run_module("callers", side.source, *words, *side.where)
 
 
 def _lock(count: int, side: Raftudp | Etcd, seconds: float) -> float:
@@ -95,7 +113,9 @@ def groups(scale: float = 1) -> Sequence[Group]:
         Group(
             "Reads and writes",
             "Each store is used with its own protocol and load generator. A client has its own"
-            " connection or socket, and one request at a time.",
+            " connection or socket, and one request at a time. The Python caller needs no load"
+            " generator: it writes a key and reads it back, with raftudp's `Client` or with grpcio."
+            " Both calls count.",
             Raftudp,
             Etcd,
             (
@@ -105,6 +125,7 @@ def groups(scale: float = 1) -> Sequence[Group]:
                 Load("write-1", "writes from 1 client", RATE, _generated("write", 1)),
                 Load("write-64", "writes from 64 clients", RATE, _generated("write", 64)),
                 Load("write-1000", "writes from 1,000 clients", RATE, _generated("write", 1_000)),
+                Load("python-1", "writes and reads from 1 Python caller", RATE, _python_caller),
             ),
         ),
         Group(
@@ -113,26 +134,24 @@ def groups(scale: float = 1) -> Sequence[Group]:
             Raftudp,
             Etcd,
             (
-                Load(
-                    "read-1MB", "reads of 1 MB from 2 clients", RATE, _generated("read", 2, 10**6)
-                ),
+                Load("read-1MB", "reads of 1 MB from 2 clients", RATE, _large("read", 2, 10**6)),
                 Load(
                     "write-4kB",
                     "writes of 4 kB from 16 clients",
                     RATE,
-                    _generated("write", 16, 4_000),
+                    _large("write", 16, 4_000),
                 ),
                 Load(
                     "write-20kB",
                     "writes of 20 kB from 16 clients",
                     RATE,
-                    _generated("write", 16, 20_000),
+                    _large("write", 16, 20_000),
                 ),
                 Load(
                     "write-1MB",
                     "writes of 1 MB from 4 clients",
                     RATE,
-                    _generated("write", 4, 10**6),
+                    _large("write", 4, 10**6),
                 ),
             ),
         ),

@@ -8,6 +8,7 @@ import resource
 import sys
 from collections.abc import Iterable
 from pathlib import Path
+from typing import NamedTuple
 
 TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 USER_FIELD = 11
@@ -16,6 +17,14 @@ USER_FIELD = 11
 
 class AbsentError(Exception):
     """A system cannot be measured here. The text has the reason."""
+
+
+class Throughput(NamedTuple):
+    """The result of one run of a load generator."""
+
+    rate_per_s: float
+    processor_us: float
+    """The processor time of all servers during the run, divided by the number of calls."""
 
 
 def processor_s(processes: Iterable[int]) -> float:

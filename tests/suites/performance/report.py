@@ -22,6 +22,11 @@ All servers and clients shared one machine. So rely on the ratios: the values th
 the order of magnitude. You can also
 [measure your own cluster](../../../raftudp/docs/guides/operate/benchmark.md).
 [Where the time goes](README.md#where-the-time-goes) gives reasons."""
+PROCESSOR_TIME = """\
+The load generators share the processors with the servers, and so affect the rates. The next table
+leaves them out. It has the processor time of all three servers in the same turns, in user mode and
+in the kernel, divided by the number of calls. That includes the servers' work to accept the
+clients."""
 METHOD = """\
 ## Method
 
@@ -63,12 +68,26 @@ def winner(load: Load, ratio: Ratio) -> str:
     return "raftudp" if is_higher == wants_higher else "etcd"
 
 
-def group_table(group: Group, results: Results) -> str:
-    """The measured loads. There is a column for the previous release if one of them has it."""
+def group_tables(group: Group, results: Results) -> str:
+    """The measured loads, and below them the servers' processor time for those that have it."""
     rows = [(load, results[load.name]) for load in group.loads if load.name in results]
+    processor_rows = [
+        (load._replace(unit=" µs"), measured._replace(rounds=measured.processor_us))
+        for load, measured in rows
+        if measured.processor_us
+    ]
+
+    parts = [_table("figure", rows)]
+    if processor_rows:
+        parts += [_wrapped(PROCESSOR_TIME), _table("processor time for one call", processor_rows)]
+    return "\n\n".join(parts)
+
+
+def _table(subject: str, rows: Sequence[tuple[Load, Measured]]) -> str:
+    """There is a column for the previous release if one of the rows has it."""
     sides = {side for _, measured in rows for side in measured.rounds}
 
-    heads = ["figure", "rounds", "raftudp"]
+    heads = [subject, "rounds", "raftudp"]
     if "peer" in sides:
         heads += ["etcd", "ratio", "better"]
     if "previous" in sides:
@@ -98,7 +117,7 @@ def page_text(results: Results) -> str:
     ]
     for group in groups():
         parts += [f"## {group.title}", *map(_wrapped, group.text.split("\n\n"))]
-        parts.append(group_table(group, results))
+        parts.append(group_tables(group, results))
     return "\n\n".join([*parts, "## Runs", _runs_text(results), METHOD])
 
 

@@ -7,7 +7,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from tests.suites.performance.measuring import AbsentError, processor_s
+from tests.suites.performance.measuring import AbsentError, Throughput, processor_s
 from tests.suites.performance.sides import Side
 
 PAUSE_S = 0.1
@@ -17,7 +17,7 @@ IDLE_SHARE = 0.35
 RATE = "/s"
 """The only unit for which a higher value is better."""
 
-type Measure = Callable[[Any, float], float]
+type Measure = Callable[[Any, float], float | Throughput]
 """Measures a running side for at least so many seconds, or does a task once."""
 
 
@@ -46,6 +46,8 @@ class Group(NamedTuple):
 class Round(NamedTuple):
     values: dict[tuple[str, str], float]
     """By load and side."""
+    processor_us: dict[tuple[str, str], float]
+    """By load and side, for the loads that return a `Throughput`."""
     versions: dict[str, str]
 
 
@@ -66,6 +68,7 @@ def one_round(
     part of the interval. Raises LoadError, or AbsentError if a side does not start.
     """
     values = {}
+    processor_us = {}
     running: dict[str, Side] = {}
     with ExitStack() as stack:
         for name, create in sides.items():
@@ -76,20 +79,29 @@ def one_round(
         for load in loads:
             for name, side in running.items():
                 _wait_until_idle(running)
-                values[load.name, name] = _measure(load, side, seconds, limit_s)
+                value = _measure(load, side, seconds, limit_s)
+                if isinstance(value, Throughput):
+                    processor_us[load.name, name] = _rounded(load, value.processor_us)
+                    value = value.rate_per_s
+                values[load.name, name] = _rounded(load, value)
 
-        return Round(values, {name: side.version() for name, side in running.items()})
+        return Round(values, processor_us, {name: side.version() for name, side in running.items()})
 
 
-def _measure(load: Load, side: Side, seconds: float, limit_s: float) -> float:
+def _measure(load: Load, side: Side, seconds: float, limit_s: float) -> float | Throughput:
     try:
         with _time_limit(limit_s):
-            value = load.measure(side, seconds)
+            return load.measure(side, seconds)
     except Exception as error:
         raise LoadError(load) from error
 
+
+def _rounded(load: Load, value: float) -> float:
+    """Four significant digits. Raises LoadError for 0, which has no ratio."""
     if not value:
-        raise LoadError(load) from AbsentError("no call was answered in time: give more --seconds")
+        raise LoadError(load) from AbsentError(
+            "the turn was too short for a figure: give more --seconds"
+        )
     return float(f"{value:.4g}")
 
 

@@ -115,9 +115,15 @@ def output_of(words: Sequence[str], source: Path = ROOT, /, **settings: str) -> 
 
 
 def run_module(module: str, source: Path, *words: str) -> float:
-    """Run a program of this folder with the raftudp in `source`, and read its figure."""
+    """Like `module_figures`, for a program that prints one figure."""
+    (figure,) = module_figures(module, source, *words)
+    return figure
+
+
+def module_figures(module: str, source: Path, *words: str) -> list[float]:
+    """Run a program of this folder with the raftudp in `source`, and read its figures."""
     command = [sys.executable, "-m", f"tests.suites.performance.{module}", *words]
-    return float(output_of(command, source))
+    return [float(word) for word in output_of(command, source).split()]
 
 
 def raftudp_version(source: Path) -> str:
