@@ -12,7 +12,6 @@ from typing import Final
 from raftudp.limits import DATAGRAM_BYTES_LOOPBACK, ENVELOPE_BYTES_MAXIMUM
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.environment.event_queue import EventQueue
-from raftudp.simulation.faults.nemesis import NAMES
 from raftudp.simulation.network.network import EncryptedPacket, Fragments, LossReport, Network
 from raftudp.simulation.network.transport import ENVELOPE_BYTES, body_bytes
 from raftudp.simulation.servers.path_sizes import PathSizes
@@ -32,12 +31,19 @@ class Blocks:
     """The blocks on all paths of a network."""
 
     def __init__(
-        self, schedule: EventQueue, random: Random, network: Network, sizes: PathSizes
+        self,
+        schedule: EventQueue,
+        random: Random,
+        network: Network,
+        sizes: PathSizes,
+        servers: Sequence[str],
     ) -> None:
+        """`servers` has the names of all servers. Any other host is a client."""
         self._schedule = schedule
         self._random = random
         self._network = network
         self._sizes = sizes
+        self._servers = servers
 
         self._pausing: set[tuple[str, str]] = set()
         self._cutters: dict[tuple[str, str], BlockCutter] = {}
@@ -146,7 +152,7 @@ class Blocks:
             self._network.send(destination, source, LossReport(destination))
 
         if fragments.block in joined.datagrams:
-            self.counts[_kind_of_path(source, destination)] += 1
+            self.counts[self._kind_of_path(source, destination)] += 1
             return [fragments.packet] * joined.datagrams.count(fragments.block)
 
         # Anything else would fail its authentication. The joiner returns late fragments unjoined.
@@ -159,10 +165,9 @@ class Blocks:
             self.counts["blocks_ended"] += 1
             self._sizes.set_blocks(*path, None)
 
-
-def _kind_of_path(source: str, destination: str) -> str:
-    if source not in NAMES:
-        return "blocks_from_clients"
-    if destination not in NAMES:
-        return "blocks_to_clients"
-    return "blocks_between_servers"
+    def _kind_of_path(self, source: str, destination: str) -> str:
+        if source not in self._servers:
+            return "blocks_from_clients"
+        if destination not in self._servers:
+            return "blocks_to_clients"
+        return "blocks_between_servers"
