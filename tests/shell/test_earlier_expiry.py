@@ -197,3 +197,20 @@ def test_revert_spares_a_change_that_it_has_not_seen(
 
     assert "another client has just changed a" in capsys.readouterr().err
     assert client.get("a").value == b"3"
+
+
+@pytest.mark.parametrize(
+    ("step", "expected"), [(1, [1, 65, 129, 193, 256, 256, 100]), (500, [1, 65, 64])]
+)
+def test_more_keys_are_asked_for_together_if_many_expire(
+    client: Client, step: int, expected: list[int]
+) -> None:
+    """Each `step`-th key expires. `expected` has the number of questions in each round trip."""
+    keys = [b"%03d" % number for number in range(1_000)]
+    client.transact(put=dict.fromkeys(keys, ""))
+    client.transact(put=dict.fromkeys(keys[::step], ""), ttl=600)
+
+    with mock.patch.object(many_keys, "run_blocking", wraps=many_keys.run_blocking) as ask:
+        assert many_keys.keys_with_ttl(client, keys) == set(keys[::step])
+
+    assert [len(call.args[1]) for call in ask.call_args_list] == expected
