@@ -285,7 +285,7 @@ WITHOUT_ROWS = {
         "they write": """
             put delete delete_prefix compare_and_set increment call renew present lock
             run_as_leader lease grant_lease keep_lease_alive renew_lease revoke_lease
-            TypedView.put TypedView.delete TypedView.update JobQueue.put
+            TypedView.put TypedView.delete TypedView.update TypedView.renew JobQueue.put
             JobQueue.retry JobQueue.work
         """,
         "they administer": """
@@ -294,7 +294,9 @@ WITHOUT_ROWS = {
         "they report on each replica": """
             status ask_status ask_diagnosis ask_history compare explain feature_level
         """,
-        "they send nothing": "begin_anew close cluster cluster_id epoch view queue JobQueue.stop",
+        "they send nothing": """
+            begin_anew close cluster cluster_id epoch view queue TypedView.encode JobQueue.stop
+        """,
         "the rows of etcd's API use it": "keys",
     },
     "HTTP": {
@@ -316,7 +318,7 @@ WITHOUT_ROWS = {
     },
     "shell": {
         "they write": """
-            put set del increment import revert unlock call submit_write submit_delete
+            put set del expire increment import revert unlock call submit_write submit_delete
             submit_compare submit_transaction lease_grant lease_run lease_renew lease_keep-alive
             lease_revoke
         """,
