@@ -14,7 +14,7 @@ def group_pattern(prefix: bytes, separators: bytes = SEPARATORS) -> re.Pattern[b
     """
     ends = re.escape(separators)
     # Leading separators are skipped, because `/` would be the only prefix of most stores of etcd.
-    return re.compile(b"%b[%b]*[^%b]+[%b]" % (re.escape(prefix), ends, ends, ends))
+    return re.compile(b"%b[%b]*+[^%b]++[%b]" % (re.escape(prefix), ends, ends, ends))
 
 
 def group_of(key: bytes, pattern: re.Pattern[bytes]) -> bytes:

@@ -53,7 +53,12 @@ class ChangeCount:
         self.keys += len(keys)
         missing_examples = EXAMPLES - len(self._first)
         self._first += keys[:missing_examples]
-        self._groups.update(groups_of(keys, self._pattern))
+        if len(self._groups) < _GROUPS_KEPT:
+            self._groups.update(groups_of(keys, self._pattern))
+        else:
+            # A key that is a group by itself can't be among the largest groups any more.
+            matches = filter(None, map(self._pattern.match, keys))
+            self._groups.update([found[0] for found in matches])
 
         if len(self._groups) > 2 * _GROUPS_KEPT:
             last = group_of(keys[-1], self._pattern)  # the next keys may belong to it

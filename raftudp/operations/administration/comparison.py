@@ -131,7 +131,11 @@ class BackupComparison:
         # left out, but it never exceeds that of the backup.
         backup_pass = _Pass(backup, needs_values=bool(now.keys or now.leases))
         for old, new in _aligned(_Pass(present).sections(), backup_pass.sections()):
-            self._compare_sections(old, new)
+            if old.keys or keeping.prefixes or not new.is_plain(saved):
+                self._compare_sections(old, new)
+            else:
+                self.added.add_all(new.keys)
+                self.restored_keys += len(new.keys)
         lease_count = self._compare_leases(backup_pass.lease_names(elapsed_ms), leases, keeping)
 
         lease_growth_bytes = KEY_MEMORY_BYTES * (lease_count - saved.leases)
@@ -486,6 +490,19 @@ class _Section(NamedTuple):
         rest = _Section(keys[at:], records[at:], keys_with_ttl)
         return first, rest
 
+    def is_plain(self, facts: BackupFacts) -> bool:
+        """Whether no key of this section expires or is below `RESERVED_PREFIX`. `facts` are those
+        of its backup.
+        """
+        if self.keys_with_ttl or self._reserved_keys():
+            return False
+        return not (facts.leases and leased_keys(self.keys, self.records))
+
+    def _reserved_keys(self) -> Sequence[bytes]:
+        start = bisect_left(self.keys, RESERVED_PREFIX)
+        end = bisect_left(self.keys, prefix_end(RESERVED_PREFIX))
+        return self.keys[start:end]
+
     def data_and_access(self, source: Source) -> tuple[dict[bytes, bytes], dict[bytes, bytes]]:
         """Split the section into two dictionaries, both by key.
 
@@ -493,12 +510,10 @@ class _Section(NamedTuple):
         below `ACCESS_PREFIX`, which record the names that have belonged to a user or token, and
         invalidated logins.
         """
-        keys = self.keys
-        data = dict(zip(keys, self.records, strict=True))
+        data = dict(zip(self.keys, self.records, strict=True))
 
         access = {}
-        start = bisect_left(keys, RESERVED_PREFIX)
-        for key in keys[start : bisect_left(keys, prefix_end(RESERVED_PREFIX))]:
+        for key in self._reserved_keys():
             if key.startswith(ACCESS_PREFIX):
                 access[key] = key_value_of(key, data.pop(key)).value
             elif is_kept(key, source, has_ttl=key in self.keys_with_ttl):
