@@ -23,8 +23,7 @@ from raftudp.limits import (
     MIB,
     VALUE_BYTES_MAXIMUM,
 )
-from raftudp_shell.running import staged_keys
-from raftudp_shell.running.commands import export
+from raftudp_shell.running import listed_expiry, staged_keys
 from raftudp_shell.running.key_files.formats import FORMATS
 from tests.in_memory_cluster import one_replica
 from tests.shell.clusters import values_of, with_keys
@@ -108,8 +107,14 @@ def test_an_import_keeps_neither_the_text_nor_the_values(
     """The values have 8 MiB."""
     limit_entries(monkeypatch, MIB // 16)
     monkeypatch.setattr(user_files, "_CHUNK_BYTES", MIB // 16)
+    line = f"import '{tmp_path}/f' --dry-run"
+
+    # The first run loads the command's modules, which must not count as its memory.
+    (tmp_path / "f").write_text(text_in(name, {b"a": b"1"}))
+    assert run(one_replica(), line) == 0
+
     (tmp_path / "f").write_text(text_in(name, large_keys))
-    assert peak_bytes(lambda: run(one_replica(), f"import '{tmp_path}/f' --dry-run")) < 4 * MIB
+    assert peak_bytes(lambda: run(one_replica(), line)) < 4 * MIB
 
 
 def test_an_export_does_not_collect_large_values(
@@ -117,7 +122,7 @@ def test_an_export_does_not_collect_large_values(
 ) -> None:
     """They are fewer than the small ones that are written together."""
     cluster = with_keys(large_keys)
-    monkeypatch.setattr(export, "_BATCH_BYTES", MIB // 4)
+    monkeypatch.setattr(listed_expiry, "_BATCH_BYTES", MIB // 4)
     with short_pages(8):
         assert peak_bytes(lambda: run(cluster, f"export --file '{tmp_path}/f'")) < 4 * MIB
     assert len((tmp_path / "f").read_text().splitlines()) == len(large_keys)
