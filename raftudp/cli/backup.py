@@ -19,6 +19,7 @@ from raftudp.cli.misspelt_settings import misspelt_settings
 from raftudp.client.blocking_client import Client
 from raftudp.client.steps import AdminSteps
 from raftudp.common.connection import find_connection
+from raftudp.common.lazy_imports import import_eagerly
 from raftudp.common.program import (
     examples,
     json_option,
@@ -128,6 +129,7 @@ def backup_command(
         if directory is not None or member is not None:
             from raftudp.operations.administration import member_backup  # noqa: PLC0415 (it loads the store)
 
+            import_eagerly()  # the user's state machine may rely on what its imports do
             choice = member_backup.choose_machine(machine, keys_only=keys_only)
             if directory is not None:
                 facts = member_backup.back_up_directory(directory, place, choice, output.note)

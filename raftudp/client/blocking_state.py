@@ -15,6 +15,7 @@ from raftudp.client.connection.session_thread import ResultQueue, SessionThread
 from raftudp.client.keys.keyspace import Keyspace
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.locks.thread_keeper import ThreadKeeper
+from raftudp.client.preloading import preload
 from raftudp.client.requests import ClientOperation, TimedQuestions
 from raftudp.client.results import Value
 from raftudp.core.consensus.vocabulary import Cluster
@@ -35,6 +36,7 @@ class BlockingState(ClientState):
         """One thread lock per process, by `fork_count`, held while a new session thread is started.
         A forked child needs its own, because the parent's may stay locked for ever.
         """
+        preload()
         self._run_session(self.open_link)
         return self._latest_thread.link
 

@@ -23,7 +23,7 @@ from raftudp_shell.program.program_arguments import separate
 def test_only_a_single_command_that_ends_by_itself_is_lazy(line: str, is_lazy: bool) -> None:
     """A program that runs for long could otherwise load files of a later installation."""
     with (
-        mock.patch.object(launcher, "_import_lazily") as import_lazily,
+        mock.patch.object(launcher, "import_lazily") as import_lazily,
         mock.patch.object(launcher, "run_guarded"),
     ):
         launcher.launch(separate(line.split()), "raftudp")

@@ -395,7 +395,7 @@ def test_no_timeout_ends_before_the_leader_refuses(
     monkeypatch.setattr(session, "Client", lambda *_, **__: client)
     monkeypatch.setattr(session, "ending_by_signals", nullcontext)
     monkeypatch.setattr(launcher, "run_guarded", lambda main, _: main())
-    monkeypatch.setattr(launcher, "_import_lazily", lambda: None)
+    monkeypatch.setattr(launcher, "import_lazily", lambda: None)
     words = ["--servers", "127.0.0.1:1", *options, *(line.split() if is_single else ["-c", line])]
     with pytest.raises(SystemExit):
         launcher.launch(separate(words), "raftudp-shell")

@@ -197,7 +197,7 @@ class Download:
         self._show = show
         self._source = source
         self._settings = settings
-        self._deadline_s = settings.clock() + settings.timeout_s
+        self._deadline_s = 0.0
         self._told_bytes = 0
         self._token = b""
         self._server: str | None = None
@@ -215,6 +215,7 @@ class Download:
         Raises BackupError after the timeout, after a permanent failure, or if the destination has
         already passed on a part of a failed download.
         """
+        self._deadline_s = self._settings.clock() + self._settings.timeout_s
         told = ""
         while True:
             try:

@@ -125,26 +125,94 @@ atexit.register(lambda: print(sys.get_lazy_imports(), file=sys.stderr))
 program()
 """
 
-
-@pytest.mark.skipif(sys.version_info < (3, 15), reason="Python 3.14 has no lazy imports")
-@pytest.mark.parametrize(
-    ("arguments", "mode"),
-    [
-        ("get a", "all"),
-        ("put lazy 1 --ttl 600", "all"),
-        ("status", "all"),
-        ("export", "all"),
-        ("watch --count 1", "normal"),
-        ("shell -c 'get a'", "normal"),
-    ],
+needs_lazy_imports = pytest.mark.skipif(
+    sys.version_info < (3, 15), reason="Python 3.14 has no lazy imports"
 )
-def test_only_short_commands_import_lazily(up: None, arguments: str, mode: str) -> None:
-    """The client's thread never imports, because a fork would leave the module locked."""
+
+
+def watched_imports(arguments: str) -> tuple[str, list[str]]:
+    """Run a command. Returns its mode of imports, and the modules that its threads have loaded."""
     done = run(f"python -c {shlex.quote(WATCHED_IMPORTS)} {arguments}")
+    assert done.returncode == 0, done.stderr
+
+    *lines, mode = done.stderr.splitlines()
+    return mode, [line.split()[-1] for line in lines if line.startswith("a thread imports")]
+
+
+@needs_lazy_imports
+@pytest.mark.parametrize("arguments", ["get a", "put lazy 1 --ttl 600", "status", "export"])
+def test_short_commands_import_lazily(up: None, arguments: str) -> None:
+    """What the client's thread imports takes a call's time, so it is only a few small modules.
+    Others belong in `raftudp.client.preloading`.
+    """
+    mode, in_threads = watched_imports(arguments)
+
+    assert mode == "all"
+    assert len(in_threads) <= 5, in_threads
+    assert all(name.startswith("raftudp.") for name in in_threads), in_threads
+
+
+@needs_lazy_imports
+@pytest.mark.parametrize("arguments", ["watch --count 1", "shell -c 'get a'", "lock mine -- true"])
+def test_other_commands_import_nothing_in_a_thread(up: None, arguments: str) -> None:
+    """A fork would leave the module locked."""
+    assert watched_imports(arguments) == ("normal", [])
+
+
+@needs_lazy_imports
+def test_the_commands_for_backups_import_lazily(
+    up: None, local: LocalCluster, tmp_path: Path
+) -> None:
+    file = shlex.quote(str(tmp_path / "backup"))
+    cluster = [
+        f"--servers=ss-0={local.addresses['ss-0']}",
+        f"--key-file={local.key_file}",
+        f"--marker={local.marker_file}",
+    ]
+
+    for arguments in (f"backup {file}", f"inspect {file}", f"restore {file} {shlex.join(cluster)}"):
+        mode, _ = watched_imports(arguments)
+        assert mode == "all", arguments
+
+
+def test_a_backup_imports_the_users_code_eagerly(tmp_path: Path) -> None:
+    """A state machine may import a module only for its effects."""
+    (tmp_path / "bank.py").write_text("import registration")
+    (tmp_path / "registration.py").write_text("print('is registered')")
+
+    folder = shlex.quote(str(tmp_path))
+    done = run(f"cd {folder}; raftudp backup --from-directory . --machine bank:Bank saved")
+
+    assert "is registered" in done.stdout
+
+
+SLOW_IMPORTS = """
+import sys, time
+from raftudp.__main__ import program
+
+class Delay:
+    def find_spec(self, name, *_):
+        if name == sys.argv[0]:
+            time.sleep(3)
+
+sys.argv.pop(0)
+sys.meta_path.insert(0, Delay())
+program()
+"""
+
+
+@pytest.mark.parametrize(
+    ("module", "arguments"),
+    [("cbor2", "get a"), ("raftudp.formats.encoding.snapshots", "backup saved")],
+)
+def test_a_slow_import_does_not_use_up_the_timeout(
+    up: None, tmp_path: Path, module: str, arguments: str
+) -> None:
+    program = f"python -c {shlex.quote(SLOW_IMPORTS)} {module}"
+
+    done = run(f"cd {shlex.quote(str(tmp_path))}; {program} {arguments} --timeout 2")
 
     assert done.returncode == 0, done.stderr
-    assert "a thread imports" not in done.stderr
-    assert done.stderr.splitlines()[-1] == mode
 
 
 @pytest.mark.parametrize(
