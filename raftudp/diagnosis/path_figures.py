@@ -20,6 +20,10 @@ DATAGRAM_BYTES: Final = "datagram_bytes"
 """The name of the `DiagnosisAnswer` value for the smallest datagram size limit among a replica's
 network paths to the other replicas.
 """
+BLOCK_PATHS: Final = "block_paths"
+"""The name of the `DiagnosisAnswer` value for the number of a replica's network paths to the other
+replicas that carry blocks. It is reported only if there is one.
+"""
 LAG_BYTES: Final = "lag_bytes"
 """The name of the `DiagnosisAnswer` value for the bytes of log that a leader's slowest follower
 lacks. It is reported only above `LAG_BYTES_MAXIMUM`.
@@ -58,6 +62,13 @@ def datagram_bytes(diagnosis: DiagnosisAnswer | None) -> int | None:
     other replicas. Returns None if it is not reported.
     """
     return dict(diagnosis.figures).get(DATAGRAM_BYTES) if diagnosis else None
+
+
+def block_paths(diagnosis: DiagnosisAnswer | None) -> int | None:
+    """Return how many of a replica's network paths to the other replicas carry blocks. Returns None
+    if it is not reported.
+    """
+    return dict(diagnosis.figures).get(BLOCK_PATHS) if diagnosis else None
 
 
 def follower_losses(diagnosis: DiagnosisAnswer | None, count: int) -> Sequence[float | None]:

@@ -28,6 +28,7 @@ class MemorySocket:
     """A replacement for `UdpSocket` that delivers datagrams at once, to the others in `network`."""
 
     family = socket.AF_INET
+    has_broken_blocks = False
 
     def __init__(self, network: dict[SocketAddress, MemorySocket], *_: object) -> None:
         self.local_address = ("127.0.0.1", 7000 + len(network))

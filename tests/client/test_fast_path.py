@@ -7,6 +7,7 @@ import pytest
 from raftudp.client.requests import ClientOperation, Get, Release
 from raftudp.client.results import Written
 from raftudp.client.session.roster import AnswerSource
+from raftudp.core.congestion.repetitions import SLACK_US
 from raftudp.core.store.commands import (
     CallStatus,
     CompareAndSet,
@@ -18,18 +19,20 @@ from raftudp.core.store.commands import (
     Transaction,
 )
 from raftudp.core.store.keys.commands import Failure, Increment, Receipt
-from raftudp.errors import ClientError, OutcomeUnknown
+from raftudp.errors import ClientError, InvalidRequest, OutcomeUnknown
 from raftudp.formats.encoding.keyspace import encode_result
 from raftudp.formats.wire.client_messages import (
+    BLOCK_BROKEN,
     Answer,
     Called,
     CalledBatch,
     GetResult,
+    Part,
     ReadAnswer,
     WriteAnswer,
     WriteResult,
 )
-from raftudp.limits import SMALL_REQUEST_BYTES
+from raftudp.limits import BODY_BYTES_MINIMUM, KEY_BYTES_MAXIMUM, SMALL_REQUEST_BYTES
 from tests.client import (
     world as worlds,  # with the name `SessionWorld`, conftest tries both sessions
 )
@@ -138,6 +141,49 @@ def test_other_writes_are_left_to_the_ordinary_session(write: ClientOperation) -
     world = opened()
     world.submit(write)
     assert not world.session.take_requests(world.now_us)
+
+
+@pytest.mark.parametrize(
+    "write",
+    [Put(b"k", bytes(4_000)), CompareAndSet(b"k", None, bytes(4_000))],
+    ids=["put", "compare-and-set"],
+)
+def test_a_write_that_fits_a_block_is_repeated_in_parts_when_the_block_is_broken(
+    write: ClientOperation,
+) -> None:
+    world = opened()
+    world.block_bytes = 50_000
+    handle = world.submit(write)
+    assert world.session.take_requests(world.now_us)
+
+    world.block_bytes = BODY_BYTES_MINIMUM
+    leader = world["ss-0"]
+    source = AnswerSource(leader.address, leader.identity, leader.process, CLUSTER)
+    reported_us = world.now_us
+    world.session.receive_answer(source, BLOCK_BROKEN, reported_us)
+
+    assert not isinstance(world.outcome(handle), ClientError)
+    assert world.now_us - reported_us < SLACK_US  # no timer has expired
+    assert [command.operation for command in world.state.applied].count(write) == 1
+
+
+def test_a_key_that_is_too_long_is_refused_although_it_fits_a_block() -> None:
+    world = opened()
+    world.block_bytes = 50_000
+    with pytest.raises(InvalidRequest):
+        world.submit(Put(bytes(KEY_BYTES_MAXIMUM + 1), b"v"))
+
+
+def test_several_writes_use_blocks_only_as_parts() -> None:
+    """Only parts are paced, and repeated at once when blocks end."""
+    world = opened()
+    world.block_bytes = 50_000
+    for key in (b"a", b"b"):
+        world.submit(Put(key, bytes(4_000)))
+
+    (outgoing,) = world.session.take_outgoing(world.now_us)
+    assert isinstance(outgoing.request, Part)
+    assert outgoing.request.count == 1
 
 
 def test_a_get_takes_only_its_answer() -> None:

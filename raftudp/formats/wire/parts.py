@@ -262,6 +262,12 @@ def ranges_in(bits: int) -> Iterator[range]:
         bits &= carried
 
 
+def parts_bytes(parts: Part | Run) -> int:
+    """The size of the data in a part, or in all parts of a run."""
+    part = parts.message if isinstance(parts, Run) else parts
+    return len(part.data)
+
+
 def _part_bytes(part: Part, data_bytes: int) -> int:
     """The size of all parts except the last, calculated from one part with `data_bytes`."""
     count = part.count

@@ -32,6 +32,10 @@ again, as a release that does not know them.
 PAUSE_BYTES_MINIMUM: Final = 128 * KIB
 PAUSE_BYTES_MAXIMUM: Final = 64 * MIB
 PAUSE_FACTOR_AFTER_LOSS: Final = 4
+PAUSE_FACTOR_AFTER_LOST_TRIAL: Final = 16
+"""A lost trial suggests a queue that is shorter than a block. Each trial makes such a queue drop
+other data too, so few are made.
+"""
 PAUSE_FACTOR_AFTER_DELAY: Final = 2
 FORGIVEN_BYTES: Final = 8 * MIB
 """After so many bytes in blocks without a loss, the next pause is the shortest again."""
@@ -174,6 +178,8 @@ class BlockPath:
         """Record a loss. It ends blocks or their trial. During a pause, the pause begins again."""
         if self._phase is _Phase.PAUSE:
             self.stop()
+        elif self._phase is _Phase.TRIAL:
+            self._pause(PAUSE_FACTOR_AFTER_LOST_TRIAL)
         else:
             self._pause(PAUSE_FACTOR_AFTER_LOSS)
 

@@ -30,6 +30,8 @@ class DrawnFaults:
     delay_ms: float = 0.0
     """The longest delay. Delays are random, so datagrams are reordered."""
     seed: int = 0
+    datagram_bytes: int = 65_535
+    """The size of the largest datagram that passes."""
 
     def copies(self, chance: random.Random) -> list[float]:
         """The delay of each copy of a datagram in seconds.
@@ -127,6 +129,8 @@ class Relay:
         return out
 
     def _forward(self, out: socket.socket, datagram: bytes, address: Address) -> None:
+        if len(datagram) > self._weather.datagram_bytes:
+            return
         for delay_s in self._weather.copies(self._random):
             if not delay_s:
                 self._send(out, datagram, address)

@@ -12,6 +12,7 @@ import pytest
 from raftudp import Client, InvalidRequest, NotDone, OutcomeUnknown, Watch
 from raftudp.feature_level import LASTING_TIMES, LEVEL_SUPPORTED
 from raftudp.limits import DATAGRAM_BYTES_MINIMUM
+from tests.suites.integration.block_paths import ETHERNET, peers_with_blocks
 from tests.suites.integration.cluster_status import wait_for_voters
 from tests.suites.integration.relay import DrawnFaults
 from tests.suites.integration.released_version import (
@@ -162,6 +163,45 @@ def test_update_with_large_values(durability: str, tmp_path: Path) -> None:
             for leader in cluster.names[number : number + 2]:
                 make_leader(cluster, client, leader)
                 exchange_large_values(cluster, client)
+
+
+def test_update_and_rollback_with_blocks(tmp_path: Path) -> None:
+    """New replicas send each other blocks. The previous release gets no fragment, also when it
+    takes the place of a replica that has just got some.
+    """
+
+    def lead_with_blocks(leader: str, followers: set[str]) -> None:
+        make_leader(cluster, client, leader)
+        for _ in until_timeout(timeout_s=LONG_TIMEOUT_S):
+            write_large_values(client)
+            if peers_with_blocks(cluster, leader) == followers:
+                break
+        else:
+            raise AssertionError(f"{leader} does not send blocks to {followers}")
+        exchange_large_values(cluster, client)
+
+    with (
+        cluster_of(PREVIOUS, "disk", tmp_path, drawn_faults=ETHERNET) as cluster,
+        cluster.client(timeout=LONG_TIMEOUT_S) as client,
+    ):
+        first, second, third = cluster.names
+        roll(cluster, client, NEW, first, second)
+        lead_with_blocks(first, {second})
+        roll(cluster, client, NEW, third)
+        lead_with_blocks(first, {second, third})
+
+        with ThreadPoolExecutor(1) as pool:
+            writing = pool.submit(lambda: [write_large_values(client) for _ in range(5)])
+            cluster.kill(third)
+            start(cluster, PREVIOUS, third)
+            wait_for_voters(client, *cluster.names)
+            writing.result()
+        lead_with_blocks(first, {second})
+
+        roll(cluster, client, PREVIOUS, first, second)
+        exchange_large_values(cluster, client)
+        for name in cluster.names:
+            assert not cluster.lines(name, "datagrams_refused")
 
 
 def test_an_increment_restarts_a_time_until_the_level_is_raised(tmp_path: Path) -> None:

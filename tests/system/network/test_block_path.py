@@ -71,7 +71,7 @@ def test_a_path_whose_size_does_not_suit_gets_no_trial() -> None:
     assert before_trial().begin_round(0, may_try=False) is None
 
 
-@pytest.mark.parametrize(("delay_us", "factor"), [(None, 4), (TRIAL_DELAY_US_MAXIMUM + 1, 2)])
+@pytest.mark.parametrize(("delay_us", "factor"), [(None, 16), (TRIAL_DELAY_US_MAXIMUM + 1, 2)])
 def test_each_failed_trial_makes_the_pause_longer(delay_us: int | None, factor: int) -> None:
     path = before_trial()
     for failures in range(1, 12):
