@@ -140,6 +140,8 @@ class Blocks:
                 arrived += self._join(destination, packet)
             elif isinstance(packet, LossReport):
                 self._end((destination, packet.source))
+                if destination not in self._servers:
+                    arrived.append(packet)  # a client's session repeats its writes at once
             else:
                 arrived.append(packet)
         return arrived
