@@ -17,9 +17,10 @@ from raftudp.core.congestion.path import NEVER
 from raftudp.limits import KIB, MIB
 from raftudp.system.network.blocks import EXPECTED_US
 
-ROUND_TRIP_US_MAXIMUM: Final = 5_000
+ROUND_TRIP_US_MAXIMUM: Final = 15_000
 """A path gets blocks only if one of its round trips was as short as this. On a longer path, the
-processors are rarely the limit, and a lost block costs more.
+processors are rarely the limit, and a lost block costs more. A round trip includes the event
+loops of both ends, so a much lower limit would keep blocks from the busy replicas that need them.
 """
 TRIAL_DELAY_US_MAXIMUM: Final = 3_000
 """How much later than the MTU probe before it a trial may be acknowledged. A busy receiver delays
