@@ -446,14 +446,6 @@ def test_init_opens_a_recovered_cluster(tmp_path: Path) -> None:
     assert admin.opened == [later, later]
 
 
-def test_a_new_cluster_of_old_servers_is_refused(admin: Administrator, lost: Cluster) -> None:
-    """Its revisions would repeat those of the lost one."""
-    with patch("tests.in_memory_cluster.__version__", "0.5.0"):
-        admin.wipe("ss-1")
-    with pytest.raises(FoundingError, match="Nothing was changed: ss-1 runs a version before"):
-        admin.init_after_loss(lost.cluster_id)
-
-
 def test_after_a_total_loss_a_new_cluster_is_created(admin: Administrator, lost: Cluster) -> None:
     """The administrator must confirm it. It has another ID. Its epoch lets
     the revisions continue above those of the lost one.

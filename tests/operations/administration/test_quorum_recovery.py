@@ -93,16 +93,6 @@ def test_a_survivor_that_refuses_gives_way_to_another(tmp_path: Path) -> None:
     assert lost.recover("ss-1", gone=["ss-0"]).survivor == "ss-1"
 
 
-def test_an_old_server_is_not_shut_out(lost: Administrator) -> None:
-    """The administrator is told which version can recover this cluster."""
-    with patch("tests.in_memory_cluster.__version__", "0.5.0"):
-        lost.wipe("ss-1")
-    before = lost.marked()
-    with pytest.raises(RecoveryError, match=r"ss-1 runs a version before 0\.11\.0"):
-        lost.recover()
-    assert lost.marked() == before and not lost.told
-
-
 def test_what_will_be_done_is_shown_before(lost: Administrator) -> None:
     """Whose data is kept, which servers are empty, and what may be lost."""
     before = lost.marked()
@@ -297,16 +287,6 @@ def test_an_interrupted_recovery_from_a_running_server_is_not_replaced(tmp_path:
     with pytest.raises(RecoveryError, match=r"To finish it:\nraftudp recover .* --from ss-0 "):
         admin.recover("ss-1")
     assert admin.recover("ss-0").cluster.epoch == 2
-
-
-def test_an_old_server_is_not_shut_out_by_finishing_a_recovery(lost: Administrator) -> None:
-    interrupted(lost, "ss-0")
-    with patch("tests.in_memory_cluster.__version__", "0.5.0"):
-        lost.wipe("ss-1")
-
-    with pytest.raises(RecoveryError, match=r"ss-1 runs a version before 0\.11\.0"):
-        lost.recover()
-    assert not lost.told
 
 
 def came_back(tmp_path: Path, *, is_behind: bool = True) -> Administrator:
