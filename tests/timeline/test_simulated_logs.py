@@ -8,9 +8,8 @@ from tests.timeline.story_errors import errors_of_run
 
 KNOWN_ERRORS = {
     **{seed: {"absence_missed"} for seed in (124, 129, 142, 179, 183, 186, 193, 195, 197)},
-    **{seed: {"absence_early"} for seed in (164, 180)},
+    **{seed: {"absence_early"} for seed in (164, 180, 199)},
     167: {"absence_early", "left_open"},
-    199: {"absence_early", "absence_missed"},
 }
 """The kinds of error in the seeds that have any. The README of `raftudp/timeline` says what logs
 can't show.
