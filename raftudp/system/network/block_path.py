@@ -1,9 +1,9 @@
 """Decides when one path carries blocks (see `blocks`). There is no I/O; the caller passes the time.
 
 A path carries blocks only while it loses nothing. It begins with a *pause*, which is counted in
-bytes of large datagrams, so an idle path is never tried, and a busy one soon. Then a round of MTU
-probes has a *trial*: a full block. If that arrives promptly, blocks begin. Any loss ends them, and
-makes the next pause longer.
+bytes of large datagrams, so an idle path is never tried, and a busy one soon. Then rounds of MTU
+probes have *trials*: blocks that double in size as long as they arrive promptly. After a full one,
+blocks begin. Any loss ends them, and makes the next pause longer.
 
 A round sends the MTU probe, then the block if it has one, and then the small probe. So the caller
 calls `begin_round`, and, as the acknowledgements arrive, `note_probe_arrived`,
@@ -26,6 +26,10 @@ TRIAL_DELAY_US_MAXIMUM: Final = 3_000
 """How much later than the MTU probe before it a trial may be acknowledged. A busy receiver delays
 both, but a slow link only the block. At 100 Mbit/s, a full block takes 5 ms.
 """
+FIRST_TRIAL_DIVISOR: Final = 16
+"""A full block is so many times as large as the first trial after a pause. A full block would hold
+up the other data for 50 ms at 10 Mbit/s, so a slow link must fail at a small one.
+"""
 SILENCE_US: Final = 200_000
 """A receiver that is silent for so long gets no blocks until it is heard again. It may be starting
 again, as a release that does not know them.
@@ -46,7 +50,7 @@ class BlockProbe(Enum):
     """The block that a round of MTU probes has."""
 
     TRIAL = auto()
-    """A full block, which is the first after a pause."""
+    """A block that shows whether the path is fast enough. `BlockPath.trial_bytes` is its size."""
     CHECK = auto()
     """A block of two fragments. It shows whether earlier blocks were lost without a trace."""
 
@@ -65,6 +69,7 @@ class BlockPath:
         self._pause_bytes = PAUSE_BYTES_MINIMUM
         self._carried_bytes = 0
         """The size of the large datagrams since the phase began, or since the latest loss."""
+        self._trial_divisor = FIRST_TRIAL_DIVISOR
         self._has_unchecked_blocks = False
         self._is_near = False
 
@@ -100,6 +105,10 @@ class BlockPath:
             and self._carried_bytes >= self._pause_bytes
             and self._accepted_until_us is not None
         )
+
+    def trial_bytes(self, block_bytes: int) -> int:
+        """The size of the current trial, if a full block has `block_bytes`."""
+        return block_bytes // self._trial_divisor
 
     def note_carried(self, size_bytes: int) -> None:
         """Record that data was sent which needs a block or several datagrams."""
@@ -156,7 +165,9 @@ class BlockPath:
             self._accepted_until_us = None
 
     def note_block_arrived(self, now_us: int) -> None:
-        """Record the acknowledgement of the latest round's block. A prompt trial begins blocks."""
+        """Record the acknowledgement of the latest round's block. A prompt trial is followed by a
+        larger one, or begins blocks if it was a full block.
+        """
         self._awaits_block = False
         if self._phase is not _Phase.TRIAL:
             return
@@ -165,6 +176,9 @@ class BlockPath:
             self.note_loss()
         elif now_us - self._probe_arrived_us > TRIAL_DELAY_US_MAXIMUM:
             self._pause(PAUSE_FACTOR_AFTER_DELAY)
+        elif self._trial_divisor > 1:
+            self._trial_divisor //= 2
+            self._phase = _Phase.PAUSE  # it is still over, so the next trial is due
         else:
             self._phase = _Phase.BLOCKS
             self._carried_bytes = 0
@@ -195,4 +209,5 @@ class BlockPath:
             self._pause_bytes = min(factor * self._pause_bytes, PAUSE_BYTES_MAXIMUM)
         self._phase = _Phase.PAUSE
         self._carried_bytes = 0
+        self._trial_divisor = FIRST_TRIAL_DIVISOR
         self._awaits_block = False

@@ -14,6 +14,8 @@ from raftudp.system.network.block_path import (
 )
 from raftudp.system.network.blocks import EXPECTED_US
 
+BLOCK_BYTES = 60_000
+
 
 def run_round(
     path: BlockPath, *, trip_us: int = 100, delay_us: int | None = 100, joins_blocks: bool = True
@@ -45,8 +47,26 @@ def before_trial() -> BlockPath:
 
 def with_blocks() -> BlockPath:
     path = before_trial()
-    assert run_round(path) is BlockProbe.TRIAL
+    assert trial_sizes(path, mbit=1_000)[-1] == BLOCK_BYTES
     return path
+
+
+def trial_sizes(path: BlockPath, *, mbit: int) -> list[int]:
+    """Run the trials that are due, on a link of this speed. Returns their sizes."""
+    sizes = []
+    while path.is_trial_due:
+        sizes.append(path.trial_bytes(BLOCK_BYTES))
+        assert run_round(path, delay_us=8 * sizes[-1] // mbit) is BlockProbe.TRIAL
+    return sizes
+
+
+@pytest.mark.parametrize(("mbit", "sizes"), [(5, [3_750]), (50, [3_750, 7_500, 15_000, 30_000])])
+def test_the_trials_of_a_slow_link_end_before_a_full_block(mbit: int, sizes: list[int]) -> None:
+    path = before_trial()
+    for _ in range(2):
+        assert trial_sizes(path, mbit=mbit) == sizes
+        assert path.until_us == 0
+        sit_out_pause(path)
 
 
 def test_a_prompt_trial_begins_blocks_for_less_time_than_the_receiver_accepts_them() -> None:
