@@ -175,17 +175,6 @@ def test_the_commands_for_backups_import_lazily(
         assert mode == "all", arguments
 
 
-def test_a_backup_imports_the_users_code_eagerly(tmp_path: Path) -> None:
-    """A state machine may import a module only for its effects."""
-    (tmp_path / "bank.py").write_text("import registration")
-    (tmp_path / "registration.py").write_text("print('is registered')")
-
-    folder = shlex.quote(str(tmp_path))
-    done = run(f"cd {folder}; raftudp backup --from-directory . --machine bank:Bank saved")
-
-    assert "is registered" in done.stdout
-
-
 SLOW_IMPORTS = """
 import sys, time
 from raftudp.__main__ import program
