@@ -46,8 +46,6 @@ def measured(ours: list[float], commit: str = "first") -> Measured:
 
 
 SPEED = Load("write-1", "speed", RATE, lambda side, _: side.speed)
-NOT_YET_MEASURED = {"python-1"}
-"""New loads that wait for a run on a quiet machine."""
 RESULTS = {
     "api-write-1": measured([5, 10]),
     "read-1": measured([9, 30]),
@@ -194,5 +192,5 @@ def test_a_trial_is_not_published(option: str) -> None:
 def test_the_published_figures_are_complete_and_from_one_machine() -> None:
     results = figures.read()
 
-    assert results.keys() | NOT_YET_MEASURED == set(compare.LOADS)
+    assert sorted(results) == sorted(compare.LOADS)
     assert len({one.run.machine for one in results.values()}) == 1
