@@ -1,1 +1,1 @@
-"""The job queue. See raftudp/client/README.md#queues."""
+"""The job queue. See raftudp/client/queues/README.md."""
