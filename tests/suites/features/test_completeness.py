@@ -22,7 +22,7 @@ IN_UNIT_TESTS = {
     ),
     "RecoveryError": (
         "operations/administration/test_quorum_recovery.py",
-        "test_an_old_server_is_not_shut_out",
+        "test_a_survivor_that_refuses_gives_way_to_another",
     ),
 }
 """Errors that only a long history or an internal function causes, with their unit tests."""
