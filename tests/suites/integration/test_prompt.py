@@ -241,7 +241,7 @@ def test_the_prompt_survives_a_wrong_cursor_position(shell: Open) -> None:
     window.screen.cursor_back(4)
     window.expect(BACKSPACE, f"{PROMPT}revert a REVISION{OF_REVERT}")
     window.screen.erase_in_line(2)
-    window.process.setwinsize(24, 60)
+    window.process.setwinsize(24, 75)
     window.expect("c", f"{PROMPT}revert ac REVISION{OF_REVERT}")
 
 
