@@ -33,14 +33,14 @@ class ReportedAddress(NamedTuple):
 class AddressRequests:
     """Sends one session's requests for the IP addresses of servers, and collects the answers."""
 
-    def __init__(self, requests: PendingRequests) -> None:
+    def __init__(self, requests: PendingRequests, *, waits_for_dns: bool) -> None:
         self._requests = requests
         self._asked: OrderedDict[int, str] = OrderedDict()
         """The server whose address is needed, by request number."""
         self._asked_us: OrderedDict[str, int] = OrderedDict()
         """When each server's IP address was last requested, by the server's `host:port`."""
         self._reported: list[ReportedAddress] = []
-        self.waits_for_dns = True
+        self.waits_for_dns = waits_for_dns
         """Whether a new session gives DNS time before it asks servers that it has not tried yet. A
         session for a single round of questions has no such time.
         """

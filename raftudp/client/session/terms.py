@@ -29,9 +29,7 @@ def rising_term(cluster: Cluster, term: int) -> int:
 
 
 class Terms:
-    """Tracks the Raft terms in the servers' status answers. It is inactive until `is_followed` is
-    set.
-    """
+    """Tracks the Raft terms in the servers' status answers. It is inactive until `follow`."""
 
     def __init__(self, roster: Roster) -> None:
         self._roster = roster
@@ -48,6 +46,10 @@ class Terms:
         """The `rising_term` in each server's latest status, by address."""
         self._latest_us = 0
         """When a server last reported the highest known term."""
+
+    def follow(self) -> None:
+        """Start to track the terms. The session then sends additional status requests."""
+        self.is_followed = True
 
     def take_due(self, addresses: Iterable[str], now_us: int) -> list[str]:
         """Return the addresses whose servers must be asked for their status now, and schedule their
