@@ -1,7 +1,6 @@
 """Common parts of all commands: options, standard streams and exit status."""
 
 from collections.abc import Callable
-from dataclasses import KW_ONLY, dataclass
 from functools import partial, reduce
 from pathlib import Path
 from typing import Any, Final, NoReturn
@@ -106,7 +105,6 @@ def _possible_path_in_variable[PathT: str | Path | None](
     return path
 
 
-@dataclass(eq=False)
 class Duration(click.ParamType[float]):
     """The type of an option that takes a length of time, such as `30`, `10m` or `1h30m`. Its value
     is in seconds.
@@ -114,13 +112,21 @@ class Duration(click.ParamType[float]):
 
     name = "duration"
 
-    minimum_s: float
-    maximum_s: float | None = None
-    _: KW_ONLY
-    min_open: bool = False
-    """Whether `minimum_s` itself is excluded from the range."""
-    is_whole: bool = False
-    """Whether fractions of a second are refused, and the value is an `int`."""
+    def __init__(
+        self,
+        minimum_s: float,
+        maximum_s: float | None = None,
+        *,
+        min_open: bool = False,
+        is_whole: bool = False,
+    ) -> None:
+        """Create the type. `min_open` excludes `minimum_s` itself from the range. With `is_whole`,
+        fractions of a second are refused, and the value is an `int`.
+        """
+        self._minimum_s = minimum_s
+        self._maximum_s = maximum_s
+        self._min_open = min_open
+        self._is_whole = is_whole
 
     def convert(
         self, value: Any, param: click.Parameter | None, ctx: click.Context | None
@@ -133,7 +139,7 @@ class Duration(click.ParamType[float]):
 
         if not self._is_in_range(seconds):
             self.fail(f"{value!r} is not in the range of {self._range_text()}", param, ctx)
-        if not self.is_whole:
+        if not self._is_whole:
             return seconds
 
         if not seconds.is_integer():
@@ -141,22 +147,22 @@ class Duration(click.ParamType[float]):
         return int(seconds)
 
     def _is_in_range(self, seconds: float) -> bool:
-        if self.maximum_s is not None and seconds > self.maximum_s:
+        if self._maximum_s is not None and seconds > self._maximum_s:
             return False
 
         # Both comparisons are false if `seconds` is not a number.
-        if self.min_open:
-            return seconds > self.minimum_s
-        return seconds >= self.minimum_s
+        if self._min_open:
+            return seconds > self._minimum_s
+        return seconds >= self._minimum_s
 
     def _range_text(self) -> str:
-        lowest = f"{self.minimum_s:,g}"
-        if self.min_open:
+        lowest = f"{self._minimum_s:,g}"
+        if self._min_open:
             lowest = f"{lowest} (excluded)"
 
-        if self.maximum_s is None:
+        if self._maximum_s is None:
             return f"{lowest} or more seconds"
-        return f"{lowest} to {self.maximum_s:,.0f} seconds"
+        return f"{lowest} to {self._maximum_s:,.0f} seconds"
 
 
 def require_connection(

@@ -6,7 +6,7 @@ A `Flight` holds no data and sends nothing. Its owner decides what to send again
 
 from bisect import bisect_left, insort
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from operator import attrgetter
 from typing import Final
 
@@ -39,34 +39,46 @@ class _Run:
     sent: Sent
 
 
-@dataclass(slots=True, eq=False)
 class Flight:
     """The datagrams that were sent and are not acknowledged yet. Each datagram has a key that its
     owner chooses, such as the number of a piece. A run of datagrams with consecutive keys is one
     record, until only some of them arrive.
     """
 
-    path: Path
-    _by_key: list[_Run] = field(default_factory=list)
-    _in_order: list[_Run] = field(default_factory=list)
-    """The runs in the order of sending."""
+    __slots__ = (
+        "_arrived_serial",
+        "_by_key",
+        "_in_order",
+        "_probe_key",
+        "_probe_serial",
+        "_quiet_since_us",
+        "_serial",
+        "may_have_losses",
+        "path",
+    )
 
-    _serial: int = 0
-    _arrived_serial: int = 0
-    """The highest serial number that is known to have arrived."""
-    may_have_losses: bool = False
-    """Whether a datagram may still be in flight although a later one has arrived. If False,
-    `take_overtaken` has no work.
-    """
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self._by_key: list[_Run] = []
+        self._in_order: list[_Run] = []
+        """The runs in the order of sending."""
 
-    _quiet_since_us: int = 0
-    """The latest time when a datagram was sent or acknowledged, or a timeout passed."""
-    _probe_key: int = -1
-    """The key of the datagram that the latest timeout chose to resend; -1 before the first
-    timeout.
-    """
-    _probe_serial: int = 0
-    """The original serial number of the datagram with `_probe_key`."""
+        self._serial = 0
+        self._arrived_serial = 0
+        """The highest serial number that is known to have arrived."""
+        self.may_have_losses = False
+        """Whether a datagram may still be in flight although a later one has arrived. If False,
+        `take_overtaken` has no work.
+        """
+
+        self._quiet_since_us = 0
+        """The latest time when a datagram was sent or acknowledged, or a timeout passed."""
+        self._probe_key = -1
+        """The key of the datagram that the latest timeout chose to resend; -1 before the first
+        timeout.
+        """
+        self._probe_serial = 0
+        """The original serial number of the datagram with `_probe_key`."""
 
     def __bool__(self) -> bool:
         return bool(self._by_key)

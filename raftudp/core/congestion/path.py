@@ -9,7 +9,7 @@ raftudp/core/congestion/README.md explains the rules.
 This module has no clock and no I/O. All times are microseconds.
 """
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Final
 
 from raftudp.limits import DATAGRAM_BYTES_MINIMUM, GSO_BYTES_MAXIMUM, IN_FLIGHT_BYTES_MAXIMUM
@@ -101,13 +101,18 @@ class Sent:
 
     def split_off(self, size_bytes: int) -> Sent:
         """Remove `size_bytes` from the end of the run, and return them as a new run."""
-        rest = Sent(size_bytes, self.sent_us, self.delivered_bytes, self.in_flight_bytes, False)
+        rest = Sent(
+            size_bytes,
+            self.sent_us,
+            self.delivered_bytes,
+            self.in_flight_bytes,
+            measures_base=False,
+        )
         self.size_bytes -= size_bytes
         self.in_flight_bytes -= size_bytes
         return rest
 
 
-@dataclass(slots=True, eq=False)
 class Path:
     """The congestion control state of the network path to one receiver. All transfers to that
     receiver share one `Path`.
@@ -115,94 +120,124 @@ class Path:
     Senders ask `may_send` and `next_send_us`, and report their datagrams through a `Flight`.
     """
 
-    _datagram_bytes: int = DATAGRAM_BYTES_MINIMUM
-    """A full datagram's size, as the sender counts it."""
+    __slots__ = (
+        "_base_rtt_us",
+        "_batch_bytes",
+        "_batch_us",
+        "_ceiling_bytes",
+        "_ceiling_cycles",
+        "_ceiling_us",
+        "_clean_cycles",
+        "_counted",
+        "_cycle",
+        "_datagram_bytes",
+        "_drain_us",
+        "_excused_cycles",
+        "_is_draining",
+        "_is_starting",
+        "_latest_rtt_us",
+        "_lowest_rtt_us",
+        "_measures_base",
+        "_paced_us",
+        "_pipe_bytes",
+        "_previous",
+        "_regained_bytes",
+        "_run_bytes",
+        "_silent_since_us",
+        "_timeouts",
+        "_unanswered_bytes",
+        "_variation_us",
+        "arrived_count",
+        "delivered_bytes",
+        "in_flight_bytes",
+        "loss",
+        "lost_count",
+        "may_probe",
+        "rtt_us",
+        "window_bytes",
+    )
 
-    rtt_us: int = 0
-    """The smoothed round-trip time (RFC 9002, section 5.3); 0 until one was measured."""
-    _variation_us: int = 0
-    _latest_rtt_us: int = 0
-    _base_rtt_us: int = 0
-    """The round-trip time without the queueing delay that this sender causes; 0 until
-    measured.
-    """
-    _lowest_rtt_us: int = NEVER
+    def __init__(self, datagram_bytes: int = DATAGRAM_BYTES_MINIMUM) -> None:
+        """Create a path. `datagram_bytes` is a full datagram's size, as the sender counts it."""
+        self._datagram_bytes = datagram_bytes
 
-    loss: float = 0.0
-    """The share of the latest datagrams that counted as lost, from 0 to 1."""
-    _counted: int = 0
-    arrived_count: int = 0
-    lost_count: int = 0
+        self.rtt_us = 0
+        """The smoothed round-trip time (RFC 9002, section 5.3); 0 until one was measured."""
+        self._variation_us = 0
+        self._latest_rtt_us = 0
+        self._base_rtt_us = 0
+        """The round-trip time without the queueing delay that this sender causes; 0 until
+        measured.
+        """
+        self._lowest_rtt_us = NEVER
 
-    in_flight_bytes: int = 0
-    delivered_bytes: int = 0
-    """The total number of bytes that the receiver has acknowledged."""
+        self.loss = 0.0
+        """The share of the latest datagrams that counted as lost, from 0 to 1."""
+        self._counted = 0
+        self.arrived_count = 0
+        self.lost_count = 0
 
-    _paced_us: float = 0.0
-    """The time at which pacing allows the next datagram: all earlier datagrams would have left
-    by then at an even rate.
-    """
+        self.in_flight_bytes = 0
+        self.delivered_bytes = 0
+        """The total number of bytes that the receiver has acknowledged."""
 
-    _timeouts: int = 0
-    """Timeouts since a datagram last arrived."""
-    may_probe: bool = False
-    """Whether one datagram may leave even if the window is full. A timeout sets this flag."""
+        self._paced_us = 0.0
+        """The time at which pacing allows the next datagram: all earlier datagrams would have left
+        by then at an even rate.
+        """
 
-    window_bytes: int = field(init=False)
-    """The bytes that may be in flight."""
-    _pipe_bytes: int = field(init=False)
-    _cycle: _Cycle = field(init=False)
-    _previous: _Cycle = field(init=False)
-    _batch_us: int = 0
-    _batch_bytes: int = 0
-    """The time of the latest acknowledgement, and the bytes acknowledged at that time."""
+        self._timeouts = 0
+        """Timeouts since a datagram last arrived."""
+        self.may_probe = False
+        """Whether one datagram may leave even if the window is full. A timeout sets this flag."""
 
-    _is_starting: bool = True
-    """Whether the path is in slow start: the window doubles in each round trip, because the
-    path seems to have spare capacity.
-    """
-
-    _ceiling_bytes: int = 0
-    _ceiling_us: int = 0
-    _ceiling_cycles: int = 0
-    """The upper limit for the window that the latest congestion has set (0 if there is none),
-    the time of that congestion, and the number of cycles with a full window since then.
-    """
-    _clean_cycles: int = 0
-    """The number of consecutive measurement cycles with a full window and no loss."""
-    _excused_cycles: int = 0
-
-    _run_bytes: int = 1
-    """The minimum that `room_bytes` returns when the window and the pace allow sending, except
-    directly after a timeout.
-    """
-
-    _silent_since_us: int = 0
-    """The time since which the sender has been waiting for an acknowledgement."""
-    _unanswered_bytes: int = 0
-    """The bytes that were still in flight when an acknowledgement ended a long silence
-    (`SILENT_TIMEOUTS`). The loss of more than half that amount means persistent congestion.
-    Reset to 0 when the measurement cycle ends.
-    """
-    _regained_bytes: int = 0
-    """The target for regrowing the estimated bandwidth-delay product (`_pipe_bytes`) after
-    persistent congestion has reset it. Acknowledged retransmissions raise the estimate until it
-    reaches this value. The target lasts one measurement cycle, and is 0 otherwise.
-    """
-
-    _drain_us: int = NEVER
-    _is_draining: bool = False
-    """Whether the sender is emptying the path's queue, to measure `_base_rtt_us` again. For
-    this one measurement cycle, the window is half of the bandwidth-delay product
-    (`_pipe_bytes`).
-    """
-    _measures_base: bool = False
-
-    def __post_init__(self) -> None:
-        self.window_bytes = FIRST_WINDOW_DATAGRAMS * self._datagram_bytes
+        self.window_bytes = FIRST_WINDOW_DATAGRAMS * datagram_bytes
+        """The bytes that may be in flight."""
         self._pipe_bytes = self.window_bytes // 2
         self._cycle = _Cycle(0, self._pipe_bytes)
         self._previous = _Cycle(0, self._pipe_bytes)
+        self._batch_us = 0
+        self._batch_bytes = 0
+        """The time of the latest acknowledgement, and the bytes acknowledged at that time."""
+
+        self._is_starting = True
+        """Whether the path is in slow start: the window doubles in each round trip, because the
+        path seems to have spare capacity.
+        """
+
+        self._ceiling_bytes = self._ceiling_us = self._ceiling_cycles = 0
+        """The upper limit for the window that the latest congestion has set (0 if there is none),
+        the time of that congestion, and the number of cycles with a full window since then.
+        """
+        self._clean_cycles = 0
+        """The number of consecutive measurement cycles with a full window and no loss."""
+        self._excused_cycles = 0
+
+        self._run_bytes = 1
+        """The minimum that `room_bytes` returns when the window and the pace allow sending, except
+        directly after a timeout.
+        """
+
+        self._silent_since_us = 0
+        """The time since which the sender has been waiting for an acknowledgement."""
+        self._unanswered_bytes = 0
+        """The bytes that were still in flight when an acknowledgement ended a long silence
+        (`SILENT_TIMEOUTS`). The loss of more than half that amount means persistent congestion.
+        Reset to 0 when the measurement cycle ends.
+        """
+        self._regained_bytes = 0
+        """The target for regrowing the estimated bandwidth-delay product (`_pipe_bytes`) after
+        persistent congestion has reset it. Acknowledged retransmissions raise the estimate until it
+        reaches this value. The target lasts one measurement cycle, and is 0 otherwise.
+        """
+
+        self._drain_us = NEVER
+        self._is_draining = False
+        """Whether the sender is emptying the path's queue, to measure `_base_rtt_us` again. For
+        this one measurement cycle, the window is half of the bandwidth-delay product
+        (`_pipe_bytes`).
+        """
+        self._measures_base = False
 
     def resize(self, datagram_bytes: int) -> None:
         """Set the size of a full datagram. Once the path has been measured, the window keeps its
@@ -330,13 +365,13 @@ class Path:
             self._measures_base = False
         self.may_probe = False
 
-        in_flight_bytes = self.in_flight_bytes = self.in_flight_bytes + size_bytes
-        if in_flight_bytes >= self.window_bytes:
+        self.in_flight_bytes += size_bytes
+        if self.in_flight_bytes >= self.window_bytes:
             self._cycle.was_full = True
 
         paced_us, us_per_byte = self._pace(now_us)
         self._paced_us = paced_us + size_bytes * us_per_byte
-        return Sent(size_bytes, now_us, self.delivered_bytes, in_flight_bytes, measures_base)
+        return Sent(size_bytes, now_us, self.delivered_bytes, self.in_flight_bytes, measures_base)
 
     def arrived(self, count: int, size_bytes: int, timed: Sent | None, now_us: int) -> None:
         """Record an acknowledgement of `count` datagrams with `size_bytes` in all.
@@ -401,7 +436,8 @@ class Path:
         """Reset the window and return to slow start, after persistent congestion."""
         # After persistent congestion nothing is known about the rate.
         self._regained_bytes = max(self._unanswered_bytes // 2, 1)
-        self._unanswered_bytes = self._ceiling_bytes = 0
+        self._unanswered_bytes = 0
+        self._ceiling_bytes = 0
         self._pipe_bytes = self._datagram_bytes
         self._is_starting = True
         self._previous = _Cycle(0, self._pipe_bytes)
@@ -476,7 +512,8 @@ class Path:
         previous = self._previous
         if self._is_draining:
             # A window that was reduced on purpose says nothing about the path.
-            self._is_draining = cycle.was_full = False
+            self._is_draining = False
+            cycle.was_full = False
 
         if previous.was_full:
             self._adapt(cycle, previous, now_us)
@@ -487,7 +524,8 @@ class Path:
                 self._drain_us = NEVER
 
         self._previous = cycle
-        self._unanswered_bytes = self._regained_bytes = 0
+        self._unanswered_bytes = 0
+        self._regained_bytes = 0
         self._begin_cycle(now_us)
 
     def _begin_cycle(self, now_us: int) -> None:
@@ -576,13 +614,13 @@ class Path:
         self._run_bytes = max(1, min(run_bytes, GSO_BYTES_MAXIMUM) - self._datagram_bytes)
 
 
+@dataclass(slots=True, eq=False)
 class _Cycle:
     """The measurements of about one round trip."""
 
-    def __init__(self, began_us: int, first_pipe_bytes: int) -> None:
-        self.began_us = began_us
-        self.first_pipe_bytes = first_pipe_bytes
-        """The estimated bandwidth-delay product (`Path._pipe_bytes`) when the cycle began."""
+    began_us: int
+    first_pipe_bytes: int
+    """The estimated bandwidth-delay product (`Path._pipe_bytes`) when the cycle began."""
 
     pipe_bytes: int = 0
     """The largest bandwidth-delay product (the bytes delivered in a round trip without a queue)

@@ -4,7 +4,6 @@ before the timeout because the answer is late.
 raftudp/core/congestion/README.md has the rule. This module has no clock and no I/O.
 """
 
-from dataclasses import dataclass, field
 from typing import Final
 
 ROUND_TRIPS: Final = 2
@@ -36,24 +35,34 @@ from an earlier overload.
 """
 
 
-@dataclass(slots=True, eq=False)
 class RepetitionBudget:
     """Limits how often a sender resends a message before its timeout. Each such retransmission
     takes a credit. Credits come with answers, and slowly with time.
     """
 
-    _credits: float = CREDITS_MAXIMUM
-    _counted_us: int = 0
-    """When the credits that come with time were last added to `_credits`."""
-    _answered_us: int = 0
-    _taken_us: int = 0
-    _first_us: int = FIRST_ROUND_TRIP_US
-    _usual_us: dict[object, int] = field(default_factory=dict)
-    """The smoothed round-trip time, by kind of message. Kinds are measured separately, because
-    only some of their answers wait for a disk write.
-    """
-    _late_us: dict[object, int] = field(default_factory=dict)
-    """The latest round-trip time, by kind of message, if that answer was late; otherwise 0."""
+    __slots__ = (
+        "_answered_us",
+        "_counted_us",
+        "_credits",
+        "_first_us",
+        "_late_us",
+        "_taken_us",
+        "_usual_us",
+    )
+
+    def __init__(self) -> None:
+        self._credits: float = CREDITS_MAXIMUM
+        self._counted_us = 0
+        """When the credits that come with time were last added to `_credits`."""
+        self._answered_us = 0
+        self._taken_us = 0
+        self._first_us = FIRST_ROUND_TRIP_US
+        self._usual_us: dict[object, int] = {}
+        """The smoothed round-trip time, by kind of message. Kinds are measured separately, because
+        only some of their answers wait for a disk write.
+        """
+        self._late_us: dict[object, int] = {}
+        """The latest round-trip time, by kind of message, if that answer was late; otherwise 0."""
 
     def assume(self, round_trip_us: int) -> None:
         """Set the round-trip time to assume for kinds of messages that are not measured yet. It is

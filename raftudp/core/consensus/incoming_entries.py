@@ -5,7 +5,7 @@ reported, and the leader then sends them again. Only a whole entry leaves this m
 AppendEntries that the leader would have sent in a larger datagram.
 """
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from itertools import chain
 from typing import Final
 
@@ -31,16 +31,18 @@ class _Incomplete:
     """
 
 
-@dataclass(slots=True)
 class IncomingEntries:
     """Incomplete entries by the index of the entry before them. All are from one term's leader."""
 
-    _entries: dict[Index, _Incomplete] = field(default_factory=dict)
-    _term: Term = 0
-    size_bytes: int = 0
-    """The memory that the incomplete entries will take when they are complete. At most
-    REORDER_BYTES_MAXIMUM.
-    """
+    __slots__ = ("_entries", "_term", "size_bytes")
+
+    def __init__(self) -> None:
+        self._entries: dict[Index, _Incomplete] = {}
+        self._term: Term = 0
+        self.size_bytes = 0
+        """The memory that the incomplete entries will take when they are complete. At most
+        REORDER_BYTES_MAXIMUM.
+        """
 
     def add(self, piece: EntryPiece, numbers: range) -> AppendEntries | EntryPiecesReceived:
         """Add the pieces `numbers`, whose data is in `piece`. Returns the whole message if it is
@@ -119,12 +121,12 @@ def is_cut_alike(piece: EntryPiece, other: EntryPiece) -> bool:
 def _joined(piece: EntryPiece, command: bytes) -> AppendEntries:
     entry = Entry(piece.entry_term, EntryKind.COMMAND, command)
     return AppendEntries(
-        piece.term,
-        piece.round,
-        piece.previous_log_index,
-        piece.previous_log_term,
-        piece.leader_commit,
-        (entry,),
+        term=piece.term,
+        round=piece.round,
+        previous_log_index=piece.previous_log_index,
+        previous_log_term=piece.previous_log_term,
+        leader_commit=piece.leader_commit,
+        entries=(entry,),
     )
 
 

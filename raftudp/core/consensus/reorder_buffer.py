@@ -6,15 +6,12 @@ gap is closed, each buffered message passes the usual consistency check. This is
 network could also have delayed it for that time.
 """
 
-from dataclasses import dataclass, field
-
 from raftudp.core.consensus.log import entry_bytes
 from raftudp.core.consensus.replication_messages import AppendEntries
 from raftudp.core.consensus.vocabulary import Index, Term
 from raftudp.limits import REORDER_BYTES_MAXIMUM
 
 
-@dataclass(slots=True)
 class ReorderBuffer:
     """Holds AppendEntries that arrived out of order, keyed by `previous_log_index`. All are of the
     same term.
@@ -22,10 +19,14 @@ class ReorderBuffer:
     A leader sends no more than the buffer can hold (`Progress.is_buffer_full`).
     """
 
-    _messages: dict[Index, tuple[AppendEntries, int]] = field(default_factory=dict)
-    _term: Term = 0
-    size_bytes: int = 0
-    """The total size of the buffered entries. At most REORDER_BYTES_MAXIMUM."""
+    __slots__ = ("_messages", "_term", "size_bytes")
+
+    def __init__(self) -> None:
+        self._messages: dict[Index, tuple[AppendEntries, int]] = {}
+        """Each message with the size of its entries, in bytes."""
+        self._term: Term = 0
+        self.size_bytes = 0
+        """The total size of the buffered entries. At most REORDER_BYTES_MAXIMUM."""
 
     def __len__(self) -> int:
         return len(self._messages)

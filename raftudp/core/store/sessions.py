@@ -5,7 +5,6 @@ All decisions depend only on the log, so all replicas keep and drop the same ses
 
 from collections import OrderedDict
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, field
 
 from raftudp.core.store.commands import Command, Outcome, Result
 from raftudp.core.store.slices import CallResultsSlice, FrozenSession, SessionsSlice
@@ -25,27 +24,41 @@ assert all(outcome == position for position, outcome in enumerate(_OUTCOMES))
 assert len(_OUTCOMES) <= _OUTCOME_MASK + 1
 
 
-@dataclass(slots=True, eq=False)
 class StoredSession:
     """One client's session."""
 
-    opened_at: int
-    freeze: int
-    """The copy-on-write marker: the serial number of the latest freeze (`Sessions.freeze`) that
-    has saved or read this session, or began before it existed. During a later freeze, the
-    session is copied before it changes.
-    """
-    first_incomplete: int = 1
-    """The lowest sequence number whose result the client may still need. The results below it
-    were dropped.
-    """
-    results: dict[int, int] = field(default_factory=dict)
-    """Results by sequence. All are less than SESSION_OUTSTANDING_MAXIMUM above
-    `first_incomplete`.
+    __slots__ = ("first_incomplete", "freeze", "opened_at", "results")
 
-    Each is one number: the revision, with the outcome in the lowest four bits. A million
-    results as objects would slow down every full garbage collection.
-    """
+    def __init__(self, opened_at: int, freeze: int) -> None:
+        self.opened_at = opened_at
+        self.first_incomplete = 1
+        """The lowest sequence number whose result the client may still need. The results below it
+        were dropped.
+        """
+        self.results: dict[int, int] = {}
+        """Results by sequence. All are less than SESSION_OUTSTANDING_MAXIMUM above
+        `first_incomplete`.
+
+        Each is one number: the revision, with the outcome in the lowest four bits. A million
+        results as objects would slow down every full garbage collection.
+        """
+        self.freeze = freeze
+        """The copy-on-write marker: the serial number of the latest freeze (`Sessions.freeze`) that
+        has saved or read this session, or began before it existed. During a later freeze, the
+        session is copied before it changes.
+        """
+
+    @classmethod
+    def from_frozen(cls, frozen: FrozenSession, freeze: int) -> StoredSession:
+        """Create a session from its copy in a snapshot."""
+        session = cls(frozen.opened_at, freeze)
+        session.first_incomplete = frozen.first_incomplete
+
+        numbers = frozen.results
+        triples = zip(numbers[::3], numbers[1::3], numbers[2::3], strict=True)
+        for sequence, outcome, revision in triples:
+            session.results[sequence] = revision << OUTCOME_BITS | outcome
+        return session
 
     def sorted_results(self) -> Iterator[tuple[int, int, int]]:
         """Sequence, outcome and revision of all results, in order of sequence."""
@@ -59,8 +72,10 @@ class StoredSession:
 
     def copy(self) -> StoredSession:
         """Return an independent copy."""
-        results = self.results.copy()
-        return StoredSession(self.opened_at, self.freeze, self.first_incomplete, results)
+        copied = StoredSession(self.opened_at, self.freeze)
+        copied.first_incomplete = self.first_incomplete
+        copied.results = self.results.copy()
+        return copied
 
 
 class Sessions:
@@ -198,12 +213,9 @@ class Sessions:
 
     def load(self, loaded: SessionsSlice) -> None:
         """Append loaded sessions. They must have been used later than all existing ones."""
-        for client_id, opened_at, first_incomplete, results in loaded.sessions:
-            session = self.by_client[client_id] = StoredSession(opened_at, self._freezes)
-            session.first_incomplete = first_incomplete
-            triples = zip(results[::3], results[1::3], results[2::3], strict=True)
-            for sequence, outcome, revision in triples:
-                session.results[sequence] = revision << OUTCOME_BITS | outcome
+        for frozen in loaded.sessions:
+            session = StoredSession.from_frozen(frozen, self._freezes)
+            self.by_client[frozen.client_id] = session
             self.results_count += len(session.results)
 
     def free_some(self) -> int:

@@ -270,20 +270,24 @@ class SnapshotFileStream:
         self.aside = aside
         self._worker = worker
         self._written = threading.Event()
-        self.given_bytes = 0
-        """The number of bytes that were passed to `write` so far."""
+        self._given_bytes = 0
         self._writer: SnapshotWriter | None = None
         worker.put(lambda: self._begin(files))
+
+    @property
+    def given_bytes(self) -> int:
+        """The number of bytes that were passed to `write` so far."""
+        return self._given_bytes
 
     @property
     def backlog_bytes(self) -> int:
         """Bytes that are not written yet."""
         writer = self._writer
-        return self.given_bytes - (0 if writer is None else writer.size_bytes)
+        return self._given_bytes - (0 if writer is None else writer.size_bytes)
 
     def write(self, data: bytes) -> None:
         """Queue the next bytes of the snapshot for writing."""
-        self.given_bytes += len(data)
+        self._given_bytes += len(data)
         self._worker.put(lambda: self._open_writer().write(data))
 
     def finish(self) -> None:

@@ -12,7 +12,6 @@ import socket
 import ssl
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 from urllib.parse import quote, urlencode
@@ -75,14 +74,20 @@ def namespace_of_this_pod(service_account: Path = SERVICE_ACCOUNT) -> str | None
         return None
 
 
-@dataclass(frozen=True)
 class KubernetesApi:
     """Calls the API server. Every method may block for `timeout_s`, or raise KubernetesError."""
 
-    host: str
-    port: int
-    service_account: Path = SERVICE_ACCOUNT
-    timeout_s: float = TIMEOUT_S
+    def __init__(
+        self,
+        host: str,
+        port: int,
+        service_account: Path = SERVICE_ACCOUNT,
+        timeout_s: float = TIMEOUT_S,
+    ) -> None:
+        self._host = host
+        self._port = port
+        self._service_account = service_account
+        self._timeout_s = timeout_s
 
     @classmethod
     def of_this_pod(
@@ -177,7 +182,7 @@ class KubernetesApi:
 
         try:
             connection = http.client.HTTPSConnection(
-                self.host, self.port, timeout=self.timeout_s, context=self._trust()
+                self._host, self._port, timeout=self._timeout_s, context=self._trust()
             )
             try:
                 connection.connect()
@@ -191,7 +196,7 @@ class KubernetesApi:
                 connection.close()
         except (OSError, ValueError, http.client.HTTPException) as error:
             raise KubernetesError(
-                f"the API server at {self.host}:{self.port} can't be asked: {error!r}"
+                f"the API server at {self._host}:{self._port} can't be asked: {error!r}"
             ) from error
 
     def _trust(self) -> ssl.SSLContext:
@@ -203,7 +208,7 @@ class KubernetesApi:
         nothing more about the server.
         """
         try:
-            blocks = pem.parse((self.service_account / "ca.crt").read_bytes(), ["CERTIFICATE"])
+            blocks = pem.parse((self._service_account / "ca.crt").read_bytes(), ["CERTIFICATE"])
         except pem.PemError as error:
             raise KubernetesError(f"the service account's ca.crt can't be used ({error})") from None
         context = ssl.create_default_context(cadata="".join(block.text() for block in blocks))
@@ -213,7 +218,7 @@ class KubernetesApi:
     def _mounted(self, name: str) -> str:
         """Read a file of the service account. It is read each time, because tokens are replaced."""
         try:
-            return (self.service_account / name).read_text("ascii").strip()
+            return (self._service_account / name).read_text("ascii").strip()
         except (OSError, UnicodeDecodeError) as error:
             why = "it is not text" if isinstance(error, UnicodeError) else error.strerror or error
             raise KubernetesError(f"the service account's {name} can't be read ({why})") from error
