@@ -34,7 +34,7 @@ from raftudp.simulation.runner import (
 )
 from raftudp.simulation.schedules.scenes import SCENES, Scene
 from raftudp.simulation.servers.tested_machine import find_tested_machine
-from raftudp.simulation.settings import FAULTS, Settings
+from raftudp.simulation.settings import FAULTS, Fault, Settings
 from raftudp.simulation.state_machines.machine_trial import MISTAKES, read_problem, try_machine
 from raftudp.simulation.trace_lines import line
 from raftudp.simulation.world import World
@@ -44,17 +44,17 @@ SEEDS_DEFAULT = 100
 FAILURES_SHOWN = 3
 
 
-def parse_faults(text: str) -> tuple[str, ...]:
+def parse_faults(text: str) -> tuple[Fault, ...]:
     """Parse a list of faults, `all` or `none`; raises click.BadParameter with the known ones."""
     if text in ("all", "none"):
         return FAULTS if text == "all" else ()
-    names = tuple(sorted({name.strip() for name in text.split(",") if name.strip()}))
-    unknown = [name for name in names if name not in FAULTS]
+    names = sorted({name.strip() for name in text.split(",") if name.strip()})
+    unknown = [name for name in names if name not in Fault]
     if unknown:
         raise click.BadParameter(
             f"unknown fault {', '.join(unknown)}; use all, none, or some of {', '.join(FAULTS)}"
         )
-    return names
+    return tuple(map(Fault, names))
 
 
 class _Lost(click.ClickException):

@@ -7,12 +7,12 @@ from random import Random
 import pytest
 
 from raftudp.simulation.checks.violations import Violation
-from raftudp.simulation.settings import Settings, draw_faults
+from raftudp.simulation.settings import Fault, Settings, draw_faults
 from raftudp.simulation.world import World
 from raftudp.system.network.blocks import BlockCutter
 from tests.marks import thorough
 
-FAULTS = ("blocks", "large-commands")
+FAULTS = (Fault.BLOCKS, Fault.LARGE_COMMANDS)
 SITUATIONS = (
     "blocks_between_servers",
     "blocks_from_clients",
@@ -46,7 +46,7 @@ def test_blocks_travel_on_each_kind_of_path_and_meet_each_fault(is_encrypted: bo
 def test_many_default_runs_have_blocks() -> None:
     drawn = [draw_faults(Settings(), seed, Random(seed)).faults for seed in range(100)]
 
-    assert sum("blocks" in faults for faults in drawn) > 30
+    assert sum(Fault.BLOCKS in faults for faults in drawn) > 30
 
 
 def test_a_block_that_is_cut_wrongly_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -25,7 +25,7 @@ from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.environment.disk import IO_ERROR, NO_SPACE, PowerLost, SimulatedFiles
 from raftudp.simulation.servers.simulated_storage import SimulatedDiskStorage
-from raftudp.simulation.settings import Settings
+from raftudp.simulation.settings import Fault, Settings
 from raftudp.simulation.world import World
 
 ME = ServerId("ss-0", b"the-first-life..")
@@ -174,7 +174,7 @@ def test_runs_with_disks_restart_and_set_damaged_data_aside() -> None:
 
     The clusters must serve again after all faults, so they restart from their disks.
     """
-    settings = Settings(seconds=3, faults=("disk-errors", "disk-rot", "disks"))
+    settings = Settings(seconds=3, faults=(Fault.DISK_ERRORS, Fault.DISK_ROT, Fault.DISKS))
     outcomes = [World(settings, seed).run().counts for seed in (9, 13, 15, 24, 27)]
     assert sum(outcome.resumptions for outcome in outcomes) > 5
     assert sum(outcome.set_aside for outcome in outcomes) > 0
@@ -203,7 +203,7 @@ def test_crashes_while_a_log_is_truncated_or_replaced(monkeypatch: pytest.Monkey
 
     monkeypatch.setattr(SimulatedDiskStorage, "write", write_and_crash)
     monkeypatch.setattr(Checks, "check_recovered", note_and_check)
-    faults = ("compaction", "disks", "partitions", "slow-storage")
+    faults = (Fault.COMPACTION, Fault.DISKS, Fault.PARTITIONS, Fault.SLOW_STORAGE)
     for seed in (238, 250, 271, 398):
         world = World(Settings(3, 5, faults=faults, is_exhaustive=False, uses_keyspace=False), seed)
         world.run()

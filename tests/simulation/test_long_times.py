@@ -3,6 +3,7 @@
 import pytest
 
 from raftudp.simulation.planted_bugs.planting import Caught, PlantedBug, run_planted_bug
+from raftudp.simulation.settings import Fault
 from tests.simulation.long_times.runs import CONDITIONS, long_run, random_long_run
 from tests.simulation.planted_bugs import long_time_bugs
 
@@ -18,7 +19,7 @@ def test_the_bounds_hold_under_all_conditions_at_once() -> None:
 
 
 def test_the_bounds_hold_across_the_level_that_shortens_the_margin() -> None:
-    counts = long_run(("clocks", "updates"), ("upgrade", "raise", "transfer", "crash"), 1)
+    counts = long_run((Fault.CLOCKS, Fault.UPDATES), ("upgrade", "raise", "transfer", "crash"), 1)
     assert counts.leaders >= 3
 
 

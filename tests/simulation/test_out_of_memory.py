@@ -15,12 +15,20 @@ from raftudp.core.store.user_machine.own_machine import OwnMachine
 from raftudp.errors import ClientError
 from raftudp.formats.wire.admin_messages import SkipCommand
 from raftudp.simulation.checks.violations import Violation
-from raftudp.simulation.settings import Settings
+from raftudp.simulation.settings import Fault, Settings
 from raftudp.simulation.users.operators import Operator
 from raftudp.simulation.world import World
 from tests.simulation.counter_machine import Counter
 
-FAULTS = ("amnesia", "compaction", "delay", "disks", "loss", "partitions", "transfers")
+FAULTS = (
+    Fault.AMNESIA,
+    Fault.COMPACTION,
+    Fault.DELAY,
+    Fault.DISKS,
+    Fault.LOSS,
+    Fault.PARTITIONS,
+    Fault.TRANSFERS,
+)
 SECONDS = 4
 
 

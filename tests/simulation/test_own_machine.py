@@ -16,7 +16,7 @@ from raftudp.core.store.commands import Call, CallStatus
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients.clients import Done
 from raftudp.simulation.servers.tested_machine import find_tested_machine
-from raftudp.simulation.settings import Settings
+from raftudp.simulation.settings import Fault, Settings
 from raftudp.simulation.state_machines.machine_replay import MachineReplay
 from raftudp.simulation.state_machines.machine_trial import try_machine
 from raftudp.simulation.world import World
@@ -84,7 +84,7 @@ class CannotLoad(Counter):
         self.total = {b"0": 0}[data]
 
 
-def run(machine: type[Counter], seed: int = 1, faults: tuple[str, ...] = ()) -> World:
+def run(machine: type[Counter], seed: int = 1, faults: tuple[Fault, ...] = ()) -> World:
     """Run a short simulation."""
     settings = Settings(
         seconds=3, faults=faults, machine=f"{__name__}:{machine.__name__}", is_exhaustive=False
@@ -97,7 +97,18 @@ def run(machine: type[Counter], seed: int = 1, faults: tuple[str, ...] = ()) -> 
 def test_a_correct_machine_passes_with_faults() -> None:
     """With snapshots, lost data, disks and encryption."""
     for seed in range(4):
-        run(Counter, seed, ("amnesia", "compaction", "disks", "doubling", "loss", "pauses"))
+        run(
+            Counter,
+            seed,
+            (
+                Fault.AMNESIA,
+                Fault.COMPACTION,
+                Fault.DISKS,
+                Fault.DOUBLING,
+                Fault.LOSS,
+                Fault.PAUSES,
+            ),
+        )
 
 
 @pytest.mark.parametrize(

@@ -13,7 +13,7 @@ from raftudp.simulation.pictures.links import Links
 from raftudp.simulation.planted_bugs.planting import planted
 from raftudp.simulation.planted_bugs.scene_bugs import SCENE_BUGS
 from raftudp.simulation.schedules.scenes import BUG_SCENES, SCENES
-from raftudp.simulation.settings import Settings
+from raftudp.simulation.settings import Fault, Settings
 from raftudp.simulation.world import World
 from raftudp.timeline.details import LogEnd
 from raftudp.timeline.lanes import DOWN, FOLLOWER, JOINING, STARTING, cuts, spans
@@ -142,7 +142,7 @@ def test_what_an_entry_says(data: bytes, text: str) -> None:
 
 def test_a_recorded_run() -> None:
     """Recording changes nothing. Servers that are cut off or paused don't look like the others."""
-    settings = Settings(seconds=4, rate=5, faults=("partitions", "pauses"))
+    settings = Settings(seconds=4, rate=5, faults=(Fault.PARTITIONS, Fault.PAUSES))
     seen: set[str] = set()
     for seed in range(20):
         world = World(settings, seed, keep_all_events=True)

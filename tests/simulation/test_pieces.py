@@ -8,10 +8,10 @@ import pytest
 from raftudp.simulation.environment.event_queue import EventQueue
 from raftudp.simulation.runner import Report
 from raftudp.simulation.servers.path_sizes import PathSizes
-from raftudp.simulation.settings import BODY_BYTES, Settings, draw_faults
+from raftudp.simulation.settings import BODY_BYTES, Fault, Settings, draw_faults
 from raftudp.simulation.world import World
 
-FAULTS = ("bursts", "compaction", "datagram-sizes", "interrupted-entries")
+FAULTS = (Fault.BURSTS, Fault.COMPACTION, Fault.DATAGRAM_SIZES, Fault.INTERRUPTED_ENTRIES)
 SITUATIONS = (
     "large_entries",
     "piece_runs",

@@ -12,7 +12,7 @@ from raftudp.operations.administration.restore_steps import RestoreStage
 from raftudp.simulation.planted_bugs.planting import PlantedBug
 from raftudp.simulation.restores.files import empty_backup
 from raftudp.simulation.runner import Report
-from raftudp.simulation.settings import Settings
+from raftudp.simulation.settings import Fault, Settings
 from raftudp.simulation.world import Counts, World
 from tests.simulation.planted_bugs import holder_bugs, restore_bugs
 from tests.simulation.schedules.restore_schedules import (
@@ -61,10 +61,10 @@ def member_down(seed: int) -> None:
 def test_random_runs_finish_restores_of_each_kind() -> None:
     """Runs in which every restore fails would pass all checks, and prove nothing."""
     report = Report()
-    faults = ("amnesia", "compaction", "disks", "restores")
+    faults = (Fault.AMNESIA, Fault.COMPACTION, Fault.DISKS, Fault.RESTORES)
     for seed in range(60):
         world = World(Settings(3, 8, 10, faults, is_exhaustive=False), seed)
-        if "restores" in world.drawn_faults.faults:
+        if Fault.RESTORES in world.drawn_faults.faults:
             report.add(world.run())
         if all(getattr(report.total, kind) for kind in KINDS):
             return

@@ -13,7 +13,7 @@ from raftudp.simulation.environment import event_queue
 from raftudp.simulation.environment.event_queue import EventQueue
 from raftudp.simulation.environment.simulated_clock import SimulatedClock
 from raftudp.simulation.network.network import HELD_MAXIMUM, Network
-from raftudp.simulation.settings import FAULTS, DrawnFaults, Settings, draw_faults
+from raftudp.simulation.settings import FAULTS, DrawnFaults, Fault, Settings, draw_faults
 from raftudp.simulation.world import World
 
 CALM = draw_faults(Settings(faults=()), 1, Random(1))._replace(batch_interval_us=1)
@@ -196,6 +196,6 @@ def test_two_members_that_can_not_be_updated_are_no_error() -> None:
     """Without disks, no quorum has the data when one of two members stops. So both keep their
     version, and the cluster works.
     """
-    world = World(Settings(2, 2, faults=("updates",)), 3)
+    world = World(Settings(2, 2, faults=(Fault.UPDATES,)), 3)
     assert world.run().counts.stops == 0
     assert any(process.runs_previous_release for process in world.pods.running())

@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftudp.simulation.settings import Settings
+from raftudp.simulation.settings import Fault, Settings
 from raftudp.simulation.users.operators import creation
 from raftudp.simulation.world import World
 from tests.marks import thorough
@@ -76,7 +76,7 @@ def test_a_long_round_trip_is_not_taken_for_a_second_slow_disk() -> None:
 
 
 def test_a_bad_disk_makes_leaders_hand_over_in_random_runs() -> None:
-    settings = Settings(seconds=3, rate=5, faults=("bad-leader-disk",), is_exhaustive=False)
+    settings = Settings(seconds=3, rate=5, faults=(Fault.BAD_LEADER_DISK,), is_exhaustive=False)
     assert any(World(settings, seed).run().counts.disk_handovers for seed in range(10))
 
 

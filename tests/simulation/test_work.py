@@ -7,7 +7,7 @@ import pytest
 from raftudp.core.store.commands import Put
 from raftudp.limits import DATAGRAMS_PER_WAKEUP
 from raftudp.simulation.servers.process import DATAGRAM_US, RECEIVE_BUFFER_PACKETS, Process
-from raftudp.simulation.settings import SLOW_PROCESSORS, Settings
+from raftudp.simulation.settings import SLOW_PROCESSORS, Fault, Settings
 from raftudp.simulation.world import World
 from tests.simulation.schedules.crowd_schedules import CrowdedWorld, snapshots_under_crowds
 from tests.simulation.schedules.world_schedules import ScriptedWorld
@@ -64,7 +64,9 @@ def test_random_runs_interrupt_commands_and_reads(seen: Counter[str]) -> None:
         "new term during a command",
         "crash during a command",
     }
-    settings = Settings(seconds=5, faults=("amnesia", "crowds", "transfers"), is_exhaustive=False)
+    settings = Settings(
+        seconds=5, faults=(Fault.AMNESIA, Fault.CROWDS, Fault.TRANSFERS), is_exhaustive=False
+    )
     for seed in range(1_000):
         world = World(settings, seed)
         drawn = world.drawn_faults

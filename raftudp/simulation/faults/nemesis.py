@@ -15,7 +15,7 @@ from raftudp.simulation.faults.entry_interrupter import EntryInterrupter
 from raftudp.simulation.network.network import Network
 from raftudp.simulation.servers.pods import MEMBERS_WANTED_MAXIMUM, Pods
 from raftudp.simulation.servers.process import Process
-from raftudp.simulation.settings import DrawnFaults
+from raftudp.simulation.settings import DrawnFaults, Fault
 from raftudp.simulation.users.administrators import Administrators
 from raftudp.simulation.users.crowds import Crowd, Rush
 
@@ -46,7 +46,7 @@ class Nemesis:
         administrators: Administrators,
         extra_sync_us: dict[str, int],
         crowds: Sequence[Crowd],
-        allowed: Collection[str],
+        allowed: Collection[Fault],
     ) -> None:
         """Schedule the first fault. Only faults that are in both `allowed` and `drawn_faults` are
         caused.
@@ -62,34 +62,34 @@ class Nemesis:
         self._disasters_left = random.choice((1, 1, 2))
         self._is_active = True
 
-        faults: dict[str, Callable[[list[Process]], None]] = {
-            "amnesia": self._crash,
-            "clocks": self._jump,
-            "clogs": self._clog,
-            "crowds": self._send_crowd,
-            "datagram-sizes": self._resize_paths,
-            "disaster": self._disaster,
-            "disk-errors": self._fail_disk,
-            "disk-rot": self._rot,
-            "disks": self._cut_power,
-            "interrupted-entries": self._interrupt_entry,
-            "lone-reader": self._depose_leader,
-            "long-round-trips": self._slow_down_links,
-            "partitions": self._partition,
-            "pauses": self._pause,
-            "scaling": self._scale,
-            "slow-syncs": self._slow_down_disks,
-            "stopping": self._stop,
-            "transfers": self._transfer,
-            "twins": self._start_duplicate,
-            "updates": self._update,
+        causes: dict[Fault, Callable[[list[Process]], None]] = {
+            Fault.AMNESIA: self._crash,
+            Fault.CLOCKS: self._jump,
+            Fault.CLOGS: self._clog,
+            Fault.CROWDS: self._send_crowd,
+            Fault.DATAGRAM_SIZES: self._resize_paths,
+            Fault.DISASTER: self._disaster,
+            Fault.DISK_ERRORS: self._fail_disk,
+            Fault.DISK_ROT: self._rot,
+            Fault.DISKS: self._cut_power,
+            Fault.INTERRUPTED_ENTRIES: self._interrupt_entry,
+            Fault.LONE_READER: self._depose_leader,
+            Fault.LONG_ROUND_TRIPS: self._slow_down_links,
+            Fault.PARTITIONS: self._partition,
+            Fault.PAUSES: self._pause,
+            Fault.SCALING: self._scale,
+            Fault.SLOW_SYNCS: self._slow_down_disks,
+            Fault.STOPPING: self._stop,
+            Fault.TRANSFERS: self._transfer,
+            Fault.TWINS: self._start_duplicate,
+            Fault.UPDATES: self._update,
         }
-        names = [name for name in sorted(faults) if name in drawn_faults.faults and name in allowed]
-        self._faults = [faults[name] for name in names]
+        chosen = [one for one in sorted(causes) if one in drawn_faults.faults and one in allowed]
+        self._faults = [causes[fault] for fault in chosen]
 
         if self._faults:
             self._wait()
-        if drawn_faults.holding and "holding" in allowed:
+        if drawn_faults.holding and Fault.HOLDING in allowed:
             self._wait_to_release()
 
     def stop(self) -> None:

@@ -15,14 +15,14 @@ from raftudp.simulation.models.old_logs import level_needed
 from raftudp.simulation.old_releases import EARLY_RELEASE
 from raftudp.simulation.restores.commands import BackupCommand
 from raftudp.simulation.servers.process import Process
-from raftudp.simulation.settings import DrawnFaults
+from raftudp.simulation.settings import DrawnFaults, Fault
 from raftudp.simulation.users.operators import creation
 from raftudp.simulation.world import Counts
 from tests.simulation.long_times.bounds import ExpiryBounds
 from tests.simulation.long_times.timer_user import KEPT_PREFIX, TimerUser
 from tests.simulation.schedules.world_schedules import ScriptedWorld
 
-CONDITIONS: Final = ("clocks", "compaction", "disks", "updates")
+CONDITIONS: Final = (Fault.CLOCKS, Fault.COMPACTION, Fault.DISKS, Fault.UPDATES)
 EVENTS: Final = ("transfer", "crash", "pause", "partition", "restart", "restore", "recovery")
 HEARTBEAT_MS: Final = 1_000
 SAMPLE_US: Final = 250_000
@@ -43,7 +43,7 @@ def random_long_run(seed: int) -> Counts:
     random = Random(f"long times {seed}")
     conditions = [one for one in CONDITIONS if random.random() < 0.5]
     events = random.choices(EVENTS, (3, 3, 2, 2, 2, 2, 1), k=random.randint(1, 10))
-    if "updates" in conditions:
+    if Fault.UPDATES in conditions:
         upgrade_at = random.randrange(len(events))
         events.insert(upgrade_at, "upgrade")
         if random.random() < 0.5:
@@ -51,7 +51,7 @@ def random_long_run(seed: int) -> Counts:
     return long_run(conditions, events, seed)
 
 
-def long_run(conditions: Sequence[str], events: Sequence[str], seed: int) -> Counts:
+def long_run(conditions: Sequence[Fault], events: Sequence[str], seed: int) -> Counts:
     """Run one seed in which the events occur in this order, at random times. Raises Violation or
     Stuck.
     """
@@ -64,15 +64,15 @@ class LongWorld(ScriptedWorld):
     to live are not shortened for the simulation.
     """
 
-    def __init__(self, conditions: Sequence[str], seed: int) -> None:
+    def __init__(self, conditions: Sequence[Fault], seed: int) -> None:
         self._conditions = tuple(conditions)
         super().__init__(3, seed)
-        self._bounds = ExpiryBounds(self.schedule, has_drift="clocks" in conditions)
+        self._bounds = ExpiryBounds(self.schedule, has_drift=Fault.CLOCKS in conditions)
         self._leadership: tuple[Cluster | None, int] | None = None
         self._isolated = ""
         self._has_lasting_times = False
         """Whether the leader's store had the level `LASTING_TIMES` at the latest sample."""
-        if "updates" in conditions:
+        if Fault.UPDATES in conditions:
             # All of them, because a leader of this release raises the level.
             self.pods.outdated.update(self.names)
         else:
@@ -83,8 +83,8 @@ class LongWorld(ScriptedWorld):
         drawn = super()._draw_faults(random)
         return drawn._replace(
             faults=conditions,
-            disks=float("disks" in conditions),
-            compaction=Compaction(16, 20_000) if "compaction" in conditions else Compaction(),
+            disks=float(Fault.DISKS in conditions),
+            compaction=Compaction(16, 20_000) if Fault.COMPACTION in conditions else Compaction(),
             heartbeat_ms=HEARTBEAT_MS,
             old_release=BELOW_FLOOR,
         )

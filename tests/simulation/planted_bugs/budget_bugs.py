@@ -32,13 +32,14 @@ from raftudp.simulation.planted_bugs.planting import (
     do_nothing,
     replaces,
 )
+from raftudp.simulation.settings import Fault
 from tests.simulation.schedules.crowd_schedules import (
     crowds_read_from_the_leader,
     snapshots_under_crowds,
     watches_resume_late,
 )
 
-_CROWDS: Final = SHORT._replace(seconds=2, rate=20, faults=("crowds",))
+_CROWDS: Final = SHORT._replace(seconds=2, rate=20, faults=(Fault.CROWDS,))
 _UNLIMITED: Final = 10**9
 _new_budget = WorkBudget.__init__
 _run = WorkQueues.run

@@ -34,6 +34,7 @@ from raftudp.server.replica.requests.write_requests import PROPOSAL
 from raftudp.server.replica.service import ClientService
 from raftudp.simulation.planted_bugs.planting import SHORT, Patch, also, bug, do_nothing, replaces
 from raftudp.simulation.servers.process import WatchedStateMachine
+from raftudp.simulation.settings import Fault
 from tests.simulation.schedules import conflict_schedules, world_schedules
 from tests.simulation.schedules.text_schedules import schedule
 
@@ -46,7 +47,9 @@ _apply_puts = ReplicatedState.apply_puts
 _execute = short_commands.execute
 _NOT_ONCE: Final = ("exactly once", "lost write", "result", "store")
 """The names of the checks that notice a command which is applied twice."""
-_REPETITIONS: Final = SHORT._replace(faults=("delay", "loss", "pauses", "transfers"))
+_REPETITIONS: Final = SHORT._replace(
+    faults=(Fault.DELAY, Fault.LOSS, Fault.PAUSES, Fault.TRANSFERS)
+)
 
 
 @bug("session-forgotten", _NOT_ONCE, settings=_REPETITIONS)
@@ -134,7 +137,9 @@ def _answer_on_proposal(
 @bug(
     "client-lies-not-done",
     ["outcome"],
-    settings=SHORT._replace(faults=("clogs", "delay", "loss", "partitions", "pauses")),
+    settings=SHORT._replace(
+        faults=(Fault.CLOGS, Fault.DELAY, Fault.LOSS, Fault.PARTITIONS, Fault.PAUSES)
+    ),
 )
 @replaces(client_writes.Writes, "_failed")
 def _failed_for_sure(write: PendingWrite, what: str, why: str) -> ClientError:

@@ -10,6 +10,7 @@ from raftudp.core.consensus.state import State
 from raftudp.core.consensus.vocabulary import Cluster, Index, ServerId, Term
 from raftudp.formats.wire.client_messages import TermAnswer
 from raftudp.simulation.planted_bugs.planting import SHORT, bug, replaces
+from raftudp.simulation.settings import Fault
 from tests.simulation.schedules import confirmed_read_schedules as schedules
 
 _requests_for = ConfirmedReads.requests_for
@@ -17,7 +18,7 @@ _confirm = ConfirmedReads.confirm
 _accepts = Confirmation.accepts
 _index_for_confirmed_read = reading.index_for_confirmed_read
 
-LONE_READER: Final = SHORT._replace(faults=("lone-reader",))
+LONE_READER: Final = SHORT._replace(faults=(Fault.LONE_READER,))
 
 
 @bug("confirmers-not-awaited", ["stale read"], settings=LONE_READER)

@@ -6,9 +6,10 @@ from raftudp.core.store.commands import CommandKey, Operation
 from raftudp.limits import KEY_MEMORY_BYTES
 from raftudp.server.replica.guards.data_limit import DataLimit
 from raftudp.simulation.planted_bugs.planting import SHORT, STUCK, bug, replaces
+from raftudp.simulation.settings import Fault
 
 _admits = DataLimit.admits
-_SETTINGS: Final = SHORT._replace(rate=300, faults=("full-stores",))
+_SETTINGS: Final = SHORT._replace(rate=300, faults=(Fault.FULL_STORES,))
 
 
 @bug("full-store-refuses-deletes", ["data limit"], settings=_SETTINGS)

@@ -15,7 +15,7 @@ from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.limits import SECTOR_BYTES
 from raftudp.server.runtime import disk_storage
 from raftudp.simulation.planted_bugs.planting import Patch, also, bug, replaces
-from raftudp.simulation.settings import Settings
+from raftudp.simulation.settings import Fault, Settings
 from raftudp.system.disk import log_file
 from raftudp.system.disk.log_file import Segment
 from raftudp.system.disk.log_records import (
@@ -34,9 +34,9 @@ from tests.simulation.planted_bugs.patches import always
 from tests.simulation.schedules import part_schedules, slow_schedules
 from tests.simulation.schedules.text_schedules import schedule
 
-POWER: Final = Settings(seconds=5, faults=("disks",), is_exhaustive=False)
-ROT: Final = POWER._replace(faults=("disk-rot", "disks"))
-SNAPSHOTS: Final = POWER._replace(faults=("compaction", "disks"), seconds=10)
+POWER: Final = Settings(seconds=5, faults=(Fault.DISKS,), is_exhaustive=False)
+ROT: Final = POWER._replace(faults=(Fault.DISK_ROT, Fault.DISKS))
+SNAPSHOTS: Final = POWER._replace(faults=(Fault.COMPACTION, Fault.DISKS), seconds=10)
 _resume = transitions.resume
 
 
@@ -80,7 +80,9 @@ def _writing_without_vote(outputs: Outputs, identity: ServerId) -> Writing:
 @bug(
     "cut-not-on-disk",
     ["durability"],
-    settings=POWER._replace(faults=("disks", "loss", "partitions", "transfers"), seconds=10),
+    settings=POWER._replace(
+        faults=(Fault.DISKS, Fault.LOSS, Fault.PARTITIONS, Fault.TRANSFERS), seconds=10
+    ),
 )
 @replaces(disk_storage, "writing_of")
 def _writing_without_cuts(outputs: Outputs, identity: ServerId) -> Writing:

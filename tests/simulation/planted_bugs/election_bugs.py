@@ -19,6 +19,7 @@ from raftudp.core.consensus.vocabulary import Membership, Role, ServerId
 from raftudp.simulation.planted_bugs import scene_bugs
 from raftudp.simulation.planted_bugs.planting import SHORT, UNGUARDED, Patch, also, bug, replaces
 from raftudp.simulation.servers import process
+from raftudp.simulation.settings import Fault
 from tests.simulation.planted_bugs.patches import rewriting
 from tests.simulation.schedules.text_schedules import schedule
 
@@ -177,7 +178,7 @@ def _lead_on(state: State, sender: ServerId, term: int, now_us: int) -> None:
         _update_term(state, sender, term, now_us)
 
 
-@bug("transfer-takes-leadership", ["election"], settings=SHORT._replace(faults=("transfers",)))
+@bug("transfer-takes-leadership", ["election"], settings=SHORT._replace(faults=(Fault.TRANSFERS,)))
 @replaces(Server, "_on_election_message")
 def _lead_at_once(server: Server, sender: ServerId, message: ElectionMessage, now_us: int) -> None:
     """The target of a leadership transfer leads without an election."""
@@ -220,7 +221,7 @@ def _others_by_name(state: State) -> tuple[ServerId, ...]:
 @bug(
     "counted-by-name",
     ["election", "commitment", "leader completeness", "one vote"],
-    settings=SHORT._replace(faults=("amnesia", "loss", "partitions", "pauses")),
+    settings=SHORT._replace(faults=(Fault.AMNESIA, Fault.LOSS, Fault.PARTITIONS, Fault.PAUSES)),
 )
 @also(
     *UNGUARDED,
@@ -242,7 +243,9 @@ def _take_by_name(server: Server, addressed: AddressedMessage, now_us: int) -> N
     _receive_message(server, addressed, now_us)
 
 
-@bug("instance-id-reused", ["identity"], settings=SHORT._replace(faults=("amnesia", "twins")))
+@bug(
+    "instance-id-reused", ["identity"], settings=SHORT._replace(faults=(Fault.AMNESIA, Fault.TWINS))
+)
 @replaces(process, "ServerId")
 def _identity_of_name(name: str, instance_id: bytes) -> ServerId:
     """A replica that lost its data returns with the same instance ID."""

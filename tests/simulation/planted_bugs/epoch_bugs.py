@@ -30,14 +30,17 @@ from raftudp.simulation.planted_bugs.planting import (
     bug,
     replaces,
 )
+from raftudp.simulation.settings import Fault
 from raftudp.simulation.users.operators import SimulatedMarker
 from raftudp.system.marker.content import MarkerContent, MarkerState
 from tests.simulation.planted_bugs.patches import always
 from tests.simulation.schedules import world_schedules
 from tests.simulation.schedules.text_schedules import schedule
 
-DISASTER: Final = SHORT._replace(seconds=12, faults=("delay", "disaster", "holding"))
-SNAPSHOTS: Final = SHORT._replace(seconds=8, faults=("amnesia", "compaction", "stopping"))
+DISASTER: Final = SHORT._replace(seconds=12, faults=(Fault.DELAY, Fault.DISASTER, Fault.HOLDING))
+SNAPSHOTS: Final = SHORT._replace(
+    seconds=8, faults=(Fault.AMNESIA, Fault.COMPACTION, Fault.STOPPING)
+)
 
 _install = Log.install
 _head_at = Log.head_at

@@ -20,6 +20,7 @@ from raftudp.server.replica.requests.keyspace_requests import KeyspaceRequests
 from raftudp.simulation import settings
 from raftudp.simulation.old_releases import PREVIOUS_RELEASE
 from raftudp.simulation.planted_bugs.planting import SHORT, Patch, also, bug, replaces
+from raftudp.simulation.settings import Fault
 
 QUIET: Final = SHORT._replace(faults=(), uses_keyspace=True)
 _change_in_steps = KeyspaceExecutor.change_in_steps
@@ -32,7 +33,7 @@ _set_level = ReplicatedState._set_level
 @bug(
     "revision-falls-after-recovery",
     ["revision"],
-    settings=QUIET._replace(seconds=20, rate=10, faults=("disaster",)),
+    settings=QUIET._replace(seconds=20, rate=10, faults=(Fault.DISASTER,)),
 )
 @replaces(KeyspaceRequests, "must_wait")
 def _never_wait(self: KeyspaceRequests) -> bool:
@@ -52,7 +53,7 @@ def _before_whole_revision(self: ChangeHistory, place: Place) -> int:
 @bug(
     "range-deletion-without-events",
     ["keyspace", "watch"],
-    settings=QUIET._replace(faults=("compaction",)),
+    settings=QUIET._replace(faults=(Fault.COMPACTION,)),
 )
 @replaces(ChangeHistory, "deleted_between")
 def _without_ranges(*_: object) -> None:
@@ -62,7 +63,7 @@ def _without_ranges(*_: object) -> None:
 @bug(
     "lease-keys-lost-in-snapshot",
     ["equal states", "keyspace", "store"],
-    settings=QUIET._replace(seconds=10, rate=10, faults=("amnesia", "compaction")),
+    settings=QUIET._replace(seconds=10, rate=10, faults=(Fault.AMNESIA, Fault.COMPACTION)),
 )
 @replaces(KeyValueStore, "load")
 def _load_without_index(self: KeyValueStore, loaded: RecordsSlice, **options: bool) -> None:
@@ -116,7 +117,7 @@ def _never_refuse(self: ReplicatedState, level: int) -> None:
 @bug(
     "old-increment-needs-ttl",
     ["keyspace", "store", "watch"],
-    settings=QUIET._replace(seconds=10, faults=("updates",)),
+    settings=QUIET._replace(seconds=10, faults=(Fault.UPDATES,)),
 )
 @replaces(ReplicatedState, "_set_level")
 def _always_refuse(self: ReplicatedState, level: int) -> None:
@@ -137,7 +138,7 @@ def _always_restart(self: ReplicatedState, level: int) -> None:
 @bug(
     "old-increment-keeps-expiry",
     ["keyspace", "store", "watch"],
-    settings=QUIET._replace(seconds=10, faults=("updates",)),
+    settings=QUIET._replace(seconds=10, faults=(Fault.UPDATES,)),
 )
 @also(Patch(settings, "PREVIOUS_RELEASE", PREVIOUS_RELEASE._replace(first_levels=(LASTING_TIMES,))))
 @replaces(ReplicatedState, "_set_level")

@@ -23,6 +23,7 @@ from raftudp.server.replica.received import Origin
 from raftudp.server.replica.requests.read_requests import Reads
 from raftudp.server.replica.requests.write_preparation import WritePreparation
 from raftudp.simulation.planted_bugs.planting import SHORT, Patch, also, bug, replaces
+from raftudp.simulation.settings import Fault
 from tests.simulation.schedules.renewal_schedules import renewals_behind_a_long_command
 
 _begin = TtlExpiry._begin
@@ -47,7 +48,7 @@ def _expire_anyway(
 @bug(
     "lock-granted-after-renewal",
     ["lock"],
-    settings=SHORT._replace(seconds=10, faults=("transfers",)),
+    settings=SHORT._replace(seconds=10, faults=(Fault.TRANSFERS,)),
 )
 @also(Patch(short_commands, "execute", _expire_anyway))
 @replaces(TtlExpiry, "_begin")
@@ -60,7 +61,9 @@ def _begin_once(self: TtlExpiry, key: bytes, now_us: int) -> None:
 @bug(
     "lock-counted-from-the-answer",
     ["lock"],
-    settings=SHORT._replace(seconds=20, faults=("clogs", "delay", "holding", "loss", "partitions")),
+    settings=SHORT._replace(
+        seconds=20, faults=(Fault.CLOGS, Fault.DELAY, Fault.HOLDING, Fault.LOSS, Fault.PARTITIONS)
+    ),
 )
 @replaces(LockProgress, "receive")
 def _count_from_answer(
@@ -74,7 +77,7 @@ def _count_from_answer(
 @bug(
     "token-decreases-after-recovery",
     ["token"],
-    settings=SHORT._replace(seconds=20, faults=("disaster",)),
+    settings=SHORT._replace(seconds=20, faults=(Fault.DISASTER,)),
 )
 @replaces(WritePreparation, "_with_time")
 def _without_time(self: WritePreparation, data: bytes, operation: Operation) -> bytes:
@@ -95,7 +98,7 @@ def _only_answer(self: LeaseExpiry, name: bytes, now_us: int) -> int | None:
     return 0 if lease is None else lease.ttl_ms
 
 
-@bug("renewal-after-proposed-expiry", ["lease"], settings=RENEWING._replace(faults=("delay",)))
+@bug("renewal-after-proposed-expiry", ["lease"], settings=RENEWING._replace(faults=(Fault.DELAY,)))
 @replaces(LeaseExpiry, "_renew")
 def _renew_anyway(self: LeaseExpiry, name: bytes, now_us: int) -> int | None:
     """The leader renews a lease whose expiry is in its log, but not committed yet."""
@@ -106,7 +109,7 @@ def _renew_anyway(self: LeaseExpiry, name: bytes, now_us: int) -> int | None:
 @bug(
     "renewal-without-read-index",
     ["lease"],
-    settings=RENEWING._replace(seconds=20, faults=("partitions",)),
+    settings=RENEWING._replace(seconds=20, faults=(Fault.PARTITIONS,)),
 )
 @also(Patch(replication, "heard_from_quorum_us", lambda _state, now_us: now_us))
 @also(Patch(LeaseExpiry, "_takeover_us", 0))
@@ -162,7 +165,7 @@ def _load_unknown(self: TtlExpiry, now_us: int) -> int:
 @bug(
     "lease-counted-from-earlier-term",
     ["lease"],
-    settings=RENEWING._replace(seconds=20, faults=("transfers",)),
+    settings=RENEWING._replace(seconds=20, faults=(Fault.TRANSFERS,)),
 )
 @also(Patch(TtlExpiry, "_load", _load_unknown))
 @replaces(TtlExpiry, "stop")
@@ -182,7 +185,7 @@ def _keep_ends(self: TtlExpiry) -> None:
 @bug(
     "lease-not-restarted-at-takeover",
     ["lease"],
-    settings=RENEWING._replace(seconds=20, faults=("transfers",)),
+    settings=RENEWING._replace(seconds=20, faults=(Fault.TRANSFERS,)),
 )
 @replaces(TtlExpiry, "_load")
 def _load_as_older(self: TtlExpiry, now_us: int) -> int:

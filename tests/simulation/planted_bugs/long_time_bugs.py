@@ -11,6 +11,7 @@ from raftudp.server.replica.expiry.ticks import Ticks
 from raftudp.server.replica.expiry.ttl_expiry import LeaseExpiry, TtlExpiry
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.planted_bugs.planting import Patch, also, bug, do_nothing, replaces
+from raftudp.simulation.settings import Fault
 from tests.simulation.long_times.bounds import EARLY, LATE, LIFETIME
 from tests.simulation.long_times.runs import long_run
 
@@ -20,7 +21,7 @@ _restarted = TimesToLive.restarted
 _successor = KeyValueStore.successor
 
 
-def _run(*events: str, under: Sequence[str] = ()) -> Callable[[int], object]:
+def _run(*events: str, under: Sequence[Fault] = ()) -> Callable[[int], object]:
     return lambda seed: long_run(under, events, seed)
 
 
@@ -57,14 +58,14 @@ def _whole_time(self: TtlExpiry, key: bytes, _now_us: int) -> int | None:
     return None if ttl is None else self._wait_us(ttl)
 
 
-@bug("long-time-without-margin", [EARLY], script=_run("transfer", under=["clocks"]))
+@bug("long-time-without-margin", [EARLY], script=_run("transfer", under=[Fault.CLOCKS]))
 @replaces(TtlExpiry, "_wait_us")
 def _without_margin(_: TtlExpiry, ttl: TimeToLive) -> int:
     """The leader adds no margin for clock drift to a time to live."""
     return ttl.ttl_ms * 1_000
 
 
-@bug("snapshot-loses-starts", [EARLY], script=_run("restart", under=["compaction"]))
+@bug("snapshot-loses-starts", [EARLY], script=_run("restart", under=[Fault.COMPACTION]))
 @also(Patch(Checks, "compare_digest", do_nothing))
 @replaces(TimesToLive, "freeze")
 def _as_for_backup(self: TimesToLive, **_: bool) -> FrozenTtls:
@@ -74,7 +75,11 @@ def _as_for_backup(self: TimesToLive, **_: bool) -> FrozenTtls:
     return _freeze(self, for_backup=True)
 
 
-@bug("snapshot-loses-passed-time", [LATE], script=_run("restart", under=["compaction", "disks"]))
+@bug(
+    "snapshot-loses-passed-time",
+    [LATE],
+    script=_run("restart", under=[Fault.COMPACTION, Fault.DISKS]),
+)
 @replaces(ReplicatedState, "_clock_slices")
 def _as_after_recovery(self: ReplicatedState) -> list[ClockSlice]:
     """A replica that loads a snapshot ignores the part of each time to live that had passed before
@@ -110,14 +115,14 @@ def _despite_recovery(self: LogClock, began_us: int) -> int:
     return _passed_us(LogClock(self.reading_us), began_us)
 
 
-@bug("tick-below-its-level", ["feature level"], script=_run("upgrade", under=["updates"]))
+@bug("tick-below-its-level", ["feature level"], script=_run("upgrade", under=[Fault.UPDATES]))
 @replaces(Ticks, "_is_needed")
 def _at_any_level(self: Ticks) -> bool:
     """A leader appends `Tick` commands to a log whose feature level is too low for them."""
     return any(expiry.may_have_long for expiry in self._expiries)
 
 
-@bug("time-from-old-level-restarts", [LATE], script=_run("upgrade", "crash", under=["updates"]))
+@bug("time-from-old-level-restarts", [LATE], script=_run("upgrade", "crash", under=[Fault.UPDATES]))
 @replaces(LogClock, "passed_us")
 def _only_with_start(self: LogClock, began_us: int) -> int:
     """A time to live that began before the upgrade restarts with every new leader, even after the

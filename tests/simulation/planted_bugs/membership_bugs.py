@@ -31,13 +31,17 @@ from raftudp.simulation.planted_bugs.planting import (
     do_nothing,
     replaces,
 )
+from raftudp.simulation.settings import Fault
 from tests.simulation.planted_bugs.patches import always
 from tests.simulation.schedules.text_schedules import schedule
 
 RETURNS: Final = SHORT._replace(
-    seconds=8, faults=("amnesia", "delay", "holding", "loss", "stopping", "transfers")
+    seconds=8,
+    faults=(Fault.AMNESIA, Fault.DELAY, Fault.HOLDING, Fault.LOSS, Fault.STOPPING, Fault.TRANSFERS),
 )
-GROWTH: Final = RETURNS._replace(faults=("amnesia", "scaling", "stopping", "transfers"))
+GROWTH: Final = RETURNS._replace(
+    faults=(Fault.AMNESIA, Fault.SCALING, Fault.STOPPING, Fault.TRANSFERS)
+)
 
 PROVED_US: Final = 600_000
 
@@ -133,7 +137,7 @@ def _look_at_nothing(state: State, newcomer: Newcomer) -> None:
 @bug(
     "fill-before-caught-up",
     ["caught up"],
-    settings=RETURNS._replace(faults=("amnesia", "slow-storage")),
+    settings=RETURNS._replace(faults=(Fault.AMNESIA, Fault.SLOW_STORAGE)),
 )
 @also(Patch(newcomers, "_check_caught_up", _look_at_nothing))
 @replaces(Progress, "holds_committed")
@@ -194,7 +198,7 @@ def _no_vote_of_learners(state: State, candidate: ServerId, message: RequestVote
     return state.role is not Role.LEARNER and _may_grant(state, candidate, message)
 
 
-@bug("ready-at-once", ["ready"], settings=RETURNS._replace(faults=("amnesia",)))
+@bug("ready-at-once", ["ready"], settings=RETURNS._replace(faults=(Fault.AMNESIA,)))
 @replaces(SelfReport, "state_of")
 def _ready_at_once(self: SelfReport, status: ServerStatus) -> replica_states.ReplicaState:
     """A replica reports that it is ready as soon as it knows a leader."""
@@ -205,7 +209,7 @@ def _ready_at_once(self: SelfReport, status: ServerStatus) -> replica_states.Rep
 # ---- stopping
 
 
-@bug("everyone-may-stop", ["departure"], settings=RETURNS._replace(faults=("stopping",)))
+@bug("everyone-may-stop", ["departure"], settings=RETURNS._replace(faults=(Fault.STOPPING,)))
 @replaces(stop_permission, "handle_request")
 def _let_everyone_go(state: State, sender: ServerId, now_us: int) -> MayStop | None:
     """A leader permits all replicas to stop at the same time."""

@@ -16,12 +16,13 @@ from raftudp.core.consensus.snapshot_transfer import Cut, IncomingSnapshot, Snap
 from raftudp.core.consensus.state import State
 from raftudp.core.consensus.vocabulary import Index
 from raftudp.simulation.planted_bugs.planting import ASSERTION, SHORT, STUCK, bug, replaces
+from raftudp.simulation.settings import Fault
 from tests.simulation.schedules.text_schedules import schedule
 
 _handle_append_entries = replication.handle_append_entries
 _cut_for = snapshotting._cut_for
 _receive = IncomingSnapshot.receive
-_LOSSY: Final = SHORT._replace(faults=("distance", "loss"))
+_LOSSY: Final = SHORT._replace(faults=(Fault.DISTANCE, Fault.LOSS))
 
 
 @bug("buffered-entries-acknowledged", ["commitment", "durability"], settings=_LOSSY)

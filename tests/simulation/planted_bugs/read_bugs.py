@@ -16,6 +16,7 @@ from raftudp.formats.wire.client_messages import RangePages, Read
 from raftudp.server.replica.received import Origin
 from raftudp.server.replica.requests.read_requests import Reads
 from raftudp.simulation.planted_bugs.planting import SHORT, also, bug, replaces
+from raftudp.simulation.settings import Fault
 from tests.simulation.schedules.text_schedules import schedule
 
 _confirmed = reading.confirmed
@@ -25,7 +26,15 @@ _check_term = Server._check_term
 _receive = Reads.receive
 
 LEADERSHIP: Final = SHORT._replace(
-    faults=("clocks", "delay", "holding", "loss", "partitions", "pauses", "transfers")
+    faults=(
+        Fault.CLOCKS,
+        Fault.DELAY,
+        Fault.HOLDING,
+        Fault.LOSS,
+        Fault.PARTITIONS,
+        Fault.PAUSES,
+        Fault.TRANSFERS,
+    )
 )
 
 

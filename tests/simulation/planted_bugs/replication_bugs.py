@@ -24,6 +24,7 @@ from raftudp.simulation.planted_bugs.planting import (
     bug,
     replaces,
 )
+from raftudp.simulation.settings import Fault
 from tests.simulation.schedules.text_schedules import schedule
 
 _follow = replication.append_from_leader
@@ -150,7 +151,7 @@ _SEND_AT_ONCE: Final = PlantedBug(
     "acknowledged-before-durable",
     ("durability",),
     (Patch(write_barrier, "INDEPENDENT_OF_LOG", object),),
-    SHORT._replace(faults=("slow-storage",)),
+    SHORT._replace(faults=(Fault.SLOW_STORAGE,)),
 )
 """The planted bug in which votes and acknowledgements are sent before they are durable."""
 
@@ -158,7 +159,7 @@ _SEND_AT_ONCE: Final = PlantedBug(
 @bug(
     "leader-counts-itself-before-durable",
     ["commitment"],
-    settings=SHORT._replace(faults=("slow-storage",)),
+    settings=SHORT._replace(faults=(Fault.SLOW_STORAGE,)),
 )
 @replaces(WriteBarrier, "write_and_send")
 def _count_before_write(

@@ -10,9 +10,12 @@ from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.operations.administration.cluster_creation import _Creation
 from raftudp.server.replica.requests.keyspace_requests import KeyspaceRequests
 from raftudp.simulation.planted_bugs.planting import SHORT, bug, replaces
+from raftudp.simulation.settings import Fault
 from raftudp.system.marker.content import MarkerContent
 
-DISASTERS: Final = SHORT._replace(seconds=20, rate=20, faults=("disaster",), uses_keyspace=False)
+DISASTERS: Final = SHORT._replace(
+    seconds=20, rate=20, faults=(Fault.DISASTER,), uses_keyspace=False
+)
 _new_content = _Creation._new_content
 
 

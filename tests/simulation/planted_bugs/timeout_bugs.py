@@ -19,10 +19,11 @@ from raftudp.simulation.planted_bugs.planting import (
     bug,
     replaces,
 )
+from raftudp.simulation.settings import Fault
 from tests.simulation.schedules import slow_schedules
 
 _STEADY: Final = ["steady leader"]
-_SLOW_SYNCS: Final = SHORT._replace(faults=("slow-syncs",))
+_SLOW_SYNCS: Final = SHORT._replace(faults=(Fault.SLOW_SYNCS,))
 _count_pre_vote = election.count_pre_vote
 _recognise_leader = transitions.recognise_leader
 

@@ -12,6 +12,7 @@ from raftudp.formats.wire.client_messages import RangePage, RangePages
 from raftudp.formats.wire.part_sender import OutgoingParts, PartSender
 from raftudp.server.replica.requests import range_requests
 from raftudp.simulation.planted_bugs.planting import SHORT, STUCK, bug, replaces
+from raftudp.simulation.settings import Fault
 from tests.simulation.schedules import transfer_schedules
 
 _read = range_requests._read
@@ -84,7 +85,9 @@ def _append_each_page(self: PendingRange, _: AnswerSource, page: RangePage, now_
 
 
 @bug(
-    "list-mixes-moments", ["list"], settings=SHORT._replace(seconds=2, rate=20, faults=("crowds",))
+    "list-mixes-moments",
+    ["list"],
+    settings=SHORT._replace(seconds=2, rate=20, faults=(Fault.CROWDS,)),
 )
 @replaces(range_requests, "_read")
 def _read_present_keys(

@@ -9,6 +9,7 @@ from raftudp.core.consensus import replication
 from raftudp.core.store.keys.key_value_store import KeyValueStore
 from raftudp.errors import ClientError
 from raftudp.simulation.planted_bugs.planting import SHORT, Patch, also, bug, do_nothing, replaces
+from raftudp.simulation.settings import Fault
 from tests.simulation.schedules import part_schedules, world_schedules
 
 _finish = PendingRequest.finish
@@ -19,7 +20,7 @@ _receive = WatchProgress.receive
 @bug(
     "watch-skips-at-snapshot",
     ["watch"],
-    settings=SHORT._replace(faults=("amnesia", "compaction", "partitions")),
+    settings=SHORT._replace(faults=(Fault.AMNESIA, Fault.COMPACTION, Fault.PARTITIONS)),
 )
 @replaces(KeyValueStore, "finish_loading")
 def _keep_history(*_: object) -> None:
@@ -31,7 +32,7 @@ def _keep_history(*_: object) -> None:
 @bug(
     "watch-repeats-after-failover",
     ["watch"],
-    settings=SHORT._replace(faults=("amnesia", "loss", "partitions", "transfers")),
+    settings=SHORT._replace(faults=(Fault.AMNESIA, Fault.LOSS, Fault.PARTITIONS, Fault.TRANSFERS)),
 )
 @replaces(PendingRequest, "finish")
 def _finish_without_progress(self: PendingRequest, value: Changes | ClientError) -> None:

@@ -7,7 +7,7 @@ from random import Random
 from raftudp.core.store.commands import Delete, Put
 from raftudp.server.replica.snapshots.compaction import Compaction
 from raftudp.simulation.network.transport import address_of
-from raftudp.simulation.settings import SHORT_HISTORY, SLOW_PROCESSORS, DrawnFaults
+from raftudp.simulation.settings import SHORT_HISTORY, SLOW_PROCESSORS, DrawnFaults, Fault
 from raftudp.simulation.users.crowds import SERVED_US, Rush
 from raftudp.simulation.world import SLICE_US
 from tests.simulation.schedules.world_schedules import ScriptedWorld
@@ -62,7 +62,7 @@ class CrowdedWorld(ScriptedWorld):
     def _draw_faults(self, random: Random) -> DrawnFaults:
         drawn = super()._draw_faults(random)
         return drawn._replace(
-            faults=("crowds",),
+            faults=(Fault.CROWDS,),
             processor=SLOW_PROCESSORS[0],
             compaction=Compaction(4, 20_000),
             history_limits=SHORT_HISTORY,
