@@ -1,6 +1,6 @@
 """What is known about a cluster: answers, silence, the marker file, pods and local processes."""
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -10,6 +10,8 @@ from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.diagnosis.backup_reports import BackupReport
 from raftudp.diagnosis.certificate_reports import CertificateReport, RefusedFile
 from raftudp.diagnosis.commands import Site
+from raftudp.diagnosis.figures import measurements_of
+from raftudp.diagnosis.measurements import Measurements
 from raftudp.diagnosis.places import NOWHERE, Places
 from raftudp.diagnosis.reports import FOREIGN_CAUSE, ServerReport
 from raftudp.formats.wire import replica_states
@@ -400,19 +402,40 @@ class Evidence:
         # A firewall that rejects datagrams looks like a port without a process.
         return name in self.unreached or self.listening.get(self.addresses[name])
 
-    def figure(self, figure: str) -> dict[str, int]:
-        """Return the value named `figure` in each diagnosis answer that has it, by server name."""
-        told = ((self.names[at], answer.figures) for at, answer in self.diagnoses.items())
-        return {name: one.value for name, figures in told for one in figures if one.name == figure}
+    @cached_property
+    def measurements(self) -> dict[str, Measurements]:
+        """What each server has measured, by its address."""
+        return {address: measurements_of(told) for address, told in self.diagnoses.items()}
 
-    def followers_in(self, figure: str) -> list[str]:
-        """Return the names of the followers whose bits are set in the bit mask named `figure` in
-        the leader's diagnosis answer.
-        """
-        if (leader := self.leader) is None:
-            return []
-        bits = self.figure(figure).get(leader.name, 0)
-        return [one.name for place, one in enumerate(leader.followers) if bits >> place & 1]
+    def measured[T](self, select: Callable[[Measurements], T | None]) -> dict[str, T]:
+        """Return the measurement that `select` chooses, by the name of each server that has it."""
+        return {
+            self.names[address]: value
+            for address, measurements in self.measurements.items()
+            if (value := select(measurements)) is not None
+        }
+
+    @cached_property
+    def of_leader(self) -> Measurements:
+        """What the leader has measured. That is nothing if no leader has sent its diagnosis."""
+        for server, _, answer, _ in self.reports:
+            if answer is not None and answer is self.leader and server in self.measurements:
+                return self.measurements[server]
+        return Measurements()
+
+    @property
+    def followers_behind(self) -> list[str]:
+        """The names of the followers that the leader reports as lagging."""
+        return self._followers_at(self.of_leader.followers.behind)
+
+    @property
+    def lossy_followers(self) -> list[str]:
+        """The names of the followers whose paths the leader reports as lossy."""
+        return self._followers_at(self.of_leader.followers.lossy)
+
+    def _followers_at(self, positions: Collection[int]) -> list[str]:
+        followers = self.leader.followers if self.leader else ()
+        return [one.name for position, one in enumerate(followers) if position in positions]
 
     def is_cut_off(self, address: str) -> bool:
         """Whether the server at `address` once received messages from other servers, but has

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
+from raftudp.diagnosis.figures import measurements_of
 from raftudp.feature_level import LEVEL_SUPPORTED
 
 if TYPE_CHECKING:
@@ -21,15 +22,11 @@ def level_figure(level: int) -> dict[str, int]:
 
 def log_level(diagnosis: DiagnosisAnswer) -> int | None:
     """The feature level of a replica's log, or None if the replica does not report it."""
-    return dict(diagnosis.figures).get(LOG_LEVEL)
+    return measurements_of(diagnosis).level
 
 
 def outdated(diagnoses: Mapping[str, DiagnosisAnswer], level: int = LEVEL_SUPPORTED) -> list[str]:
     """Return the servers that don't support this feature level."""
-    figures = {server: dict(diagnosis.figures) for server, diagnosis in diagnoses.items()}
-    # A replica that has just started has no figures of its own yet.
     return [
-        server
-        for server, told in figures.items()
-        if "pause_us" in told and told.get(SUPPORTED_LEVEL, 0) < level
+        server for server, told in diagnoses.items() if measurements_of(told).is_outdated(level)
     ]

@@ -4,7 +4,6 @@ from typing import Final, NamedTuple
 
 from raftudp.diagnosis import advice
 from raftudp.diagnosis.finding import Finding
-from raftudp.formats.wire.admin_messages import DiagnosisAnswer
 
 _PREFIX: Final = "writes_lost:"
 
@@ -24,11 +23,3 @@ class LostWrites(NamedTuple):
         if self.folder is None:
             return advice.WRITES_LOST.found(servers=[server])
         return advice.WRITES_SET_ASIDE.found(servers=[server], folder=self.folder)
-
-
-def lost_writes(diagnosis: DiagnosisAnswer) -> LostWrites | None:
-    """Decode the report in a replica's diagnosis, if it has one."""
-    for name, _ in diagnosis.figures:
-        if name.startswith(_PREFIX):
-            return LostWrites(name.removeprefix(_PREFIX) or None)
-    return None

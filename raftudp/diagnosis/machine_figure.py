@@ -4,6 +4,8 @@ from collections.abc import Iterable
 from typing import Final
 
 from raftudp.core.store.commands import UseMachine
+from raftudp.diagnosis.figures import machine_as_received, measurements_of
+from raftudp.diagnosis.measurements import ReportedMachine
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer
 from raftudp.limits import STATUS_TEXT_BYTES_MAXIMUM
 
@@ -21,10 +23,11 @@ def machine_figure(machine: UseMachine | None) -> dict[str, int]:
 
 def runs_other_machine(answer: DiagnosisAnswer, machine: UseMachine) -> bool:
     """Whether a server reports that it does not run `machine`. Only an empty one tells."""
-    told = {name: value for name, value in answer.figures if name.startswith(_PREFIX)}
-    return bool(told) and told != machine_figure(machine)
+    reported = measurements_of(answer).machine
+    expected = machine_as_received(ReportedMachine(machine.name, machine.version))
+    return reported is not None and reported != expected
 
 
 def any_has_machine(answers: Iterable[DiagnosisAnswer]) -> bool:
     """Whether one of these servers reports that it was started with `--machine`."""
-    return any(figure.name == HAS_MACHINE for answer in answers for figure in answer.figures)
+    return any(measurements_of(answer).has_machine for answer in answers)

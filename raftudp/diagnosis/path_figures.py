@@ -2,14 +2,13 @@
 (figures) in a `DiagnosisAnswer`.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from typing import TYPE_CHECKING, Final
 
-from raftudp.limits import MIB
+from raftudp.diagnosis.measurements import LAG_BYTES_MAXIMUM
 
 if TYPE_CHECKING:
     from raftudp.core.consensus.outputs import ServerStatus
-    from raftudp.formats.wire.admin_messages import DiagnosisAnswer
 
 ROUND_TRIP: Final = "round_trip_us"
 ELECTION_TIMEOUT: Final = "election_timeout_us"
@@ -28,7 +27,6 @@ LAG_BYTES: Final = "lag_bytes"
 """The name of the `DiagnosisAnswer` value for the bytes of log that a leader's slowest follower
 lacks. It is reported only above `LAG_BYTES_MAXIMUM`.
 """
-LAG_BYTES_MAXIMUM: Final = 8 * MIB
 LOSSES: Final = tuple(f"loss:{place}" for place in range(6))
 """The names of the `DiagnosisAnswer` values for the message loss between a leader and each of its
 first six followers, in thousandths.
@@ -55,26 +53,3 @@ def path_figures(status: ServerStatus) -> dict[str, int]:
         if (lag_bytes := max(each.lag_bytes for each in status.followers)) > LAG_BYTES_MAXIMUM:
             figures[LAG_BYTES] = lag_bytes
     return figures
-
-
-def datagram_bytes(diagnosis: DiagnosisAnswer | None) -> int | None:
-    """Return the smallest datagram size limit, in bytes, among a replica's network paths to the
-    other replicas. Returns None if it is not reported.
-    """
-    return dict(diagnosis.figures).get(DATAGRAM_BYTES) if diagnosis else None
-
-
-def block_paths(diagnosis: DiagnosisAnswer | None) -> int | None:
-    """Return how many of a replica's network paths to the other replicas carry blocks. Returns None
-    if it is not reported.
-    """
-    return dict(diagnosis.figures).get(BLOCK_PATHS) if diagnosis else None
-
-
-def follower_losses(diagnosis: DiagnosisAnswer | None, count: int) -> Sequence[float | None]:
-    """Return the message loss rate, from 0 to 1, between a leader and each of its `count`
-    followers. A rate that is not reported is None.
-    """
-    figures = dict(diagnosis.figures) if diagnosis else {}
-    told = [figures[name] / 1_000 if name in figures else None for name in LOSSES[:count]]
-    return told + [None] * (count - len(told))

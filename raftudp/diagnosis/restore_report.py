@@ -1,11 +1,8 @@
 """The report on an unfinished restore that a replica includes in its `DiagnosisAnswer`."""
 
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from raftudp.limits import STATUS_TEXT_BYTES_MAXIMUM
-
-if TYPE_CHECKING:
-    from raftudp.formats.wire.admin_messages import DiagnosisAnswer
 
 _FILE: Final = "restore:"
 """The prefix of the `DiagnosisAnswer.figures` entry that reports a restore's progress. The entry is
@@ -56,20 +53,3 @@ class RestoreReport(NamedTuple):
         if self.is_closed:
             return "Reads and writes are refused"
         return "Reads get the earlier data, and writes are refused"
-
-
-def restore_report(diagnosis: DiagnosisAnswer | None) -> RestoreReport | None:
-    """Decode the restore report in a replica's diagnosis. Returns None if there is no restore."""
-    figures = dict(diagnosis.figures) if diagnosis else {}
-    name = next((name for name in figures if name.startswith(_FILE)), None)
-    if name is None:
-        return None
-    file = name.removeprefix(_FILE)
-    flags = figures.get(_FLAGS, 0)
-    return RestoreReport(
-        file,
-        figures[name],
-        bool(flags & _INTERRUPTED),
-        bool(flags & _CLOSED),
-        bool(flags & _PLACEHOLDER),
-    )

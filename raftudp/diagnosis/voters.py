@@ -5,7 +5,6 @@ from typing import Final
 
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Template
-from raftudp.diagnosis.wait_figures import DISK_WAIT, FOLLOWERS_BEHIND, STOP_LEFT
 
 SAFE_MEMBERS: Final = 3
 """The smallest number of members with which a cluster tolerates a failure."""
@@ -53,7 +52,7 @@ def lagging_servers(evidence: Evidence) -> set[str]:
     """Return the names of the servers that answer, but wait for their disk or lag behind the
     leader, and so can't store a new entry soon.
     """
-    return {*evidence.figure(DISK_WAIT), *evidence.followers_in(FOLLOWERS_BEHIND)}
+    return {*evidence.measured(lambda one: one.disk_wait_us), *evidence.followers_behind}
 
 
 def working_voters(evidence: Evidence) -> set[str]:
@@ -79,7 +78,7 @@ def stopping_servers(evidence: Evidence) -> set[str]:
     """Return the names of the replicas that are known to have been told to stop."""
     # A replica reports its wait only after some seconds, but its pod shows it at once.
     ending = {name for name, pod in evidence.pods.items() if pod.is_ending}
-    return ending.union(evidence.figure(STOP_LEFT))
+    return ending.union(evidence.measured(lambda one: one.stop_left_s))
 
 
 def case_by_tolerance[T: Template](evidence: Evidence, *, none: T, until_stops: T, lasting: T) -> T:

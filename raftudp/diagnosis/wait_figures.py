@@ -3,6 +3,10 @@
 from collections.abc import Collection, Iterable
 from typing import Final
 
+from raftudp.diagnosis import measurements
+
+WAIT_US_MINIMUM: Final = measurements.WAIT_US_MINIMUM
+BEHIND_US: Final = measurements.BEHIND_US
 DISK_WAIT: Final = "disk_wait_us"
 """The name of the `DiagnosisAnswer` value for the age of a replica's oldest unfinished disk write,
 in microseconds.
@@ -11,8 +15,6 @@ COMMIT_WAIT: Final = "commit_wait_us"
 """The name of the `DiagnosisAnswer` value for how long a leader has had uncommitted entries without
 committing any, in microseconds.
 """
-WAIT_US_MINIMUM: Final = 1_000_000
-"""The shortest wait for a disk write or for a commit that a replica reports in its diagnosis."""
 STOP_LEFT: Final = "stop_left_s"
 """The name of the `DiagnosisAnswer` value for how much longer a replica that was told to stop or to
 leave will wait for the others, in seconds.
@@ -21,7 +23,6 @@ FOLLOWERS_BEHIND: Final = "followers_behind"
 """The name of the `DiagnosisAnswer` value that holds a bit mask of the lagging followers. A
 follower lags if it answers the leader but has lacked a committed entry for `BEHIND_US`.
 """
-BEHIND_US: Final = 2_000_000
 FOLLOWERS_LOSSY: Final = "followers_lossy"
 """The name of the `DiagnosisAnswer` value with a bit for each follower whose network path the
 leader has logged as lossy.

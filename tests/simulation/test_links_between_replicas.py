@@ -10,7 +10,8 @@ import pytest
 
 from raftudp.core.consensus.messages import AddressedMessage
 from raftudp.core.store.commands import Put
-from raftudp.diagnosis.path_figures import ROUND_TRIP, follower_losses, path_figures
+from raftudp.diagnosis.figures import measurements_of
+from raftudp.diagnosis.path_figures import path_figures
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer, Figure
 from raftudp.server.replica.snapshots.compaction import Compaction
 from raftudp.simulation.environment.links import Uplink
@@ -146,8 +147,9 @@ def test_the_leader_tells_round_trip_and_loss() -> None:
     assert [each.smoothed_rtt_us for each in status.followers] == [pytest.approx(40_000, 0.02)] * 2
     figures = path_figures(status)
     told = DiagnosisAnswer(1, (), "", tuple(Figure(*figure) for figure in figures.items()))
-    assert follower_losses(told, 3) == [pytest.approx(0.09, abs=0.04)] * 2 + [None]
-    assert ROUND_TRIP not in figures
+    measured = measurements_of(told)
+    assert measured.followers.losses == pytest.approx((0.09, 0.09), abs=0.04)
+    assert measured.paths.round_trip_us is None
 
 
 @pytest.mark.parametrize("rtt_ms", [250, 900])

@@ -3,6 +3,7 @@
 from typing import NamedTuple
 
 from raftudp.common.sizes import size_text
+from raftudp.diagnosis.figures import measurements_of
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer
 
 NEARLY_FULL_PERCENT = 80
@@ -33,8 +34,19 @@ class DataUse(NamedTuple):
 
 
 def data_use(diagnosis: DiagnosisAnswer | None) -> DataUse | None:
-    """How full a server's store is; None if it has not answered, or has no such figures yet."""
-    figures = {figure.name: figure.value for figure in diagnosis.figures} if diagnosis else {}
-    if not figures.keys() >= set(DataUse._fields):
+    """How full a server's store is; None if it has not answered, or has not measured that yet."""
+    measured = measurements_of(diagnosis)
+    if (
+        measured.keys is None
+        or measured.data_bytes is None
+        or measured.data_memory_bytes is None
+        or measured.data_bytes_maximum is None
+    ):
         return None
-    return DataUse(*(figures[name] for name in DataUse._fields))
+
+    return DataUse(
+        keys=measured.keys,
+        data_bytes=measured.data_bytes,
+        data_memory_bytes=measured.data_memory_bytes,
+        data_bytes_maximum=measured.data_bytes_maximum,
+    )

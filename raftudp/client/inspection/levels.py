@@ -1,9 +1,10 @@
 """The feature level of a cluster, from the answers of its servers."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from raftudp.client.results import FeatureLevel, ServerReport
-from raftudp.diagnosis.level_figure import log_level, outdated
+from raftudp.diagnosis.figures import measurements_of
+from raftudp.diagnosis.measurements import Measurements
 from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer
 
@@ -14,21 +15,24 @@ def feature_level_of(
     """The feature level that the servers report. `diagnoses` are by `HOST:PORT`."""
     names = {report.server: report.name or report.server for report in reports}
     with_log = [one.server for one in reports if one.answer and one.answer.cluster]
-    levels = [log_level(diagnoses[server]) for server in with_log if server in diagnoses]
-    newest = _newest_level(diagnoses)
+    measured = {server: measurements_of(told) for server, told in diagnoses.items()}
+
+    levels = [measured[server].level for server in with_log if server in measured]
+    newest = _newest_level(measured.values())
+    outdated = [names[server] for server, one in measured.items() if one.is_outdated(newest)]
     return FeatureLevel(
         max((level for level in levels if level is not None), default=None),
         newest,
-        tuple(sorted(names[server] for server in outdated(diagnoses, newest))),
+        tuple(sorted(outdated)),
         tuple(sorted(name for server, name in names.items() if server not in diagnoses)),
     )
 
 
-def _newest_level(diagnoses: Mapping[str, DiagnosisAnswer]) -> int:
+def _newest_level(servers: Collection[Measurements]) -> int:
     """The highest level that this version and at least one server support. So a program that is
     upgraded before the replicas gets the same results as before.
     """
     level = LEVEL_SUPPORTED
-    while level > FLOOR and 0 < len(diagnoses) == len(outdated(diagnoses, level)):
+    while level > FLOOR and servers and all(one.is_outdated(level) for one in servers):
         level -= 1
     return level

@@ -6,13 +6,12 @@ from typing import Final
 from raftudp.diagnosis import advice
 from raftudp.diagnosis.cluster_rules.silent_servers import about_silent
 from raftudp.diagnosis.election_timeouts import advised_timeouts
-from raftudp.diagnosis.evidence import THROTTLED_PERCENT, Evidence
+from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding
-from raftudp.diagnosis.path_figures import ELECTION_TIMEOUT, LAG_BYTES, ROUND_TRIP
+from raftudp.diagnosis.measurements import BEHIND_US
 from raftudp.diagnosis.voters import Voters, lagging_servers, working_voters
-from raftudp.diagnosis.wait_figures import BEHIND_US, COMMIT_WAIT, DISK_WAIT, FOLLOWERS_BEHIND
-from raftudp.formats.wire import recent_figures
 from raftudp.formats.wire.client_messages import StatusAnswer
+from raftudp.formats.wire.recent_figures import RECENT_US
 
 SLOW_DISK_US: Final = 250_000
 LONG_WAIT_US: Final = 500_000
@@ -44,7 +43,7 @@ def waiting_writes(evidence: Evidence, leader: str) -> Finding | None:
     lagging = lagging_servers(evidence)
     running = [*voters.answering, *(name for name in voters.silent if name in evidence.unreached)]
     heard = working_voters(evidence)
-    wait_us = evidence.figure(COMMIT_WAIT).get(leader, 0)
+    wait_us = evidence.measured(lambda one: one.commit_wait_us).get(leader, 0)
     needs_lagging = lagging and len(heard - lagging) < voters.needed
     if not wait_us and not needs_lagging:
         return None
@@ -70,15 +69,17 @@ def frequent_elections(evidence: Evidence, leader: str) -> Finding | None:
     """Return a finding if there were many recent elections, with their likely reason. Those that
     the user has caused on purpose are not enough.
     """
-    count = max(evidence.figure(recent_figures.ELECTIONS).values(), default=0)
-    ago_us = min(evidence.figure(recent_figures.ELECTION_AGO).values(), default=0)
+    counts = evidence.measured(lambda one: one.recent.elections)
+    ages_us = evidence.measured(lambda one: one.recent.election_ago_us)
+    count = max(counts.values(), default=0)
+    ago_us = min(ages_us.values(), default=0)
     intended = evidence.processes.intended_elections if evidence.processes else 0
     if count - intended < MANY_ELECTIONS or ago_us > CALM_US:
         return None
 
     if throttled := _throttling(evidence):
         reason = throttled
-    elif pauses := evidence.figure(recent_figures.LONGEST_PAUSE):
+    elif pauses := evidence.measured(lambda one: one.recent.longest_pause_us):
         longest_us = max(pauses.values())
         wanted_ms = advised_timeouts(PAUSES_PER_TIMEOUT * longest_us)
         case = advice.ELECTIONS_BY_PAUSES if wanted_ms else advice.ELECTIONS_BY_LONG_PAUSES
@@ -87,7 +88,7 @@ def frequent_elections(evidence: Evidence, leader: str) -> Finding | None:
         slow = delayed_server(evidence) or long_round_trip(evidence)
         reason = slow or advice.ELECTIONS_UNEXPLAINED.found(leader=leader)
 
-    minutes = recent_figures.RECENT_US // 60_000_000
+    minutes = RECENT_US // 60_000_000
     return advice.FREQUENT_ELECTIONS.found(count=count, minutes=minutes).then(reason)
 
 
@@ -104,12 +105,13 @@ def delayed_server(evidence: Evidence) -> Finding | None:
 
 
 def _slow_disks(evidence: Evidence) -> Finding | None:
-    slow = {name: us for name, us in evidence.figure("disk_write_us").items() if us > SLOW_DISK_US}
+    writes_us = evidence.measured(lambda one: one.disk_write_us)
+    slow = {name: us for name, us in writes_us.items() if us > SLOW_DISK_US}
     if not slow:
         return None
 
     seconds = max(slow.values()) / 1e6
-    pauses = evidence.figure("pause_us")
+    pauses = evidence.measured(lambda one: one.pause_us)
 
     # A pause of the process can make a write look slow. A replica subtracts its pauses from the
     # write time, but it misses short ones.
@@ -120,8 +122,9 @@ def _slow_disks(evidence: Evidence) -> Finding | None:
 
 
 def _too_many_requests(evidence: Evidence) -> Finding | None:
-    dropping = evidence.figure("dropped_ago_us")
-    for name, wait_us in evidence.figure("request_wait_us").items():
+    dropping = evidence.measured(lambda one: one.dropped_ago_us)
+    waits_us = evidence.measured(lambda one: one.request_wait_us)
+    for name, wait_us in waits_us.items():
         if wait_us > LONG_WAIT_US or name in dropping:
             dropped = ", and some were dropped or refused" if name in dropping else ""
             return advice.TOO_MANY_REQUESTS.found(
@@ -132,15 +135,17 @@ def _too_many_requests(evidence: Evidence) -> Finding | None:
 
 def _long_pause(evidence: Evidence) -> Finding | None:
     intended = evidence.processes.recently_paused if evidence.processes else ()
-    for name, pause_us in evidence.figure("pause_us").items():
+    pauses_us = evidence.measured(lambda one: one.pause_us)
+    cpu_times_us = evidence.measured(lambda one: one.pause_cpu_us)
+    for name, pause_us in pauses_us.items():
         if pause_us > LONG_PAUSE_US and name not in intended:
-            used = evidence.figure("pause_cpu_us").get(name, 0) / 1e6
+            used = cpu_times_us.get(name, 0) / 1e6
             return advice.OVERLOADED.found(servers=[name], seconds=pause_us / 1e6, used=used)
     return None
 
 
 def _throttling(evidence: Evidence) -> Finding | None:
-    told = evidence.figure(THROTTLED_PERCENT)
+    told = evidence.measured(lambda one: one.cpu_throttled_percent)
     if not told:
         return None
     return advice.THROTTLED.found(servers=sorted(told), percent=max(told.values()))
@@ -148,30 +153,32 @@ def _throttling(evidence: Evidence) -> Finding | None:
 
 def disks_behind(evidence: Evidence) -> Finding | None:
     """Return a finding if servers report that they wait for their disk."""
-    if not (waits := evidence.figure(DISK_WAIT)):
+    if not (waits := evidence.measured(lambda one: one.disk_wait_us)):
         return None
     return advice.DISK_BEHIND.found(servers=sorted(waits), seconds=max(waits.values()) / 1e6)
 
 
 def followers_behind(evidence: Evidence, leader: str) -> Finding | None:
     """Return a finding if the leader reports followers that lag behind it."""
-    if not (names := evidence.followers_in(FOLLOWERS_BEHIND)):
+    if not (names := evidence.followers_behind):
         return None
     return advice.MEMBER_BEHIND.found(servers=names, leader=leader, seconds=BEHIND_US / 1e6)
 
 
 def long_round_trip(evidence: Evidence) -> Finding | None:
     """Return a finding if a server reports a round trip that is long for its election timeout."""
-    round_trips = evidence.figure(ROUND_TRIP)
+    round_trips = evidence.measured(lambda one: one.paths.round_trip_us)
     if not round_trips:
         return None
+
+    timeouts_us = evidence.measured(lambda one: one.paths.election_timeout_us)
     name = max(round_trips, key=round_trips.__getitem__)
     wanted_ms = advised_timeouts(ROUND_TRIPS_PER_TIMEOUT * round_trips[name])
     case = advice.LONG_ROUND_TRIP if wanted_ms else advice.TOO_LONG_ROUND_TRIP
     return case.found(
         servers=[name],
         ms=round_trips[name] / 1000,
-        timeout_ms=evidence.figure(ELECTION_TIMEOUT).get(name, 0) // 1000,
+        timeout_ms=timeouts_us.get(name, 0) // 1000,
         wanted_ms=wanted_ms,
     )
 
@@ -194,7 +201,8 @@ def all_followers_slow(leader: StatusAnswer) -> Finding | None:
 
 def slow_followers(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding]:
     """Yield a finding for each follower that answers late or lacks much of the log."""
-    lacks_much = leader.name in evidence.figure(LAG_BYTES)  # a few entries can have megabytes
+    # A few entries can have megabytes.
+    lacks_much = evidence.of_leader.followers.lag_bytes is not None
     most = max((follower.lag_entries for follower in leader.followers), default=0)
     for name, _index, lag, rtt_us, _heard_us in leader.followers:
         round_trip_us = rtt_us or 0

@@ -3,15 +3,14 @@
 from raftudp.diagnosis import advice
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding
-from raftudp.diagnosis.lost_writes import lost_writes
 
 
 def add_lost_writes(found: Finding, evidence: Evidence) -> Finding:
     """Name the data that replicas have given up. A problem that needs action remains the cause."""
     reports = [
-        (evidence.names[address], report)
-        for address, diagnosis in evidence.diagnoses.items()
-        if (report := lost_writes(diagnosis)) is not None
+        (evidence.names[address], measured.lost_writes)
+        for address, measured in evidence.measurements.items()
+        if measured.lost_writes is not None
     ]
     if not reports:
         return found

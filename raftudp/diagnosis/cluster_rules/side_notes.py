@@ -6,9 +6,6 @@ from typing import Final
 from raftudp.diagnosis import advice, versions
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding
-from raftudp.diagnosis.path_figures import LASTING_LOSS
-from raftudp.diagnosis.wait_figures import FOLLOWERS_LOSSY
-from raftudp.formats.wire import recent_figures
 
 CLOCKS_APART_US: Final = 1_000_000
 """Smallest difference between two servers' clocks that is reported. A smaller one could come from
@@ -27,9 +24,10 @@ def side_notes(evidence: Evidence) -> list[Finding]:
     """Return the notes that are not failures: message loss, an unfinished upgrade, and clocks that
     differ.
     """
-    lossy = evidence.followers_in(FOLLOWERS_LOSSY)
+    lossy = evidence.lossy_followers
+    losses = evidence.measured(lambda one: one.paths.lasting_loss_percent)
     notes = []
-    for leader, percent in evidence.figure(LASTING_LOSS).items():
+    for leader, percent in losses.items():
         note = advice.LOSSY_PATH.found(percent=percent)
         if lossy:
             note = note.then(advice.LOSSY_FOLLOWERS.found(servers=lossy, leader=leader))
@@ -43,7 +41,8 @@ def side_notes(evidence: Evidence) -> list[Finding]:
 
 
 def _differing_clocks(evidence: Evidence) -> Finding | None:
-    times = [(us, name) for name, us in evidence.figure(recent_figures.TIME_OF_DAY).items()]
+    clocks_us = evidence.measured(lambda one: one.time_of_day_us)
+    times = [(us, name) for name, us in clocks_us.items()]
     if not times:
         return None
 

@@ -41,7 +41,9 @@ def reason_for_silence(evidence: Evidence) -> Finding | None:
             name = evidence.names[address]
             found = advice.UNRESOLVED_BY_SERVER.found(servers=[told.unresolved], name=name)
             return found.then(on_kubernetes(advice.NAMES_OF_PODS, evidence))
-    names = [n for n, ago_us in evidence.figure("unknown_key_ago_us").items() if ago_us < RECENT_US]
+
+    ages_us = evidence.measured(lambda one: one.unknown_key_ago_us)
+    names = [name for name, ago_us in ages_us.items() if ago_us < RECENT_US]
     if names:
         return advice.UNKNOWN_KEY.found(servers=names)
     return None

@@ -8,7 +8,6 @@ from raftudp.diagnosis import advice
 from raftudp.diagnosis.commands import start_command
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding, Fragment, Template
-from raftudp.diagnosis.machine_figure import any_has_machine
 from raftudp.diagnosis.voters import Voters
 
 
@@ -139,7 +138,7 @@ def _add_how_to_start(check: Finding, evidence: Evidence, names: Sequence[str]) 
         # The replica must listen where the members expect it. This client may use another name.
         servers = [(name, evidence.members.get(name, at)) for name, at in site.servers]
         case = advice.START_EMPTY
-        if any_has_machine(evidence.diagnoses.values()):
+        if any(measured.has_machine for measured in evidence.measurements.values()):
             case = advice.START_EMPTY_WITH_MACHINE
         return check.then(case.found(site._replace(servers=servers), names))
 

@@ -7,25 +7,26 @@ from raftudp.diagnosis.cluster_rules.silent_servers import on_kubernetes
 from raftudp.diagnosis.commands import Site
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding
-from raftudp.diagnosis.restore_report import RestoreReport, restore_report
-from raftudp.diagnosis.stopped_machine import stopped_machine
+from raftudp.diagnosis.restore_report import RestoreReport
 
 
 def stopped_machines(evidence: Evidence) -> Finding | None:
     """Return the finding about the first stopped state machine, with all that stopped alike."""
-    machines = {evidence.names[at]: stopped_machine(one) for at, one in evidence.diagnoses.items()}
-    for stopped in machines.values():
-        if stopped:
-            names = [name for name in machines if machines[name] == stopped]
-            return stopped.finding(names, evidence.site)
-    return None
+    machines = evidence.measured(lambda one: one.stopped_machine)
+    if not machines:
+        return None
+
+    first = next(iter(machines.values()))
+    names = [name for name, machine in machines.items() if machine == first]
+    return first.finding(names, evidence.site)
 
 
 def differing_machines(evidence: Evidence) -> Finding | None:
     """The finding if the user's state machine had other results on some servers than on the
     leader.
     """
-    names = [name for name, index in evidence.figure("machine_differs_at").items() if index]
+    indexes = evidence.measured(lambda one: one.machine_differs_at)
+    names = [name for name, index in indexes.items() if index]
     if names:
         return advice.MACHINE_DIFFERS.found(servers=names)
     return None
@@ -34,9 +35,9 @@ def differing_machines(evidence: Evidence) -> Finding | None:
 def reported_restore(evidence: Evidence) -> Finding | None:
     """The finding about a restore that the leader reports."""
     # Only the leader's report counts, because a follower may be behind.
-    told = {evidence.names[address]: one for address, one in evidence.diagnoses.items()}
     leader = evidence.leader
-    if leader is None or (report := restore_report(told.get(leader.name))) is None:
+    report = evidence.of_leader.restore
+    if leader is None or report is None:
         return None
     cluster_id = None if leader.cluster is None else leader.cluster.cluster_id
     return pending_restore(report, evidence.site, cluster_id)
@@ -55,24 +56,16 @@ def pending_restore(report: RestoreReport, site: Site, cluster_id: bytes | None)
     return found
 
 
-def full_store(evidence: Evidence, leader: str) -> Finding | None:
+def full_store(evidence: Evidence) -> Finding | None:
     """Return a finding if the leader's store counts as full, or else None."""
     # Only the leader refuses writes. A new leader reports no refusal, but the sizes.
-    used = evidence.figure("data_memory_bytes").get(leader, 0)
-    maximum = evidence.figure("data_bytes_maximum").get(leader, 0)
-    has_refused = evidence.figure("data_full").get(leader, 0)
-    if not is_full(used, maximum, has_refused=bool(has_refused)):
+    measured = evidence.of_leader
+    if not measured.is_store_full:
         return None
-    return advice.STORE_FULL.found(used=size_text(used), maximum=size_text(maximum))
 
-
-def is_full(used: int, maximum: int, *, has_refused: bool) -> bool:
-    """Whether a store that uses `used` of `maximum` bytes counts as full. `has_refused` says
-    whether the leader has refused a write for lack of room.
-    """
-    # One very large write can be refused although most of the store is free.
-    full_percent = 50 if has_refused else 99
-    return maximum > 0 and used * 100 >= maximum * full_percent
+    used = size_text(measured.data_memory_bytes or 0)
+    maximum = size_text(measured.data_bytes_maximum or 0)
+    return advice.STORE_FULL.found(used=used, maximum=maximum)
 
 
 def add_low_limits(found: Finding, evidence: Evidence) -> Finding:
@@ -83,8 +76,9 @@ def add_low_limits(found: Finding, evidence: Evidence) -> Finding:
         return found
 
     # A replica that is catching up does not have the whole store yet.
-    used = evidence.figure("data_memory_bytes").get(evidence.best_informed.name, 0)
-    limits = evidence.figure("data_bytes_maximum")
+    sizes = evidence.measured(lambda one: one.data_memory_bytes)
+    used = sizes.get(evidence.best_informed.name, 0)
+    limits = evidence.measured(lambda one: one.data_bytes_maximum)
     names = sorted(name for name, limit in limits.items() if limit < used)
     if not names:
         return found

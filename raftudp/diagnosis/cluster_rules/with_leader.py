@@ -29,7 +29,6 @@ from raftudp.diagnosis.cluster_rules.without_data import unfinished_creation
 from raftudp.diagnosis.evidence import JUST_STARTED_S, UNHEARD_US, Evidence, log_position
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.voters import SAFE_MEMBERS, case_by_tolerance, spare_voters
-from raftudp.diagnosis.wait_figures import DISK_WAIT, STOP_LEFT
 from raftudp.formats.wire import replica_states
 from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.system.marker.content import MarkerState
@@ -48,7 +47,7 @@ def _findings(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding | No
     yield _former_members(evidence, leader)
     yield reported_restore(evidence)
     yield differing_machines(evidence)
-    yield full_store(evidence, leader.name)
+    yield full_store(evidence)
     yield waiting_writes(evidence, leader.name)
     yield from _silent_members(evidence)
     yield _too_few_copies(evidence, leader)
@@ -154,7 +153,7 @@ def _followers_apart(evidence: Evidence, leader: StatusAnswer) -> Iterator[Findi
     if not apart:
         return
 
-    disk_waits = evidence.figure(DISK_WAIT)
+    disk_waits = evidence.measured(lambda one: one.disk_wait_us)
     if all(name in disk_waits for name in apart):
         yield disks_behind(evidence)  # a follower stops answering if its disk hangs for long
 
@@ -234,8 +233,10 @@ def _refused_files(evidence: Evidence) -> Iterator[Finding]:
         servers = [each.server for each in reports]
         name = file.replace("_", " ")
         yield advice.FILE_REFUSED.found(servers=servers, file=name, error=error)
+
+    refused = evidence.measured(lambda one: one.refused_files)
     for file, case in advice.REPLICA_FILES_REFUSED.items():
-        if replicas := evidence.figure(f"refused:{file}"):
+        if replicas := [name for name, files in refused.items() if file in files]:
             yield case.found(servers=sorted(replicas))
 
 
@@ -259,7 +260,7 @@ def waiting_stop(evidence: Evidence) -> Finding | None:
     """Return a finding if replicas that were told to stop still wait. It names the members that the
     leader does not hear, except those without pods: another finding has the advice for them.
     """
-    left_s = evidence.figure(STOP_LEFT)
+    left_s = evidence.measured(lambda one: one.stop_left_s)
     leader = evidence.leader
     if not left_s:
         return None

@@ -8,6 +8,7 @@ from raftudp.client.results import ServerReport
 from raftudp.core.consensus.trace import Action
 from raftudp.diagnosis.cluster_rules.state_machines import differing_machines, reported_restore
 from raftudp.diagnosis.evidence import Evidence
+from raftudp.diagnosis.measurements import Measurements
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer, HistoryAnswer, PastEvent
 from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.formats.wire.replica_states import ReplicaState
@@ -20,7 +21,6 @@ COLOURS: Final = (RED, GREEN)
 """The styles that are left out if the environment variable NO_COLOR is set."""
 NARROW_COLUMNS: Final = 72
 """Terminal width below which the table leaves out some columns."""
-SERVED: Final = frozenset({"reads_served", "writes_served"})
 SAME_TIME_S: Final = 2.0
 """The tolerance, in seconds, within which two reported events with the same text count as one
 occurrence. It is needed because the event's time, as computed from each report, varies a little.
@@ -94,7 +94,7 @@ class LiveView:
         for report in reports:
             name = report.name or report.server
             if report.server in diagnoses:
-                self._measure(name, diagnoses[report.server])
+                self._measure(name, self._evidence.measurements[report.server])
             if report.server in histories:
                 self._learn(name, histories[report.server].events)
             self._compare(name, report.answer)
@@ -102,12 +102,12 @@ class LiveView:
         self._events = dict(latest)
         self._follows = dict(sorted(self._follows.items(), key=_term_led)[-EVENTS_KEPT:])
 
-    def _measure(self, name: str, diagnosis: DiagnosisAnswer) -> None:
+    def _measure(self, name: str, measured: Measurements) -> None:
         """Compute the operations per second since the last answer."""
-        counts = [figure.value for figure in diagnosis.figures if figure.name in SERVED]
-        if not counts:
+        if measured.reads_served is None and measured.writes_served is None:
             return  # the server has not counted yet
-        served = sum(counts)
+
+        served = (measured.reads_served or 0) + (measured.writes_served or 0)
         served_before, before_s = self._served.get(name, (served, self._now_s))
         self._served[name] = served, self._now_s
         if served >= served_before and self._now_s > before_s:

@@ -19,7 +19,9 @@ from raftudp.core.store.restores.commands import (
     SwitchRestore,
 )
 from raftudp.diagnosis.commands import NO_SITE
-from raftudp.diagnosis.restore_report import RestoreReport, restore_report
+from raftudp.diagnosis.figures import figures_of, measurements_of
+from raftudp.diagnosis.measurements import Measurements
+from raftudp.diagnosis.restore_report import RestoreReport
 from raftudp.feature_level import KEPT_LEASES, RESTORES
 from raftudp.formats.encoding.keyspace import encode_operation
 from raftudp.formats.wire import admin_messages as admin_wire
@@ -274,9 +276,8 @@ def test_opening_for_a_restore_leaves_an_open_cluster_alone(
 
 def test_any_name_of_a_file_fits_into_a_diagnosis() -> None:
     """A client would drop the whole answer."""
-    figures = RestoreReport("ä" * 100 + "/mon\nday", 7, True, False).figures()
-    told = admin_wire.DiagnosisAnswer(
-        1, (), "", tuple(admin_wire.Figure(*one) for one in figures.items())
-    )
-    report = restore_report(only([decode_answer(encode_message(told))], admin_wire.DiagnosisAnswer))
+    restore = RestoreReport("ä" * 100 + "/mon\nday", 7, True, False)
+    told = admin_wire.DiagnosisAnswer(1, (), "", figures_of(Measurements(restore=restore)))
+    answer = only([decode_answer(encode_message(told))], admin_wire.DiagnosisAnswer)
+    report = measurements_of(answer).restore
     assert report == ("..." + "ä" * 22 + "/mon?day", 7, True, False, False)

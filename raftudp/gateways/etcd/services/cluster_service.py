@@ -3,7 +3,8 @@
 from typing import Final, NamedTuple
 
 from raftudp.core.store.keys.intervals import NO_END
-from raftudp.diagnosis.cluster_rules.state_machines import is_full
+from raftudp.diagnosis.figures import measurements_of
+from raftudp.diagnosis.measurements import Measurements
 from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.gateways.etcd.context.etcd_caller import MEMBER_ID, EtcdCaller
 from raftudp.gateways.etcd.protocol.failures import Code, EtcdError
@@ -23,12 +24,11 @@ unknown or hidden from the caller. It is not 0, because newer versions of etcdct
 
 
 class _Replica(NamedTuple):
-    """The status and memory use that one replica reports. A size that it did not report is 0."""
+    """What one replica reports."""
 
-    leader_status: StatusAnswer | None = None
-    used_bytes: int = 0
-    bytes_maximum: int = 0
-    is_full: bool = False
+    leader_status: StatusAnswer | None
+    """The replica's status if it is the leader, and otherwise None."""
+    measured: Measurements
 
 
 async def _ask_replica(caller: EtcdCaller) -> _Replica:
@@ -38,14 +38,11 @@ async def _ask_replica(caller: EtcdCaller) -> _Replica:
     client = caller.gateway.client
     answers = {report.server: report.answer for report in await client.status() if report.answer}
     if not answers:
-        return _Replica()
+        return _Replica(None, Measurements())
+
     address, answer = max(answers.items(), key=lambda one: (one[1].role == "leader", one[1].term))
     diagnosis = (await client.ask_diagnosis([address])).get(address)
-    figures = {figure.name: figure.value for figure in diagnosis.figures} if diagnosis else {}
-    used = figures.get("data_memory_bytes", 0)
-    maximum = figures.get("data_bytes_maximum", 0)
-    full = is_full(used, maximum, has_refused=bool(figures.get("data_full")))
-    return _Replica(answer if answer.role == "leader" else None, used, maximum, full)
+    return _Replica(answer if answer.role == "leader" else None, measurements_of(diagnosis))
 
 
 async def list_members(caller: EtcdCaller, _request: Proto) -> Proto:
@@ -70,15 +67,16 @@ async def status(caller: EtcdCaller, _request: Proto) -> Proto:
     may_see = Right.STATUS in caller.token.rights.others
 
     response.version = VERSION
-    response.dbSizeQuota = replica.bytes_maximum
-    response.dbSize = response.dbSizeInUse = max(replica.used_bytes if may_see else 0, SIZE_MINIMUM)
+    response.dbSizeQuota = replica.measured.data_bytes_maximum or 0
+    used_bytes = replica.measured.data_memory_bytes if may_see else None
+    response.dbSize = response.dbSizeInUse = used_bytes or SIZE_MINIMUM
 
     if (leader := replica.leader_status) is None:
         response.errors.append("etcdserver: no leader")
         return response
 
     response.leader = MEMBER_ID
-    if replica.is_full:
+    if replica.measured.is_store_full:
         response.errors.append(f"memberID:{MEMBER_ID} alarm:NOSPACE ")
     if may_see:
         response.raftTerm = response.header.raft_term
@@ -94,7 +92,11 @@ async def alarm(caller: EtcdCaller, request: Proto) -> Proto:
     if request.action == pb.AlarmAction.ACTIVATE:
         raise EtcdError(Code.UNIMPLEMENTED, "raftudp: alarms begin and end by themselves")
     response = caller.response(pb.AlarmResponse, await caller.space.revision())
-    if request.action == pb.AlarmAction.GET and (await _ask_replica(caller)).is_full:
+    if request.action != pb.AlarmAction.GET:
+        return response
+
+    replica = await _ask_replica(caller)
+    if replica.measured.is_store_full:
         response.alarms.add(memberID=MEMBER_ID, alarm=pb.AlarmType.NOSPACE)
     return response
 
