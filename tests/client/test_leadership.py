@@ -26,8 +26,11 @@ class Search:
         self.asked: list[tuple[str, Hello]] = []
         self.changes = 0
         self.timers = Timers()
-        self.roster = Roster(tuple(f"host-{number}" for number in range(5)))
-        self.search = LeaderSearch(
+        self.roster = Roster(
+            tuple(f"host-{number}" for number in range(5)),
+            is_leader=lambda server: server is self.search.leader,
+        )
+        self.search: LeaderSearch = LeaderSearch(
             roster=self.roster,
             timers=self.timers,
             random=Random(1),

@@ -18,7 +18,6 @@ def refuse(roster: Roster, name: str, reason: RefusalReason, leader: str, now_us
     server = roster.servers[name]
     roster.admit(AnswerSource(name, ServerId(name, bytes(16)), b"", CLUSTER), server, now_us)
     roster.note_refusal(server, reason, LeaderHint(leader, leader))
-    roster.timer_us = now_us
 
 
 def test_a_refused_watch_shows_who_leads_now() -> None:
@@ -32,7 +31,7 @@ def test_a_refused_watch_shows_who_leads_now() -> None:
 
 def test_a_server_that_died_during_the_request_is_silent() -> None:
     """One lost datagram does not show that."""
-    roster = Roster(("a", "b", "c"))
+    roster = Roster(("a", "b", "c"), clock_us=lambda: 5 * SECOND)
     refuse(roster, "a", RefusalReason.NOT_LEADER, "b", 1)
     refuse(roster, "c", RefusalReason.NOT_LEADER, "", 5 * SECOND)
     for text in ("b leads", "start a and b"):

@@ -143,11 +143,11 @@ class WatchedServers:
         requests. 0 if never.
         """
 
-        self.searching: dict[PendingChanges, KnownServer] = {}
+        self._searching: dict[PendingChanges, KnownServer] = {}
         """The watch requests whose server may be gone (see `is_confirmed`), each mapped to its
         server. Such a request may move to a server that answers the search for the leader.
         """
-        self.leaving: dict[tuple[ReadChanges, int], PendingChanges] = {}
+        self._leaving: dict[tuple[ReadChanges, int], PendingChanges] = {}
         """The unsent requests whose result an identical request can share, by query and rounded
         timeout. `flush` empties the dict, because the answer to a request that was already sent
         could be too old for a later one.
@@ -160,7 +160,7 @@ class WatchedServers:
     def flush(self, now_us: int) -> None:
         """Queue the requests that may be sent now."""
         window = self.window
-        self.leaving = {}
+        self._leaving = {}
         if not window.has_work:
             return
 
@@ -170,7 +170,7 @@ class WatchedServers:
         repeated = window.take_repetitions(now_us)
         new = window.take_new(now_us, self._burst_left)
         self._burst_left -= len(new)
-        self._requests.queue |= dict.fromkeys(repeated + new)
+        self._requests.enqueue_all(repeated + new)
 
         if not self._burst_left and self._wake_up_us != self._burst_end_us:
             self._wake_up_us = self._burst_end_us
@@ -183,6 +183,58 @@ class WatchedServers:
             probed_us = self._probed_us[server.address] = now_us
             self._requests.send_once(server.address, Status, now_us)
         return probed_us
+
+    def register_unsent(self, request: PendingChanges, timeout_us: int) -> PendingChanges:
+        """Register an unsent request, and return the first identical one since the latest `flush`.
+        That may be `request` itself.
+        """
+        name = request.wanted._replace(watch=None), round(timeout_us / EQUAL_WITHIN_US)
+        return self._leaving.setdefault(name, request)
+
+    def note_answer(self, due_us: int, now_us: int) -> None:
+        """Record the answer to a request whose wait at the replica would have ended at `due_us`."""
+        self.answered_us = now_us
+        # An answer with changes comes before it is due, and counts as prompt. Otherwise a busy
+        # watch would measure only its lost answers, and its timeout would grow towards a second.
+        self.window.round_trips.note_unless_lost(max(0, now_us - due_us))
+
+    def stay_with(self, server: KnownServer | None) -> None:
+        """Let the watches that don't ask the leader use `server`, because it has answered."""
+        self.current = server
+
+    def note_failure(self, server: KnownServer, *, was_preferred: bool) -> None:
+        """Record that `server` has not served a request. `was_preferred` means that it was asked
+        because it is the leader.
+        """
+        if self.current is server:
+            self.current = None
+        if was_preferred:
+            self.failed_leader = server
+
+    def note_starvation(self, preferred_leader: KnownServer | None) -> None:
+        """Let the watches choose anew, because none was answered during a request's whole timeout.
+        `preferred_leader` is the leader, if that request has asked it.
+        """
+        self.current = None
+        self.failed_leader = preferred_leader or self.failed_leader
+
+    def note_lagging_follower(self, now_us: int) -> None:
+        """Record that a follower has refused a watch because it is behind the leader."""
+        self.behind_us = now_us
+
+    def begin_search(self, request: PendingChanges, server: KnownServer, now_us: int) -> None:
+        """Look for running servers, because `request` waits at a server that may be gone."""
+        self._searching[request] = server
+        self._requests.search.verify(now_us)
+
+    def end_search(self, request: PendingChanges) -> None:
+        """Stop looking for another server for `request`."""
+        self._searching.pop(request, None)
+
+    def is_searching(self, request: PendingChanges) -> bool:
+        """Whether `request` waits at a server that is still not known to run."""
+        server = self._searching.get(request)
+        return server is not None and not self.is_confirmed(server)
 
     def note_silence(self, server: KnownServer, now_us: int) -> None:
         """Record that `server` has answered neither a watch request nor a status probe."""
@@ -213,13 +265,13 @@ class WatchedServers:
         """
 
         def move(_now_us: int) -> None:
-            for request, server in list(self.searching.items()):
+            for request, server in list(self._searching.items()):
                 if self.is_confirmed(server):
-                    del self.searching[request]
+                    del self._searching[request]
                 elif self.is_confirmed(found) and request.may_ask(found):
                     request.leave(server)
 
-        if self.searching:
+        if self._searching:
             self._timers.schedule(now_us + MOVE_US, move)
 
     def is_silent(self, server: KnownServer) -> bool:
@@ -255,16 +307,16 @@ class PendingChanges(PendingRequest):
         """Addresses of the servers that refused this request, lacked its changes or were silent.
         They are skipped until all other servers have been tried.
         """
-        self.without_changes: set[str] = set()
+        self._without_changes: set[str] = set()
         """Addresses of the servers that lack the requested changes or belong to another cluster.
         This request does not ask them again.
         """
-        self.beginnings: list[tuple[int, Loss]] = []
+        self._beginnings: list[tuple[int, Loss]] = []
         """Where the history begins on the servers that lack the requested changes. Each such answer
         adds a pair: the revision after which the server has all changes, and why it lacks earlier
         ones.
         """
-        self.other_cluster: Cluster | None = None
+        self._other_cluster: Cluster | None = None
         """The cluster and recovery epoch that a server has reported, if they differ from those of
         the watch.
         """
@@ -301,8 +353,7 @@ class PendingChanges(PendingRequest):
         whether there is such a request.
         """
         self._may_share = False
-        name = self.wanted._replace(watch=None), round(self._timeout_us / EQUAL_WITHIN_US)
-        first = self._watched.leaving.setdefault(name, self)
+        first = self._watched.register_unsent(self, self._timeout_us)
         apart_us = abs(self.submitted_us - first.submitted_us)
         if first is self or first.is_ended or apart_us > EQUAL_WITHIN_US:
             return False
@@ -315,15 +366,14 @@ class PendingChanges(PendingRequest):
         """Whether this request waits at a server that may be gone. If so, the search for the leader
         must continue, because it also finds running servers to which the request can move.
         """
-        server = self._watched.searching.get(self)
-        return server is not None and not self._watched.is_confirmed(server)
+        return self._watched.is_searching(self)
 
     def leader_changed(self) -> None:
         """Do nothing: any server will do, and `WatchedServers.note_hello` moves the request."""
 
     def may_ask(self, server: KnownServer) -> bool:
         """Whether the server has not failed this request in the current round."""
-        return server.address not in self.avoided and server.address not in self.without_changes
+        return server.address not in self.avoided and server.address not in self._without_changes
 
     def leave(self, server: KnownServer) -> None:
         """Ask another server, if this request waits for the given one."""
@@ -336,10 +386,8 @@ class PendingChanges(PendingRequest):
             self._is_time_over = True
             return False
         # The first request gets more time with each answer of a large revision.
-        self._deadlines.remove(self.handle)
-        self._deadlines.add(
-            self.handle, max(self._deadlines.time_of(self._first.handle), now_us + 1)
-        )
+        first_us = self._deadlines.time_of(self._first.handle)
+        self._deadlines.postpone(self.handle, max(first_us, now_us + 1))
         return True
 
     def finish(self, value: Value | ClientError) -> None:
@@ -352,7 +400,7 @@ class PendingChanges(PendingRequest):
 
     def drop(self, *, is_answered: bool = False) -> None:
         super().drop(is_answered=is_answered)
-        self._watched.searching.pop(self, None)
+        self._watched.end_search(self)
         self._release_equals()
 
     def _release_equals(self) -> None:
@@ -394,8 +442,7 @@ class PendingChanges(PendingRequest):
 
         probed_us = None if answers else watched.probe(server, now_us)
         if not answers and not watched.is_confirmed(server):
-            watched.searching[self] = server
-            self.requests.search.verify(now_us)
+            watched.begin_search(self, server, now_us)
 
         self.tries += 1
         self._due_us = self._due_us or now_us + wait_ms * 1_000
@@ -417,7 +464,16 @@ class PendingChanges(PendingRequest):
         if wanted.range is not None:
             key, end, with_previous, is_new = wanted.range
             is_new = is_new and not self._held
-            return Watch(number, key, end, place, True, with_previous, is_new, wait_ms)
+            return Watch(
+                request=number,
+                key=key,
+                end=end,
+                place=place,
+                for_etcd=True,
+                with_previous=with_previous,
+                is_new=is_new,
+                wait_ms=wait_ms,
+            )
         watch = watch_of(number, wanted.prefix, place, wait_ms)
         return watch._replace(end=b"") if wanted.is_one_key else watch
 
@@ -445,13 +501,14 @@ class PendingChanges(PendingRequest):
             self._watched.note_silence(server, self.response_timer.checked_us)
             self._avoid(server)
         elif theirs is not None and theirs.cluster_id != self.wanted.cluster.cluster_id:
-            self.other_cluster = theirs  # it ignores what is meant for another cluster
-            self.without_changes.add(server.address)
+            self._other_cluster = theirs  # it ignores what is meant for another cluster
+            self._without_changes.add(server.address)
             self._avoid(server)
         else:
             self._late_at = server
             self._late_count += 1
-            self._watched.current = self._watched.current or server
+            if self._watched.current is None:
+                self._watched.stay_with(server)
 
         self.stop_waiting()
         self.repeat()
@@ -463,7 +520,7 @@ class PendingChanges(PendingRequest):
         """
         roster = self.requests.roster
         current = self._watched.current
-        useless = self.avoided | self.without_changes
+        useless = self.avoided | self._without_changes
 
         leader = self._preferred_leader()
         if leader is not None and leader.address not in useless:
@@ -500,8 +557,8 @@ class PendingChanges(PendingRequest):
         """
         roster = self.requests.roster
         self._rounds += 1
-        if self.without_changes and (
-            self._rounds > ROUNDS_MAXIMUM or self.without_changes.issuperset(roster.servers)
+        if self._without_changes and (
+            self._rounds > ROUNDS_MAXIMUM or self._without_changes.issuperset(roster.servers)
         ):
             self._lose()
         elif roster.needs_administrator(self.submitted_us):
@@ -512,12 +569,9 @@ class PendingChanges(PendingRequest):
 
     def _avoid(self, server: KnownServer) -> None:
         """Stop waiting for `server`, and skip it for the rest of this request's current round."""
-        if self._watched.current is server:
-            self._watched.current = None
-        if self._leader is server:
-            self._watched.failed_leader = server
+        self._watched.note_failure(server, was_preferred=self._leader is server)
         self.avoided.add(server.address)
-        self._watched.searching.pop(self, None)
+        self._watched.end_search(self)
         self._late_at = None
         self._late_count = 0
         self.stop_waiting()
@@ -552,10 +606,7 @@ class PendingChanges(PendingRequest):
         """
         server = self.requests.roster.server_of(source)
         after = self.wanted.after
-        self._watched.answered_us = now_us
-        # An answer with changes comes before it is due, and counts as prompt. Otherwise a busy
-        # watch would measure only its lost answers, and its timeout would grow towards a second.
-        self._watched.window.round_trips.note_unless_lost(max(0, now_us - self._due_us))
+        self._watched.note_answer(self._due_us, now_us)
 
         match answer:
             case WatchPage(_, Loss.NONE, current, place, data):
@@ -584,7 +635,7 @@ class PendingChanges(PendingRequest):
         one revision has arrived, request the rest.
         """
         if server is not self._leader:
-            self._watched.current = server
+            self._watched.stay_with(server)
 
         held = self._held
         if held and not (changes and changes[0].revision == held[0].revision):
@@ -599,20 +650,18 @@ class PendingChanges(PendingRequest):
                 held.pop()
             # A watch that starts in the future must not report that revision as progress.
             revision = min(place.after, current)
-            seen = self.requests.seen_keys
-            seen.highest = max(seen.highest, revision)
+            self.requests.seen_keys.raise_to(revision)
             self.finish(Changes(SharedChanges(held), revision, place.after < current))
             return
 
-        self._deadlines.remove(self.handle)
-        self._deadlines.add(self.handle, now_us + self._timeout_us)
+        self._deadlines.postpone(self.handle, now_us + self._timeout_us)
         self._ask_from(place, server)
         self.enqueue()
 
     def _lacks_changes(self, server: KnownServer | None, begins_after: int, loss: Loss) -> None:
-        self.beginnings.append((begins_after, loss))
+        self._beginnings.append((begins_after, loss))
         if server is not None:
-            self.without_changes.add(server.address)
+            self._without_changes.add(server.address)
             if self._is_asking(server):
                 self._avoid(server)
                 self.enqueue()
@@ -643,7 +692,7 @@ class PendingChanges(PendingRequest):
             else:
                 is_follower = answer.leader.name not in ("", source.identity.name)
                 if answer.reason is RefusalReason.NOT_READY and is_follower:
-                    self._watched.behind_us = now_us
+                    self._watched.note_lagging_follower(now_us)
                 self.repeat()
 
     def epoch_changed(self) -> None:
@@ -663,7 +712,7 @@ class PendingChanges(PendingRequest):
         waits_for_follower = self._watched.behind_us >= self.submitted_us
         if why is None and (waits_for_follower or self._is_server_busy()):
             self._end_without_changes()
-        elif why is None and self.without_changes:
+        elif why is None and self._without_changes:
             self._lose()
         else:
             super().give_up(why)
@@ -682,8 +731,7 @@ class PendingChanges(PendingRequest):
         # An overload does not end a watch. It asks again, perhaps at another server if this one has
         # answered no watch at all.
         if self._watched.answered_us < self.submitted_us:
-            self._watched.current = None
-            self._watched.failed_leader = self._leader or self._watched.failed_leader
+            self._watched.note_starvation(self._leader)
         if self.wanted.range is None:
             self.finish(Changes((), self.wanted.after, more=True))
         else:
@@ -692,13 +740,14 @@ class PendingChanges(PendingRequest):
     def why_unanswered(self) -> NoAnswer:
         # A request may wait in its window because all servers refuse the others.
         server = self.overloaded_server
-        if server is not None and not server.has_fallen_silent(self.requests.roster.timer_us):
+        now_us = self.requests.response_timers.timers.fired_us
+        if server is not None and not server.has_fallen_silent(now_us):
             return overloaded(server)
         return self.requests.roster.explain(self.submitted_us)
 
     def _lose(self, theirs: Cluster | None = None) -> None:
-        self.other_cluster = theirs or self.other_cluster
-        self.finish(_changes_lost(self))
+        self._other_cluster = theirs or self._other_cluster
+        self.finish(_changes_lost(self.wanted, self._other_cluster, self._beginnings))
 
 
 def is_later(one: Cluster, other: Cluster) -> bool:
@@ -706,11 +755,15 @@ def is_later(one: Cluster, other: Cluster) -> bool:
     return one.cluster_id == other.cluster_id and one.epoch > other.epoch
 
 
-def _changes_lost(pending: PendingChanges) -> ChangesLost:
-    after = pending.wanted.after
-    mine = pending.wanted.cluster
-    theirs = pending.other_cluster
-    begins_after, loss = min(pending.beginnings, default=(None, Loss.NONE))
+def _changes_lost(
+    wanted: ReadChanges, theirs: Cluster | None, beginnings: Sequence[tuple[int, Loss]]
+) -> ChangesLost:
+    """Build the error for a watch that can't continue. `theirs` is the servers' cluster if it is
+    not that of the watch, and `beginnings` says where their histories begin.
+    """
+    after = wanted.after
+    mine = wanted.cluster
+    begins_after, loss = min(beginnings, default=(None, Loss.NONE))
     if theirs is None:
         why = f"the changes after revision {after} are lost: {CAUSES[loss]}"
     elif theirs.cluster_id == mine.cluster_id:

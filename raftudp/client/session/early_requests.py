@@ -118,7 +118,7 @@ class EarlyRequests:
         ):
             return
 
-        server.repeated_us = now_us
+        server.note_repetition(now_us)
         if type(request) is Write:
             # After a real copy, the refusal of the first one would leave the outcome unknown.
             request = Write(NO_PROCESS, request.attempt + PROBE_OFFSET, request.commands)

@@ -96,7 +96,6 @@ class LeaderSearch:
 
         self.leader: KnownServer | None = None
         """The leader, if known. It may not be open to clients yet."""
-        roster.is_leader = lambda server: server is self.leader
         self._is_doubted = False
         """Whether the known leader may have failed or been replaced, usually because it left a
         request unanswered. An answer that only a leader can give resets the flag.
@@ -198,7 +197,7 @@ class LeaderSearch:
             return
 
         if reason is RefusalReason.NOT_OPEN:
-            server.is_open = False
+            server.note_not_open()
         self.leader = None
         self._pause(now_us)
         if hint.name and hint.name != server.name:
@@ -270,7 +269,7 @@ class LeaderSearch:
             if server in first_asked_us:
                 # In a rollout, the stopping leader may be the only server that can be asked for the
                 # new address, so this question does not wait for a timeout.
-                self._roster.maybe_moved.add(server.address)
+                self._roster.suspect_move(server.address)
             if now_us - first_asked_us.get(server, now_us) >= UNANSWERED_US:
                 self._roster.went_unanswered(server)
                 # A leader that is not open gets no requests, so only an unanswered Hello shows that

@@ -36,7 +36,7 @@ class LockEndings:
         """The lock releases whose callers still wait. Maps each operation's handle to the
         microseconds for which the release continues after its timeout; 0 if it ends at the timeout.
         """
-        self._writes: dict[int, PutWithTtl | None] = {}
+        self.detached: dict[int, PutWithTtl | None] = {}
         """The unfinished lock writes whose callers have given up, by handle. The value is the write
         if it tries to take a lock, and None if it releases one.
         """
@@ -49,18 +49,19 @@ class LockEndings:
         """Whether a release, or an attempt to take a lock whose caller has given up, is
         unfinished.
         """
-        return bool(self._writes or self._next or self.releases)
-
-    def __contains__(self, handle: object) -> bool:
-        return handle in self._writes
+        return bool(self.detached or self._next or self.releases)
 
     def note_release(self, handle: int, release: Release) -> None:
         """Track a release whose caller waits for it."""
         self.releases[handle] = ENDING_US if release.outlives_timeout else 0
 
+    def forget_release(self, handle: int) -> None:
+        """Stop tracking a release, because its caller gets the outcome now."""
+        del self.releases[handle]
+
     def add(self, handle: int, write: object) -> None:
         """Track a lock write that continues after its caller has given up."""
-        self._writes[handle] = write if wants_lock(write) else None
+        self.detached[handle] = write if wants_lock(write) else None
 
     def take_next(self) -> list[Transaction]:
         """Remove and return the queued transactions that release locks, for the session to
@@ -74,7 +75,7 @@ class LockEndings:
         """Process the result of a write whose caller has given up. If the write took a lock, queue
         the release of that lock.
         """
-        write = self._writes.pop(handle)
+        write = self.detached.pop(handle)
         if write is not None and isinstance(value, Swapped) and value.swapped:
             self._next.append(Transaction(((write.key, value.revision),), (), (write.key,)))
 

@@ -67,7 +67,7 @@ class MemberDiscovery:
             self._end()
             self._is_due = True
 
-    def has_no_leader(self, server: KnownServer, now_us: int) -> None:
+    def note_no_leader(self, server: KnownServer, now_us: int) -> None:
         """Handle the answer of `server` that it knows no leader. If the name of any server is
         unknown, the next `flush` asks `server` for the member list, at most `TRIES_MAXIMUM` times
         per session. In an outage it asks once per `OUTAGE_ASK_US`, because the members may have
@@ -102,7 +102,7 @@ class MemberDiscovery:
             self._requests.search.ask_once(member.address, now_us)
             self._others_due_us = now_us + min(outage_us, OUTAGE_ASK_US)
 
-    def has_leader(self, server: KnownServer, hint: LeaderHint, now_us: int) -> None:
+    def note_leader(self, server: KnownServer, hint: LeaderHint, now_us: int) -> None:
         """Handle the answer of `server` that names a leader. If the roster needs the member list to
         match the leader's address, ask `server` for it, at most once per `ASK_AGAIN_US`.
         """

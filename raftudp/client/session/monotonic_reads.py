@@ -56,6 +56,16 @@ class HighWaterMark:
         """The revision or log index that a replica must have reached to answer a new stale read."""
         return max(self.highest, self.before_recovery)
 
+    def raise_to(self, revision: int) -> None:
+        """Record that the session returns a result with this revision or log index."""
+        self.highest = max(self.highest, revision)
+
+    def accept_loss(self, *, after: int) -> None:
+        """Stop demanding what the session returned before the latest recovery, as far as it came
+        after this revision or log index.
+        """
+        self.before_recovery = min(self.before_recovery, after)
+
     def epoch_changed(self, *, is_same_cluster: bool) -> None:
         """Reset the mark for a new recovery epoch. The old mark is kept in `before_recovery`,
         unless the cluster was replaced by another.
@@ -87,8 +97,8 @@ class StaleRead:
         """
 
     def accepts(self, server: KnownServer | None, revision: int) -> bool:
-        """Whether an answer from `server` at `revision` is recent enough for this read. If not, the
-        server is recorded in `behind`.
+        """Record an answer from `server` at `revision`, and return whether it is recent enough for
+        this read. If not, the server is added to `behind`.
         """
         is_recent = revision >= self._minimum or revision >= self._mark.minimum
         if server is None:
@@ -114,8 +124,7 @@ class StaleRead:
         if not addresses:
             self._asked.clear()
             # The recovery may have lost what no replica has.
-            mark = self._mark
-            mark.before_recovery = min(mark.before_recovery, max(self.behind.values()))
+            self._mark.accept_loss(after=max(self.behind.values()))
             return None
 
         server = min(

@@ -5,7 +5,7 @@ a sequence number instead: see `writes`.
 """
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
@@ -94,14 +94,26 @@ class PendingRequests:
         """Return the request that an answer or refusal with this number belongs to, or None.
 
         A request for a named replica gets nothing from another one. So it also gets no challenge
-        with which another replica would execute an action.
+        with which another replica would execute an action. It looks for its replica instead.
         """
         request = self.by_number.get(number)
-        if request is None or request.replica_name in ("", source.identity.name):
+        if request is None or request.replica_name in (None, source.identity.name):
             return request
 
         request.look_elsewhere(source.identity.name)
         return None
+
+    def replace_number(self, old: int, new: int) -> None:
+        """Pass the answers with the number `new` to the request that had the number `old`."""
+        self.by_number[new] = self.by_number.pop(old)
+
+    def forget_number(self, number: int) -> None:
+        """Ignore further answers with this number."""
+        self.by_number.pop(number, None)
+
+    def enqueue_all(self, requests: Iterable[PendingRequest]) -> None:
+        """Let the next `flush` send these requests, which their send window has admitted."""
+        self.queue |= dict.fromkeys(requests)
 
     def give_up(self, why: NoAnswer, is_affected: Callable[[PendingOperation], bool]) -> None:
         """End the operations that `is_affected` selects with an error. Writes end first, because
@@ -192,12 +204,12 @@ class PendingRequest(PendingOperation):
     _refusals = 0
     overloaded_server: KnownServer | None = None
     """The server that last refused this request, if the reason was overload. None otherwise."""
-    replica_name = ""
-    """The name of the only replica that may answer. Empty if the caller named none."""
-    wrong_replica = ""
-    """The name of another replica that has answered at `directed_to`. Empty if none has."""
-    _detour = ""
-    """Why the request has left the address that its caller gave. Empty if it has not."""
+    replica_name: str | None = None
+    """The name of the only replica that may answer. None if the caller named none."""
+    _wrong_replica: str | None = None
+    """The name of another replica that has answered at `directed_to`. None if none has."""
+    _detour: str | None = None
+    """Why the request has left the address that its caller gave. None if it has not."""
 
     def __init__(
         self,
@@ -217,7 +229,7 @@ class PendingRequest(PendingOperation):
         self.directed_to = server
         """The address of the only server that is asked, if the caller named one."""
         if isinstance(server, ReplicaAddress):
-            self.replica_name = server.name
+            self.replica_name = server.name or None
             self.directed_to = str(server)  # the roster must not pass the name on to other requests
         self.is_for_leader = kind.receiver is Receiver.LEADER and server is None and not stale
 
@@ -263,11 +275,12 @@ class PendingRequest(PendingOperation):
         address counts as silent, so that the client looks for another IP address.
         """
         assert self.directed_to is not None
+        assert self.replica_name is not None
         roster = self.requests.roster
         own_address = roster.address_of_member(self.replica_name)
 
         if own_address in (None, self.directed_to):
-            self.wrong_replica = wrong_replica
+            self._wrong_replica = wrong_replica
             roster.went_unanswered(roster.server_at(self.directed_to))
         else:
             self._detour = f"{self.directed_to} leads to {wrong_replica}"
@@ -335,6 +348,17 @@ class PendingRequest(PendingOperation):
         self.tries = 0
         self.requests.by_number[self.number] = self
 
+    def move_to(self, window: RequestWindow[PendingRequest]) -> None:
+        """Leave the present send window after an answer, and wait for room in `window`."""
+        assert self.window is not None, "a request without a window never waits"
+        self.renumber()
+        self.requests.queue.pop(self, None)
+        self.requests.leaderless.pop(self, None)
+        self.window.remove(self, is_answered=True)
+
+        self.window = window
+        window.add(self, self.submitted_us)
+
     def stop_waiting(self) -> None:
         """Cancel the timer, unless other requests in the same message still wait."""
         timer = self.response_timer
@@ -356,13 +380,13 @@ class PendingRequest(PendingOperation):
         if self.directed_to is None:
             return self.requests.roster.explain(self.submitted_us)
 
-        if self.wrong_replica:
+        if self._wrong_replica is not None:
             text = (
                 f"{self.replica_name} does not answer: its address {self.directed_to} leads to"
-                f" {self.wrong_replica}. `raftudp status` shows which replicas run"
+                f" {self._wrong_replica}. `raftudp status` shows which replicas run"
             )
             return NoAnswer(text, "silent")
-        if self._detour:
+        if self._detour is not None:
             text = (
                 f"{self.replica_name} did not answer at {self.directed_to}, and {self._detour}."
                 " `raftudp status` shows which replicas run"

@@ -121,8 +121,8 @@ class PendingQuestion(PendingRequest):
             self._pause(now_us)
         return server
 
-    def _rejects(self, server: KnownServer | None, revision: int) -> bool:
-        """Whether an answer is too old for a stale read. If so, the read is sent to another server.
+    def _reject_if_old(self, server: KnownServer | None, revision: int) -> bool:
+        """Send a stale read to another server if this answer is too old. Returns whether it is.
 
         The read keeps its request number, so a late answer from an earlier server can still
         complete it.
@@ -179,7 +179,7 @@ class PendingQuestion(PendingRequest):
     def _take(self, source: AnswerSource, answer: Answer, _now_us: int) -> None:
         roster = self.requests.roster
         address = self.directed_to
-        if isinstance(answer, StatusAnswer) and address is not None and not self.replica_name:
+        if isinstance(answer, StatusAnswer) and address is not None and self.replica_name is None:
             if _is_from_wrong_replica(answer, address):
                 roster.went_unanswered(roster.server_at(address))
                 if not is_numeric(address):
@@ -189,11 +189,11 @@ class PendingQuestion(PendingRequest):
                     return
 
         if isinstance(answer, AskAnswer):  # the same result as that of a command
-            if not self._rejects(roster.server_of(source), answer.applied_index):
+            if not self._reject_if_old(roster.server_of(source), answer.applied_index):
                 self.finish(Replied(answer.data, answer.status, answer.applied_index))
         elif isinstance(answer, TxnAnswer):  # likewise
             receipt, pages = decode_result(answer.result)
-            if not self._rejects(roster.server_of(source), receipt.revision):
+            if not self._reject_if_old(roster.server_of(source), receipt.revision):
                 self.finish(Executed(receipt, pages, receipt.revision, request_id=""))
         elif isinstance(answer, BackupBlock):  # only this server has the next block
             server = roster.server_of(source)
@@ -213,7 +213,7 @@ class PendingQuestion(PendingRequest):
         if self.is_pausing and reason in RETRY_LATER:
             return  # an early repetition is refused too
 
-        timer.delivery.request = None
+        timer.delivery.forget_request()
         server = timer.server
         is_on_store = self.kind.scope is Scope.STORE
         self.note_refusal(server, reason)
@@ -292,8 +292,8 @@ def send_questions(
         confirmed_reads.start_timer(first.number)
 
     delivery = requests.transport.send(server.address, sent, now_us)
-    if delivery.request is not None:
-        delivery.request = message  # each kind of read has its own usual round trip
+    if sent is not message:
+        delivery.repeat_as(message)  # each kind of read has its own usual round trip
     for address, _, request in beside:
         requests.transport.send(address, request, now_us)
     expect_answers(questions, server, delivery, now_us)
@@ -313,8 +313,10 @@ def expect_answers(
     expect = questions[0].requests.response_timers.expect
     window = questions[0].window
     of_kind = None if window is None else window.round_trips
-    timer = expect(server, delivery, tries, ask_again, now_us, of_kind=of_kind)
-    timer.unanswered = len(questions)
+    timer = expect(
+        server, delivery, tries, ask_again, now_us, of_kind=of_kind, requests_count=len(questions)
+    )
+
     for question in questions:
         if question.response_timer is None or question.response_timer.server is not server:
             question.asked_us = now_us
@@ -364,7 +366,7 @@ class PendingGet(PendingQuestion):
         """
         if self.is_for_leader:
             self.requests.search.confirm(server)
-        elif self._rejects(server, applied_index):
+        elif self._reject_if_old(server, applied_index):
             return
         if is_first and len(result.value or b"") < BODY_BYTES_MINIMUM:
             if (timer := self.response_timer) is not None and timer.server is server:

@@ -1,7 +1,6 @@
 """Timers for answers: a request is repeated if its answer does not come in time."""
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from random import Random
 from typing import Final, NamedTuple
 
@@ -28,54 +27,80 @@ class SentRequest(NamedTuple):
     delivery: Delivery
 
 
-@dataclass(slots=True, eq=False)
 class ResponseTimer:
-    """Waits for the answers to one request."""
+    """Waits for the answers to one message."""
 
-    shared: ResponseTimers
-    server: KnownServer
-    delivery: Delivery
-    wait_us: int
-    on_timeout: Callable[[], None]
-    is_held: bool
-    unanswered: int = 1
-    """The number of requests in the message that still wait for an answer. The timer is
-    cancelled when it reaches 0.
-    """
-    checked_us: int = 0
-    """When the request timed out. 0 until then."""
-    _planned_us: int = 0
-    """The time from which the early repetition was planned."""
-    _timer: Timer | None = None
+    __slots__ = (
+        "_is_held",
+        "_on_timeout",
+        "_planned_us",
+        "_shared",
+        "_timer",
+        "_wait_us",
+        "checked_us",
+        "delivery",
+        "server",
+        "unanswered",
+    )
+
+    def __init__(
+        self,
+        shared: ResponseTimers,
+        server: KnownServer,
+        delivery: Delivery,
+        *,
+        wait_us: int,
+        on_timeout: Callable[[], None],
+        is_held: bool,
+        requests_count: int,
+    ) -> None:
+        """`is_held` means that the server may delay its answer. `requests_count` is the number of
+        requests that share the message.
+        """
+        self._shared = shared
+        self.server = server
+        self.delivery = delivery
+        self._wait_us = wait_us
+        self._on_timeout = on_timeout
+        self._is_held = is_held
+
+        self.unanswered = requests_count
+        """The number of requests in the message that still wait for an answer. The timer is
+        cancelled when it reaches 0.
+        """
+        self.checked_us = 0
+        """When the request timed out. 0 until then."""
+        self._planned_us = 0
+        """The time from which the early repetition was planned."""
+        self._timer: Timer | None = None
 
     def cancel(self) -> None:
         """Stop waiting, and send no more parts of the request."""
-        self.delivery.cancel()
-        self.shared.early.note_end(self.server, self.delivery)
-        self.delivery.request = None
+        self._shared.early.note_end(self.server, self.delivery)
+        self.delivery.end()
         if self._timer is not None:
             self._timer.cancel()
             self._end()
 
     def start(self, now_us: int) -> None:
         self._planned_us = now_us
-        early_us = self.shared.early.plan(self.server, self.delivery, now_us)
-        if early_us < now_us + self.wait_us:
-            self._timer = self.shared.timers.schedule(early_us, self._repeat_early)
+        early_us = self._shared.early.plan(self.server, self.delivery, now_us)
+        if early_us < now_us + self._wait_us:
+            self._timer = self._shared.timers.schedule(early_us, self._repeat_early)
         else:
-            self.wait_until(now_us + self.wait_us)
+            self.wait_until(now_us + self._wait_us)
 
     def _repeat_early(self, now_us: int) -> None:
         server = self.server
-        search = self.shared.search
+        search = self._shared.search
         sent_us = self.delivery.progress_us
         if sent_us > self._planned_us:
             # Parts have arrived meanwhile. The usual round trip counts from the last of them.
             self.start(sent_us)
             return
 
-        if now_us < sent_us + self.wait_us:
-            self.shared.early.repeat(server, self.delivery, now_us)
+        if now_us < sent_us + self._wait_us:
+            self._shared.early.repeat(server, self.delivery, now_us)
             was_idle = sent_us - (server.answered_us or 0) > IDLE_US
             # The budget of early repetitions limits this too. A large request has none.
             is_late = server.repeated_us == now_us or self.delivery.is_under_way
@@ -85,12 +110,12 @@ class ResponseTimer:
 
     def wait_until(self, when_us: int) -> None:
         """Schedule the next check of the request's timeout for `when_us`."""
-        self._timer = self.shared.timers.schedule(when_us, self._check)
+        self._timer = self._shared.timers.schedule(when_us, self._check)
 
     def _check(self, now_us: int) -> None:
         delivery = self.delivery
         server = self.server
-        wait_us = self.wait_us
+        wait_us = self._wait_us
         due_us = delivery.progress_us + wait_us
 
         if due_us > now_us:
@@ -103,15 +128,15 @@ class ResponseTimer:
         # A request in parts may wait behind others, whose acknowledgements show that all is well.
         since_us = now_us - wait_us if delivery.is_under_way else delivery.progress_us
         if (server.answered_us or 0) <= since_us:
-            self.shared.search.doubt(server, now_us)
+            self._shared.search.doubt(server, now_us)
 
         # The leader needs about as long for each follower as this client needed for the leader.
         if delivery.is_under_way or now_us < due_us + 2 * delivery.duration_us:
             self.wait_until(now_us + wait_us)
         else:
-            on_timeout = self.on_timeout
+            on_timeout = self._on_timeout
             self.checked_us = now_us
-            delivery.request = None
+            delivery.forget_request()
             self._end()
             on_timeout()
 
@@ -123,9 +148,11 @@ class ResponseTimer:
         But a watch would move to another replica.
         """
         return (
-            self.is_held
+            self._is_held
             and now_us < self.delivery.progress_us + TRANSFER_SILENCE_US
-            and self.shared.transport.is_receiving_from(self.server.address, now_us - self.wait_us)
+            and self._shared.transport.is_receiving_from(
+                self.server.address, now_us - self._wait_us
+            )
         )
 
     def _end(self) -> None:
@@ -133,7 +160,7 @@ class ResponseTimer:
         could free both.
         """
         self._timer = None
-        self.on_timeout = _already_ended
+        self._on_timeout = _already_ended
 
 
 def _already_ended() -> None:
@@ -151,7 +178,8 @@ class ResponseTimers:
         self.search = search
         self.early = EarlyRequests(transport)
         self._random = random
-        self._round_trips = RoundTrips()
+        self.round_trips = RoundTrips()
+        """How long the answers to writes and gets take."""
 
     def expect(
         self,
@@ -163,21 +191,28 @@ class ResponseTimers:
         *,
         held_us: int = 0,
         of_kind: RoundTrips | None = None,
+        requests_count: int = 1,
     ) -> ResponseTimer:
         """Call `on_timeout` if no answer comes in time.
 
         `tries`: how many earlier requests got no answer. `held_us`: how long the server may wait
         before it answers. `of_kind`: the round trips of this kind of request, if it may take longer
-        than a write or a get.
+        than a write or a get. `requests_count`: how many requests share the message.
 
         The time starts when the last part of the request arrived, as far as is known.
         """
-        timeout_us = self._round_trips.timeout_us
+        timeout_us = self.round_trips.timeout_us
         if of_kind is not None:
             timeout_us = max(timeout_us, of_kind.timeout_us)
         wait_us = held_us + retry_us(tries, self._random, minimum_us=timeout_us)
         response_timer = ResponseTimer(
-            self, server, delivery, wait_us, on_timeout, is_held=held_us > 0
+            self,
+            server,
+            delivery,
+            wait_us=wait_us,
+            on_timeout=on_timeout,
+            is_held=held_us > 0,
+            requests_count=requests_count,
         )
         if tries:  # after a timeout, a busy server must not get each request twice
             response_timer.wait_until(now_us + wait_us)
@@ -185,19 +220,12 @@ class ResponseTimers:
             response_timer.start(now_us)
         return response_timer
 
-    @property
-    def soonest_us(self) -> int:
-        """The shortest possible timeout for the first transmission of a request, allowing for
-        random variation.
-        """
-        return self._round_trips.timeout_us * 3 // 4
-
     def answered(self, server: KnownServer, asked_us: int) -> None:
         """Record the round-trip time of a write or a get, measured from its first transmission at
         `asked_us`. Call this only if no other server was asked.
         """
         if server.answered_us is not None:
-            self._round_trips.note_unless_lost(server.answered_us - asked_us)
+            self.round_trips.note_unless_lost(server.answered_us - asked_us)
 
     def later(self, action: Callable[[], None], now_us: int, refusals: int = 1) -> None:
         """Run an action after a pause, for example after a refusal that is temporary. From the

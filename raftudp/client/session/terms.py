@@ -59,6 +59,10 @@ class Terms:
         self.due_us |= dict.fromkeys(due, now_us + INTERVAL_US)
         return due
 
+    def epoch_changed(self) -> None:
+        """Make the check of each server's term due, because the cluster was recovered."""
+        self.due_us.clear()
+
     def receive(self, server: KnownServer | None, status: StatusAnswer, now_us: int) -> None:
         # Only terms that had a leader count: a candidate may be ahead of a working cluster.
         if not self.is_followed or status.cluster is None:

@@ -56,6 +56,8 @@ class RoundTrips:
         """How long to wait for an answer after the first transmission of a request, before random
         variation.
         """
+        self.soonest_us = RETRY_US_MINIMUM * 3 // 4
+        """The shortest time that random variation can make of `timeout_us`."""
         self._was_late = False
         self._wanted_us = RETRY_US_MINIMUM
         """The timeout that the round trips call for, before its limits apply."""
@@ -91,6 +93,7 @@ class RoundTrips:
         # `retry_us` subtracts up to a quarter. Adding a third makes up for that.
         self._wanted_us = (self._smoothed_us + margin_us) * 4 // 3
         self.timeout_us = min(max(self._wanted_us, RETRY_US_MINIMUM), RETRY_US_MAXIMUM)
+        self.soonest_us = self.timeout_us * 3 // 4
 
 
 class Deadlines:
@@ -134,6 +137,11 @@ class Deadlines:
             del self._handles[time_us]
             if len(self._times) > 2 * len(self._handles) + UNUSED_TIMES_MAXIMUM:
                 self._times = sorted(self._handles)
+
+    def postpone(self, handle: int, deadline_us: int) -> None:
+        """Give an operation that has not ended a new deadline."""
+        self.remove(handle)
+        self.add(handle, deadline_us)
 
     def time_of(self, handle: int) -> int:
         """The deadline of an operation that has not ended."""
@@ -182,6 +190,8 @@ class Timers:
     def __init__(self) -> None:
         self._heap: list[tuple[int, int, Timer]] = []
         self._numbers = count()
+        self.fired_us = 0
+        """The time of the latest `fire`."""
 
     def schedule(self, when_us: int, action: TimerAction) -> Timer:
         """Run `action` at `when_us`."""
@@ -206,6 +216,7 @@ class Timers:
 
     def fire(self, now_us: int) -> None:
         """Run all actions that are due."""
+        self.fired_us = now_us
         heap = self._heap
         while heap and heap[0][0] <= now_us:
             timer = heapq.heappop(heap)[2]

@@ -147,6 +147,10 @@ class RequestWindow[T]:
         if self._repetitions:
             self._repetitions.pop(request, None)
 
+    def note_page(self, now_us: int) -> None:
+        """Record that a range read in this window makes progress."""
+        self.progress_us = now_us
+
     def shrink(self) -> None:
         """Shrink the window by `SIZE_LOST` requests, but not below its minimum, because the cluster
         could not serve a request.
