@@ -96,7 +96,7 @@ class StaleRead:
         set is emptied when all servers have been tried.
         """
 
-    def accepts(self, server: KnownServer | None, revision: int) -> bool:
+    def admit(self, server: KnownServer | None, revision: int) -> bool:
         """Record an answer from `server` at `revision`, and return whether it is recent enough for
         this read. If not, the server is added to `behind`.
         """

@@ -129,7 +129,7 @@ class PendingQuestion(PendingRequest):
         """
         timer = self.response_timer
         server = server or (timer.server if timer else None)
-        if self._stale_read is None or self._stale_read.accepts(server, revision):
+        if self._stale_read is None or self._stale_read.admit(server, revision):
             return False
         if timer is not None and timer.server is server:
             self.stop_waiting()

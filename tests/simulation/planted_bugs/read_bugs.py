@@ -142,7 +142,7 @@ def _receive_as_stale(
 
 
 @bug("stale-read-goes-back", ["monotonic reads"], settings=LEADERSHIP)
-@replaces(StaleRead, "accepts")
+@replaces(StaleRead, "admit")
 def _accept_all(_self: StaleRead, _server: KnownServer | None, _revision: int) -> bool:
     """A client accepts a stale read's answer although its revision is lower than a revision that
     the client has already seen.
