@@ -17,6 +17,7 @@ Reading order:
 - `blocking_client`, `blocking_state` and `session_thread`: the blocking client
 - `async_client` and `async_state`: the one for asyncio
 - `client_base`: what both share; `methods`: the logic of their methods; `calls`: runs a request
+- `destination` and `cluster_moves`: which cluster a client uses; `waits`: how its calls pause
 - `contention`: the retries of `update`; `change_scope`: keeps them in one recovery epoch
 - `admin_calls`: builds the requests that change servers or the cluster
 - `keys`, `steps`, `restore_requests` and `many_keys`: calls for other parts of raftudp

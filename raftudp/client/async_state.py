@@ -1,33 +1,38 @@
 """The state of the client for asyncio. It runs the session in the thread of the event loop."""
 
 import asyncio
-import builtins
 import threading
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import cached_property, partial
-from typing import Final
+from typing import TYPE_CHECKING, Any, Final
 
 from raftudp.client import calls
+from raftudp.client.async_waits import AsyncWaits
 from raftudp.client.change_scope import CURRENT_SCOPE
-from raftudp.client.client_base import ClientState
+from raftudp.client.connection.destination import Destination
 from raftudp.client.connection.link import Link
+from raftudp.client.contention import CallQueues
+from raftudp.client.inspection.directory import Directory
 from raftudp.client.keys.keyspace import Keyspace
 from raftudp.client.locks.keeper_job import KeeperJob
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.locks.task_keeper import TaskKeeper
 from raftudp.client.requests import ClientOperation, Release, TimedQuestions
-from raftudp.client.results import (
-    Value,
-)
+from raftudp.client.results import Value
 from raftudp.client.session.client_session import Completion
 from raftudp.client.slots import Slots
+from raftudp.client.waits import Waits
 from raftudp.common.clock import monotonic_us
 from raftudp.common.python_advice import BEGUN_ANEW
 from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.diagnosis.places import Places
 from raftudp.errors import ClientError
-from raftudp.formats.wire.forks import fork_count, keep_inherited
+from raftudp.formats.wire.forks import PerProcess, keep_inherited
 from raftudp.limits import LONG_CALLS_AT_A_TIME
+
+if TYPE_CHECKING:
+    from raftudp.client.connection.cluster_moves import ClusterMoves
 
 TIMER_S_MINIMUM: Final = 0.001
 """Shortest delay of a timer, in seconds. Some event loops round delays to milliseconds, so a
@@ -51,20 +56,35 @@ NO_LOOP: Final = (
 type ResultReceiver = Callable[[Value | ClientError], None]
 
 
-class AsyncState(ClientState):
-    """The link of an `AsyncClient`, its pending calls, and the event loop that serves them."""
+class AsyncState:
+    """The `ClientState` of an `AsyncClient`: its link, its pending calls, and the event loop that
+    serves them.
+    """
 
     loop: asyncio.AbstractEventLoop
+    """The client's latest event loop. It is set by the first call, and valid while `_has_loop`."""
 
-    def _start(self) -> Link:
+    def __init__(
+        self,
+        open_link: partial[Link],
+        places: Places,
+        timeout_s: float,
+        moves: ClusterMoves | None = None,
+    ) -> None:
+        self.timeout_s = timeout_s
+        self.moves = moves
+        self.waits: Waits = AsyncWaits()
+        self.call_queues = PerProcess(CallQueues)
+        self.own_locks = OwnLocks()
+        self.work: set[Any] = set()
+
         self._has_loop = False
-        self._attaching: dict[int, threading.RLock] = {}
-        """One thread lock per process, by `fork_count`, held while the client attaches to an event
-        loop. A forked child needs its own, because the parent's may stay locked for ever.
-        """
+        self._attaching = PerProcess(threading.RLock)
+        """The lock that is held while the client attaches to an event loop."""
         self._keeper: TaskKeeper | None = None
 
-        self.link = self.open_link(self._wake)
+        self.link = open_link(self._wake)
+        self.destination = Destination(open_link, places, self.link.servers)
         self._outcomes: dict[int, asyncio.Future[Value | ClientError]] = {}
         self.receivers: dict[int, ResultReceiver] = {}
         """Callbacks for the results of operations that no task awaits, by handle."""
@@ -76,7 +96,14 @@ class AsyncState(ClientState):
         self._is_closed = False
         self._why_closed = calls.CLOSED
         self._is_link_closed = False
-        return self.link
+
+    @property
+    def directory(self) -> Directory:
+        return self.destination.directory
+
+    def follow_up(self) -> None:
+        if self.moves is not None:
+            self.moves.follow(self)
 
     def _attach(self) -> None:
         """Prepare an open client for calls from this process, and from the running event loop."""
@@ -88,12 +115,12 @@ class AsyncState(ClientState):
             loop = None
         if self.link.is_forked or not self._has_loop or loop is not self.loop:
             # If loops of several threads come at once, only one may get the session.
-            with self._attaching.setdefault(fork_count(), threading.RLock()):
+            with self._attaching.get():
                 self._take_loop(loop)
 
     def _take_loop(self, loop: asyncio.AbstractEventLoop | None) -> None:
         if self.link.is_forked:
-            link = self.open_link(self._wake, inherited=self.link)
+            link = self.destination.open_link(self._wake, inherited=self.link)
             self._end_after_fork()
             self.receivers = {}
             self.link = link
@@ -153,7 +180,7 @@ class AsyncState(ClientState):
         try:
             await self._wait_while(lambda: self._is_ending_locks, CLOSE_S)
         finally:
-            self.own_locks.on_end = self._lock_ended
+            self.own_locks.call_after_each_job(self._lock_ended)
             self._close_link()
 
     def _lock_ended(self) -> None:
@@ -200,8 +227,9 @@ class AsyncState(ClientState):
     def begin_anew(self) -> None:
         self._require_open()
         self.directory.forget_clusters()
-        link = self.open_link(self._wake)
-        link.session.terms.is_followed = self.link.session.terms.is_followed
+        link = self.destination.open_link(self._wake)
+        if self.link.session.terms.is_followed:
+            link.session.terms.follow()
         self._abandon(BEGUN_ANEW)
         self.link = link
         if self._has_loop and not self.loop.is_closed():
@@ -221,6 +249,10 @@ class AsyncState(ClientState):
                 self.receivers.pop(handle)(value)
             elif not outcome.done():
                 outcome.set_result(value)
+
+    def follow_terms(self) -> None:
+        """Make the session track the Raft terms, also after `begin_anew`."""
+        self.link.session.terms.follow()
 
     def cluster(self) -> Cluster | None:
         return self.link.cluster
@@ -247,26 +279,13 @@ class AsyncState(ClientState):
             long_comparisons=Slots(LONG_CALLS_AT_A_TIME),
         )
 
-    async def sleep(self, seconds: float) -> None:
-        await asyncio.sleep(seconds)
-
-    def new_event(self) -> asyncio.Event:
-        return asyncio.Event()
-
-    async def wait(self, event: asyncio.Event, seconds: float) -> None:
-        with suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                await event.wait()
-
-    async def run_slow[T](self, function: Callable[[], T]) -> T:
-        return await asyncio.to_thread(function)
-
     def current_link(self) -> Link:
         self._require_open()
         return self.link
 
     def separate(self) -> AsyncState:
-        return AsyncState(partial(self.current_link().separate), self.places, self.timeout_s)
+        open_link = partial(self.current_link().separate)
+        return AsyncState(open_link, self.destination.places, self.timeout_s)
 
     async def ask_servers(self, questions: TimedQuestions) -> dict[str, Value | ClientError]:
         self._require_open()
@@ -292,7 +311,7 @@ class AsyncState(ClientState):
 
     async def results_of(
         self, operations: Sequence[ClientOperation], timeout_s: float
-    ) -> builtins.list[Value | ClientError]:
+    ) -> list[Value | ClientError]:
         """Run operations at the same time. All are submitted before the caller can be cancelled."""
         handles = [self.begin(operation, timeout_s) for operation in operations]
         outcomes = [self._outcomes[handle] for handle in handles]

@@ -2,50 +2,63 @@
 
 import sys
 import threading
-import time
 import warnings
 import weakref
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from raftudp.client.change_scope import CURRENT_SCOPE
-from raftudp.client.client_base import ClientState
+from raftudp.client.connection.destination import Destination
 from raftudp.client.connection.session_thread import ResultQueue, SessionThread
+from raftudp.client.contention import CallQueues
+from raftudp.client.inspection.directory import Directory
 from raftudp.client.keys.keyspace import Keyspace
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.locks.thread_keeper import ThreadKeeper
 from raftudp.client.preloading import preload
 from raftudp.client.requests import ClientOperation, TimedQuestions
 from raftudp.client.results import Value
+from raftudp.client.waits import BlockingWaits, Waits
 from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.diagnosis.places import Places
 from raftudp.errors import ClientError
-from raftudp.formats.wire.forks import fork_count
+from raftudp.formats.wire.forks import PerProcess, fork_count
 
 if TYPE_CHECKING:
+    from raftudp.client.connection.cluster_moves import ClusterMoves
     from raftudp.client.connection.link import Link
+    from raftudp.common.connection import ConnectionSettings
 
 
-class BlockingState(ClientState):
-    """The session thread of a `Client`. The thread ends when this object is dropped, so this object
-    must not be part of a cycle of references.
+class BlockingState:
+    """The `ClientState` of a `Client`, which owns the session's thread. The thread ends when this
+    object is dropped, so this object must not be part of a cycle of references.
     """
 
-    def _start(self) -> Link:
-        self._starting: dict[int, threading.RLock] = {}
-        """One thread lock per process, by `fork_count`, held while a new session thread is started.
-        A forked child needs its own, because the parent's may stay locked for ever.
-        """
-        preload()
-        self._run_session(self.open_link)
-        return self._latest_thread.link
+    def __init__(
+        self,
+        open_link: partial[Link],
+        places: Places,
+        timeout_s: float,
+        moves: ClusterMoves | None = None,
+    ) -> None:
+        self.timeout_s = timeout_s
+        self.moves = moves
+        self.waits: Waits = BlockingWaits()
+        self.call_queues = PerProcess(CallQueues)
+        self.own_locks = OwnLocks()
+        self.work: set[Any] = set()
 
-    def _run_session(self, open_link: Callable[[Callable[[], None]], Link]) -> None:
+        self._starting = PerProcess(threading.RLock)
+        """The lock that is held while a forked process starts its session thread."""
+
+        preload()
         thread = SessionThread(open_link, self.own_locks)
-        self._finalizer = weakref.finalize(self, _warn_if_not_closed, thread)
-        self._finalizer.atexit = False
+        self._finalizer = _end_when_dropped(self, thread)
         self._latest_thread = thread
         """The latest session thread. After a fork, it may belong to the parent process."""
+        self.destination = Destination(open_link, places, thread.link.servers)
 
     @property
     def thread(self) -> SessionThread:
@@ -53,14 +66,36 @@ class BlockingState(ClientState):
         socket and session.
         """
         if self._latest_thread.fork_count != fork_count():
-            with self._starting.setdefault(fork_count(), threading.RLock()):
-                old = self._latest_thread
-                if old.fork_count != fork_count() and not (old.is_closed or sys.is_finalizing()):
-                    old.leave_to_parent()
-                    self.own_locks = OwnLocks()
-                    self._run_session(partial(self.open_link, inherited=old.link))
+            with self._starting.get():
+                self._replace_inherited_thread()
         self.follow_up()
         return self._latest_thread
+
+    def _replace_inherited_thread(self) -> None:
+        old = self._latest_thread
+        if old.fork_count == fork_count():  # another caller has replaced it
+            return
+        if old.is_closed or sys.is_finalizing():
+            return
+
+        old.leave_to_parent()
+        self.own_locks = OwnLocks()
+        open_link = partial(self.destination.open_link, inherited=old.link)
+        thread = SessionThread(open_link, self.own_locks)
+        self._finalizer = _end_when_dropped(self, thread)
+        self._latest_thread = thread
+
+    @property
+    def directory(self) -> Directory:
+        return self.destination.directory
+
+    def follow_up(self) -> None:
+        if self.moves is not None:
+            self.moves.follow(self)
+
+    def is_unrelated_up(self, up: ConnectionSettings) -> bool:
+        """See `ClusterMoves.is_unrelated_up`. False for a client that was given its servers."""
+        return self.moves is not None and self.moves.is_unrelated_up(up)
 
     async def ask_servers(self, questions: TimedQuestions) -> dict[str, Value | ClientError]:
         thread = self.thread
@@ -116,7 +151,7 @@ class BlockingState(ClientState):
 
     def begin_anew(self) -> None:
         self.directory.forget_clusters()
-        self.thread.renew(self.open_link(self.thread.wake))
+        self.thread.renew(self.destination.open_link(self.thread.wake))
 
     def cluster(self) -> Cluster | None:
         return self._latest_thread.link.cluster
@@ -134,19 +169,16 @@ class BlockingState(ClientState):
         return self.thread.link
 
     def separate(self) -> BlockingState:
-        return BlockingState(partial(self.current_link().separate), self.places, self.timeout_s)
+        open_link = partial(self.current_link().separate)
+        return BlockingState(open_link, self.destination.places, self.timeout_s)
 
-    async def sleep(self, seconds: float) -> None:
-        time.sleep(seconds)
 
-    def new_event(self) -> threading.Event:
-        return threading.Event()
-
-    async def wait(self, event: threading.Event, seconds: float) -> None:
-        event.wait(seconds)
-
-    async def run_slow[T](self, function: Callable[[], T]) -> T:
-        return function()
+def _end_when_dropped(
+    state: BlockingState, thread: SessionThread
+) -> weakref.finalize[[SessionThread], BlockingState]:
+    finalizer = weakref.finalize(state, _warn_if_not_closed, thread)
+    finalizer.atexit = False
+    return finalizer
 
 
 def _warn_if_not_closed(thread: SessionThread) -> None:

@@ -5,7 +5,7 @@ It is fair in two ways. The calls of one client for one key take turns, in the o
 arrival. Between clients, the pause after a conflict shrinks with each attempt, so a call that has
 waited for long is the most likely to win.
 
-The loop takes the time, random numbers and pauses only from its `WaitingClient`, so the simulator
+The loop takes the time, random numbers and pauses only from the client's `Waits`, so the simulator
 can run it.
 """
 
@@ -16,8 +16,10 @@ from enum import Enum
 from typing import Final, Literal, Protocol
 
 from raftudp.client.change_scope import ChangeScope
+from raftudp.client.waits import Event, Waits
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.errors import NotDone, OutcomeUnknown
+from raftudp.formats.wire.forks import PerProcess
 
 RESERVE_S: Final = 1.0
 """Seconds that must be left before the deadline for a call such as `update` to try again after a
@@ -50,33 +52,13 @@ type Conflict = Literal[_Conflict.CONFLICT]
 type Attempt[T] = Callable[[ContendedCall], Awaitable[T | Conflict]]
 
 
-class Event(Protocol):
-    """A `threading.Event` or an `asyncio.Event`."""
-
-    def is_set(self) -> bool: ...
-
-    def set(self) -> None: ...
-
-    def clear(self) -> None: ...
-
-
 class WaitingClient(Protocol):
     """The part of a `ClientState` that the retry loop uses."""
 
-    @property
-    def call_queues(self) -> CallQueues: ...
+    waits: Waits
+    call_queues: PerProcess[CallQueues]
 
     def cluster(self) -> Cluster | None: ...
-
-    def now_s(self) -> float: ...
-
-    def random(self) -> float: ...
-
-    async def sleep(self, seconds: float) -> None: ...
-
-    def new_event(self) -> Event: ...
-
-    async def wait(self, event: Event, seconds: float) -> None: ...
 
 
 class CallQueue:
@@ -99,14 +81,14 @@ class CallQueues:
         self._lock = threading.RLock()
         self._by_key: dict[str, CallQueue] = {}
 
-    def join(self, call: ContendedCall, waiter: WaitingClient) -> CallQueue:
+    def join(self, call: ContendedCall, waits: Waits) -> CallQueue:
         """Append `call` to the queue of its key, and return that queue. If other calls are ahead,
         `call.turn` becomes the event that wakes the call.
         """
         with self._lock:
-            queue = self._by_key.setdefault(call.key, CallQueue(waiter.now_s()))
+            queue = self._by_key.setdefault(call.key, CallQueue(waits.now_s()))
             if queue.calls:
-                call.turn = waiter.new_event()
+                call.turn = waits.new_event()
             queue.calls[call] = None
             return queue
 
@@ -156,7 +138,7 @@ class ContendedCall:
     """
 
     def __init__(
-        self, waiter: WaitingClient, key: object, timeout_s: float, scope: ChangeScope | None = None
+        self, client: WaitingClient, key: object, timeout_s: float, scope: ChangeScope | None = None
     ) -> None:
         """`scope` is that of an earlier write of the same change, if there was one."""
         self.key: Final = key.decode(errors="backslashreplace") if type(key) is bytes else str(key)
@@ -169,26 +151,32 @@ class ContendedCall:
         """
         self.had_early_attempt = False
 
-        self._waiter = waiter
+        self._client = client
+        self._waits = client.waits
         self._timeout_s = timeout_s
-        self._end_s = waiter.now_s() + timeout_s
+        self._end_s = self._waits.now_s() + timeout_s
         self._reserve_s = min(RESERVE_S, timeout_s / 2)
         self._patience_s = min(PATIENCE_S, timeout_s / 4)
         self._has_competed = False
 
         self._asked_in: Cluster | None = None
         """The recovery epoch that the client knew before the latest request."""
-        self._scope = scope or ChangeScope(waiter)
+        self._scope = scope or ChangeScope(client)
+
+    @property
+    def _queues(self) -> CallQueues:
+        """The client's queues in this process. The user's function may fork during a call."""
+        return self._client.call_queues.get()
 
     def begin_request(self) -> float:
         """Record the recovery epoch in which the next request is sent, and return its timeout in
         seconds. Raises NotDone if too little time is left, and OutcomeUnknown if the cluster was
         recovered after a conflict.
         """
-        self._asked_in = self._waiter.cluster()
+        self._asked_in = self._client.cluster()
         self._scope.check_conflict_holds(repr(self.key))
 
-        left_s = self._end_s - self._waiter.now_s()
+        left_s = self._end_s - self._waits.now_s()
         if self._has_competed and left_s < self._reserve_s / 2:
             raise self._contention()
         if left_s <= 0:
@@ -199,11 +187,11 @@ class ContendedCall:
         """Report that this attempt does not write, so that the calls queued for the same key may
         try at once. Calls that don't write can't conflict, and need not wait for each other.
         """
-        self._waiter.call_queues.let_all_try(self)
+        self._queues.let_all_try(self)
 
     def _spare_s(self) -> float:
         """How long this call may still wait before an attempt."""
-        return self._end_s - self._reserve_s - self._waiter.now_s()
+        return self._end_s - self._reserve_s - self._waits.now_s()
 
     def _contention(self) -> NotDone:
         return NotDone(
@@ -215,7 +203,7 @@ class ContendedCall:
     async def run[T](self, attempt: Attempt[T]) -> T:
         """Repeat `attempt` until it has no conflict. Raises NotDone if the time is over first."""
         try:
-            queue = self._waiter.call_queues.join(self, self._waiter)
+            queue = self._queues.join(self, self._waits)
             return await self._repeat(attempt, queue)
         except OutcomeUnknown:
             raise
@@ -224,21 +212,21 @@ class ContendedCall:
             self._scope.check_conflict_holds(repr(self.key))
             raise
         finally:
-            self._waiter.call_queues.leave(self)
+            self._queues.leave(self)
 
     async def _repeat[T](self, attempt: Attempt[T], queue: CallQueue) -> T:
-        waiter = self._waiter
+        waits = self._waits
         conflicts = 0
         while True:
             was_stalled = await self._wait_in(queue)
-            began_s = waiter.now_s()
+            began_s = waits.now_s()
             result = await self._scope.run(attempt, self)
-            ended_s = waiter.now_s()
+            ended_s = waits.now_s()
 
             if was_stalled and ended_s >= queue.moved_s + self._patience_s:
                 # The cluster answers, so the function of the first call blocks. If that call
                 # stayed first, each later one would wait for it again.
-                waiter.call_queues.remove_first(queue, self)
+                self._queues.remove_first(queue, self)
             queue.moved_s = ended_s
 
             self._scope.check_conflict_holds(repr(self.key))
@@ -249,16 +237,16 @@ class ContendedCall:
             # may have sent the write through another client or thread, so record it here too.
             self._scope.binding.note_conflict(self._asked_in)
             conflicts += 1
-            waiter.call_queues.wait_again(queue, self)
+            self._queues.wait_again(queue, self)
             await self._pause(conflicts, ended_s - began_s)
 
     async def _wait_in(self, queue: CallQueue) -> bool:
         """Wait until this call is first in its queue, or is woken for an early attempt, or the
         queue has stalled (see `PATIENCE_S`). Returns whether it has stalled.
         """
-        waiter = self._waiter
+        waits = self._waits
         while self.turn is not None and not self.turn.is_set():
-            patience_s = queue.moved_s + self._patience_s - waiter.now_s()
+            patience_s = queue.moved_s + self._patience_s - waits.now_s()
             if patience_s <= 0:
                 # This is no contention: the cluster does not answer, or the function of the first
                 # call blocks. It may even wait for this call.
@@ -266,7 +254,7 @@ class ContendedCall:
             if (spare_s := self._spare_s()) <= 0:
                 raise self._contention()
             self._has_competed = True
-            await waiter.wait(self.turn, min(patience_s, spare_s))
+            await waits.wait(self.turn, min(patience_s, spare_s))
         return False
 
     async def _pause(self, conflicts: int, attempt_s: float) -> None:
@@ -277,4 +265,4 @@ class ContendedCall:
         if (spare_s := self._spare_s()) <= 0:
             raise self._contention()
         longest_s = min(PAUSE_FACTOR * attempt_s, PAUSE_S_MAXIMUM) / conflicts
-        await self._waiter.sleep(self._waiter.random() * min(longest_s, spare_s))
+        await self._waits.sleep(self._waits.random() * min(longest_s, spare_s))

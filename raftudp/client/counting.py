@@ -85,14 +85,14 @@ async def increment(
         check_ttl(ttl_ms)
 
     state = state_of(client)
-    began_s = state.now_s()
+    began_s = state.waits.now_s()
     timeout_s = calls.call_timeout(timeout, state.timeout_s)
     scope = ChangeScope(state)  # one for the command and the loop, which is its retry
     if abs(by) <= COUNTER_MAXIMUM and not overrides_any(client, _USED_METHODS):
         command = Increment(calls.in_bytes(key), by, new_lease_id() if ttl_ms else 0, ttl_ms)
         if (number := await scope.run(_by_command, state, command, timeout_s)) is not None:
             return number
-        timeout_s -= state.now_s() - began_s
+        timeout_s -= state.waits.now_s() - began_s
 
     call = ContendedCall(state, key, timeout_s, scope)
     return await call.run(partial(_attempt, client, key, by, ttl_ms))

@@ -40,7 +40,7 @@ async def view_of(state: ClientState) -> ClientView:
         results = await state.results_of(questions, STATUS_TIMEOUT_S)
         outcomes |= zip((str(one.server) for one in questions), results, strict=True)
         directory.learn(outcomes)
-    servers = await state.run_slow(lambda: _located(directory.report(outcomes)))
+    servers = await state.waits.run_slow(lambda: _located(directory.report(outcomes)))
     return ClientView(servers, read if isinstance(read, ClientError) else None, is_in_pod())
 
 

@@ -99,10 +99,10 @@ def test_contention_ends_with_advice(client: Any, done: Any) -> None:
     async def compete(operation: object) -> None:
         if is_write(operation):
             client.replicas.write(Put(b"n", b"10"))
-            state_of(client).now_s = lambda: 60
+            state_of(client).waits.now_s = lambda: 60
 
     client.before = compete
-    state_of(client).now_s = lambda: 0
+    state_of(client).waits.now_s = lambda: 0
     with pytest.raises(NotDone, match=r"too much contention.*more keys"):
         done(client.increment("n"))
 

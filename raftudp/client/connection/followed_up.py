@@ -13,7 +13,7 @@ from typing import Final
 
 from raftudp.common.connection import ConnectionSettings, up_at
 from raftudp.errors import RaftudpError
-from raftudp.formats.wire.forks import fork_count
+from raftudp.formats.wire.forks import PerProcess
 
 CHECK_S: Final = 0.1
 """The shortest time between two checks whether a running `raftudp up` has a new cluster. A restart
@@ -31,10 +31,8 @@ class FollowedUp:
         self._created_ns = _created_ns(connection)
         self._next_check_s = 0.0
         self._is_switching = False
-        self._locks: dict[int, threading.RLock] = {}
-        """One thread lock per process, by `fork_count`, held while the client moves to another
-        cluster. A forked child needs its own, because the parent's may stay locked for ever.
-        """
+        self._lock = PerProcess(threading.RLock)
+        """The lock that is held while the client moves to another cluster."""
 
     def is_used(self, up: ConnectionSettings) -> bool:
         """Whether the `raftudp up` described by `up` uses the same directory as the client's
@@ -61,7 +59,7 @@ class FollowedUp:
             return
 
         # If the client is closed, or the new run has ended too, the user's call reports that.
-        with self._locks.setdefault(fork_count(), threading.RLock()), suppress(RaftudpError):
+        with self._lock.get(), suppress(RaftudpError):
             if self._is_switching or (found := up_at(self.connection.servers)) is None:
                 return
             if not self.is_used(found) and self.is_successor(found):

@@ -11,7 +11,7 @@ from weakref import WeakValueDictionary
 
 from raftudp.common.connection import ConnectionSettings
 from raftudp.errors import ConfigurationError
-from raftudp.formats.wire.forks import fork_count
+from raftudp.formats.wire.forks import PerProcess
 
 
 class PytestRun(Protocol):
@@ -82,10 +82,8 @@ class FollowedRun:
         # with the shared cluster. A client from before the plugin was loaded moves at once.
         self._seen = (runs[-1], runs[-1].tests) if runs else None
         self._is_switching = False
-        self._locks: dict[int, threading.RLock] = {}
-        """One thread lock per process, by `fork_count`, held while the client moves to another
-        cluster. A forked child needs its own, because the parent's may stay locked for ever.
-        """
+        self._lock = PerProcess(threading.RLock)
+        """The lock that is held while the client moves to another cluster."""
 
     def add_mirror(self, mirror: Syncable) -> None:
         """Register a mirror to be synced before each test, so that no test sees what an earlier one
@@ -108,7 +106,7 @@ class FollowedRun:
             self._require_test_cluster()
             return
 
-        with self._locks.setdefault(fork_count(), threading.RLock()):
+        with self._lock.get():
             if self._is_switching:
                 return
             if (shared := now[0].connection()) != self._connection:

@@ -291,4 +291,4 @@ class JobSearch:
             self._survey_due_s = self._now_s() + SURVEY_INTERVAL_S
         elif survey.idle_before:
             longest_s = self._random.uniform(PAUSE_S_MAXIMUM / 2, PAUSE_S_MAXIMUM)
-            await queue.state.sleep(min(survey.idle_before * PAUSE_S_PER_WORKER, longest_s))
+            await queue.state.waits.sleep(min(survey.idle_before * PAUSE_S_PER_WORKER, longest_s))

@@ -107,7 +107,7 @@ class QueueWorker[LeaseT: (Lease, AsyncLease), T](ABC):
                 return True  # one worker is enough to log the error, and to try again
             _LOG.warning("a worker of %r will try again: %s", key_text(self._queue.prefix), error)
             if not self._is_stopping:
-                await self._idle(lambda: state.sleep(RETRY_S))
+                await self._idle(lambda: state.waits.sleep(RETRY_S))
             return False
         return True
 
@@ -264,7 +264,7 @@ class QueueWorker[LeaseT: (Lease, AsyncLease), T](ABC):
                 if self._is_stopping or not is_passing(error) or isinstance(error, _REFUSALS):
                     raise
                 _LOG.warning("%s must wait: %s", self._queue.describe(claim), error)
-                await self._queue.state.sleep(RETRY_S)
+                await self._queue.state.waits.sleep(RETRY_S)
 
     def _describe_attempt(self, claim: JobClaim) -> str:
         queue = self._queue

@@ -25,7 +25,7 @@ from raftudp.client.watches.mirror_form import NO_VALUE, MirrorForm, NoValue, Pl
 from raftudp.client.watches.watch_iterator import Watch, WatchState
 from raftudp.common.clock import boot_us, monotonic_s
 from raftudp.errors import ChangesLost, ClientError, InvalidRequest, NoAnswer, NotDone
-from raftudp.formats.wire.forks import fork_count
+from raftudp.formats.wire.forks import PerProcess, fork_count
 
 if TYPE_CHECKING:  # a blocking program does not load asyncio
     import asyncio
@@ -379,13 +379,11 @@ class ThreadMirror[K, V](MirrorState[Watch, K, V]):
             raise InvalidRequest("an `async def` function needs `AsyncClient.mirror`")
 
         super().__init__(form, start_watch, on_change, wait=wait)
-        self._restarts: dict[int, threading.Lock] = {}
-        """One thread lock per process, by `fork_count`, held while the mirror's thread is
-        started.
-        """
+        self._starting = PerProcess(lambda: threading.Lock())  # noqa: PLW0108  # gevent replaces it
+        """The lock that is held while the mirror's thread is started."""
 
-        if followed := state_of(self._watch._client).followed_run:
-            followed.add_mirror(self)
+        if moves := state_of(self._watch._client).moves:
+            moves.add_mirror(self)
         self._is_deferred = uwsgi_will_fork()
         """Whether the start of the mirror's thread is postponed, because uWSGI will fork this
         process. Until it starts, reads reload the contents themselves.
@@ -423,7 +421,7 @@ class ThreadMirror[K, V](MirrorState[Watch, K, V]):
 
     def _start_here(self) -> None:
         """Start the thread, if the start was deferred or the process was forked."""
-        with self._restarts.setdefault(fork_count(), threading.Lock()):
+        with self._starting.get():
             if not (self._is_deferred or self._is_forked):
                 return
 

@@ -8,6 +8,7 @@ in another PID namespace. So each process also marks a page of memory that Linux
 import mmap
 import os
 import sys
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
@@ -46,6 +47,20 @@ def fork_count() -> int:
     # Several threads may notice the fork at the same time. They all get the same number.
     _MARKS.setdefault(count + 1, _new_mark())
     return count + 1
+
+
+class PerProcess[T]:
+    """An object of which each process has its own, such as a thread lock. The lock that a forked
+    child inherits may stay locked for ever, because the thread that held it is gone.
+    """
+
+    def __init__(self, create: Callable[[], T]) -> None:
+        self._create = create
+        self._by_fork_count: dict[int, T] = {}
+
+    def get(self) -> T:
+        """Return the object of this process. All threads get the same one, without a lock."""
+        return self._by_fork_count.setdefault(fork_count(), self._create())
 
 
 def keep_inherited(owner: object) -> None:

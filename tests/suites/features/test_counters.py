@@ -144,8 +144,8 @@ def test_updates_of_one_client_take_turns(new_client: AsyncClient) -> None:
 def test_an_update_may_wait_for_others_of_its_key(other: Client) -> None:
     """Only the first of them waits for its turn."""
     waits = []
-    wait = state_of(other).wait
-    state_of(other).wait = lambda *arguments: waits.append(arguments) or wait(*arguments)
+    wait = state_of(other).waits.wait
+    state_of(other).waits.wait = lambda *arguments: waits.append(arguments) or wait(*arguments)
 
     def outer(value: bytes | None) -> bytes:
         if value is None:
@@ -160,9 +160,9 @@ def test_an_update_may_wait_for_others_of_its_key(other: Client) -> None:
 
 def test_updates_that_change_nothing_need_no_turns(other: Client) -> None:
     waiting = threading.Semaphore(0)
-    wait = state_of(other).wait
-    state_of(other).wait = lambda *arguments: waiting.release() or wait(*arguments)
-    state_of(other).now_s = lambda: 0.0  # so no call loses its patience
+    wait = state_of(other).waits.wait
+    state_of(other).waits.wait = lambda *arguments: waiting.release() or wait(*arguments)
+    state_of(other).waits.now_s = lambda: 0.0  # so no call loses its patience
     together = threading.Barrier(2, timeout=TIMEOUT_S)
 
     def first(_: bytes | None) -> None:
@@ -183,7 +183,7 @@ def test_an_update_that_always_loses_says_so(client: Any, other: Client, done: A
     now_s = [0.0]
     timeouts = []
     get = client.get
-    state_of(client).now_s = lambda: now_s[0]
+    state_of(client).waits.now_s = lambda: now_s[0]
     client.get = lambda key, timeout: timeouts.append(timeout) or get(key)
     numbers = count()
 

@@ -83,6 +83,8 @@ def test_sync_follows_a_new_cluster_with_lower_revisions(real: RealCluster) -> N
         while client.put("new/b", "old").revision <= revision:
             pass
         with client.mirror("new/") as mirror:
-            state_of(client).switch(ConnectionSettings(real.servers, real.key_file, None))
+            new = ConnectionSettings(real.servers, real.key_file, None)
+            state_of(client).destination.move_to(new, is_found_up=False)
+            client.begin_anew()
             mirror.sync()
             assert mirror.copy() == {b"new/a": b"new"}

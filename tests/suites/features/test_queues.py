@@ -208,7 +208,7 @@ def test_a_job_can_be_finished_after_its_lease_unless_it_was_claimed(
 
     queue = other.queue("q/", int, ttl=LONG_S)
     queue.put(1)
-    with patch.object(state_of(other), "sleep", AsyncMock()):
+    with patch.object(state_of(other).waits, "sleep", AsyncMock()):
         drain(queue, run)
     assert other.list_names() == [b"second" if is_taken else b"first"]
 
@@ -233,7 +233,7 @@ def test_a_job_that_was_told_of_its_loss_runs_again(
             raise ValueError("the clean-up has failed")
 
     other.put("q/waiting/a", "1")
-    with patch.object(state_of(other), "sleep", AsyncMock()):
+    with patch.object(state_of(other).waits, "sleep", AsyncMock()):
         drain(other.queue("q/", int, ttl=LONG_S), run)
 
     assert seen == [1, 2]
@@ -756,7 +756,7 @@ def test_a_worker_reports_a_lost_claim_and_pauses(
 ) -> None:
     queue = other.queue("q/", int, ttl=LONG_S)
     queue.put(1)
-    with patch.object(state_of(other), "sleep", AsyncMock()) as sleep:
+    with patch.object(state_of(other).waits, "sleep", AsyncMock()) as sleep:
         drain(queue, lambda job: job.attempt == 1 and other.delete(f"q/claims/{job.id}"))
     assert "no longer has the job" in caplog.text and not other.list()
     sleep.assert_any_await(RETRY_S)
@@ -776,7 +776,7 @@ def test_a_job_does_not_run_again_if_its_removal_fails_once(other: Client) -> No
     queue.put(1)
     with (
         patch.object(QueueKeys, "remove", fail_once),
-        patch.object(state_of(other), "sleep", AsyncMock()) as sleep,
+        patch.object(state_of(other).waits, "sleep", AsyncMock()) as sleep,
     ):
         drain(queue, lambda job: seen.append(job.attempt))
     assert seen == [1] and not other.list()
@@ -800,7 +800,7 @@ def test_lost_answers_cost_no_attempt(other: Client) -> None:
     other.transact(put={f"q/waiting/{number}": str(number) for number in range(7)})
     with (
         patch.object(state_of(other), "result_of", lose_first),
-        patch.object(state_of(other), "sleep", AsyncMock()),
+        patch.object(state_of(other).waits, "sleep", AsyncMock()),
     ):
         drain(queue, lambda job: seen.append(job.value))
     assert seen == list(range(7)) and len(sent) == 7 and not other.list()
@@ -821,7 +821,7 @@ def test_a_job_does_not_start_if_its_claim_is_answered_after_the_lease(other: Cl
     queue.put(1)
     with (
         patch.object(QueueWorker, "_attempt", late),
-        patch.object(state_of(other), "sleep", AsyncMock()),
+        patch.object(state_of(other).waits, "sleep", AsyncMock()),
     ):
         drain(queue, lambda job: seen.append(job.attempt))
     assert seen == [2]

@@ -161,7 +161,7 @@ def test_updates_of_many_threads_are_all_counted(
     def interfere(value: bytes | None) -> str:
         client.put("n", (value or b"") + b"+")
         if value == b"1++":  # the time ends between two requests, so the outcome is known
-            monkeypatch.setattr(state_of(client), "now_s", lambda: 2**63)
+            monkeypatch.setattr(state_of(client).waits, "now_s", lambda: 2**63)
         return "mine"
 
     with pytest.raises(NotDone, match="other clients changed the key"):
