@@ -19,9 +19,10 @@ from typing import NamedTuple
 
 from raftudp.server.runtime.stopping.parent_death_signal import kill_after
 from raftudp.simulation.checks.violations import Stuck, Violation
+from raftudp.simulation.results import Counts, RunResult
 from raftudp.simulation.settings import Settings
 from raftudp.simulation.trace_lines import line
-from raftudp.simulation.world import LAST_EVENTS, Counts, RunResult, World
+from raftudp.simulation.world import LAST_EVENTS, World
 
 SEEDS_AHEAD = 2
 """The number of runs that are submitted ahead for each process, so that none is idle while another

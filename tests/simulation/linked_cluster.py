@@ -64,7 +64,7 @@ class LinkedCluster(World):
         object.__setattr__(self._environment, "drawn_faults", self.drawn_faults)
         self.network._batch_interval_us = 1
         self.create_cluster()
-        self.network.is_faulty = False
+        self.network.heal()
 
     @property
     def leader(self) -> Process:

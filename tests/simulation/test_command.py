@@ -14,9 +14,10 @@ from raftudp.cli.simulate import simulate
 from raftudp.simulation import runner
 from raftudp.simulation.checks.violations import Stuck
 from raftudp.simulation.planted_bugs.planting import Missed, planted
+from raftudp.simulation.results import RunResult
 from raftudp.simulation.schedules.scenes import BUG_SCENES
 from raftudp.simulation.settings import FAULTS, Settings
-from raftudp.simulation.world import RunResult, World
+from raftudp.simulation.world import World
 from tests.simulation.planted_bugs.all_bugs import find_planted_bug
 
 FIELDS = [

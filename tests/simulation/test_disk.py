@@ -192,7 +192,7 @@ def test_crashes_while_a_log_is_truncated_or_replaced(monkeypatch: pytest.Monkey
         if not is_durable and (outputs.truncate_after is not None or outputs.installed):
             identity, _ = storage.simulated_writer.announced
             (process,) = (one for one in world.pods.running() if one.identity == identity)
-            process.crash_after = 0
+            process.plan_crash(after_points=0)
         return is_durable
 
     def note_and_check(

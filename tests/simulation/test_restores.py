@@ -11,9 +11,10 @@ from raftudp.core.store.restores.commands import LeaseRule, Source
 from raftudp.operations.administration.restore_steps import RestoreStage
 from raftudp.simulation.planted_bugs.planting import PlantedBug
 from raftudp.simulation.restores.files import empty_backup
+from raftudp.simulation.results import Counts
 from raftudp.simulation.runner import Report
 from raftudp.simulation.settings import Fault, Settings
-from raftudp.simulation.world import Counts, World
+from raftudp.simulation.world import World
 from tests.simulation.planted_bugs import holder_bugs, restore_bugs
 from tests.simulation.schedules.restore_schedules import (
     RestoreWorld,

@@ -8,8 +8,8 @@ import pytest
 from raftudp.core.store.restores.commands import LeaseRule, Source
 from raftudp.formats.wire.admin_messages import OpenForRestore
 from raftudp.simulation.environment.simulated_clock import MILLION
+from raftudp.simulation.results import RunResult
 from raftudp.simulation.users.operators import Operator, init_after_total_loss, recovery
-from raftudp.simulation.world import RunResult
 from tests.simulation.schedules.service_schedules import (
     ServiceWorld,
     failing_workers,

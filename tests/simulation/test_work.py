@@ -90,7 +90,7 @@ def test_a_slice_with_many_sessions_is_loaded_in_one_step() -> None:
     with CrowdedWorld(3, 0) as world:
         world.create_cluster()
         world.start_clients()
-        crowd = world.crowds[0]
+        crowd = world.crowds.members[0]
         for number in range(200):
             crowd._start_process()
             crowd.submit(Put(b"c0", b"%d" % number))

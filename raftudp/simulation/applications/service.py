@@ -200,18 +200,16 @@ class Service:
         self.stop_producers()
 
     @property
-    def unsettled(self) -> str:
-        """A description of the producers or jobs that keep the run from ending. The string is empty
-        if there are none.
-        """
+    def unsettled(self) -> str | None:
+        """A description of the producers or jobs that keep the run from ending, or None."""
         if any(one.is_alive for one in self._producers):
             return "a producer has not ended"
         if not (self.workers and self._pods.running()):
-            return ""
+            return None
         latest = max(self._pods.running(), key=lambda one: one.replica.last_applied)
         keys = [key for key, _ in latest.state_machine.store.records.items()]
         jobs = [key for key in keys if key.startswith((WAITING, RUNNING))]
-        return f"the jobs {jobs} are left to {list(self.workers)}" if jobs else ""
+        return f"the jobs {jobs} are left to {list(self.workers)}" if jobs else None
 
     def end_all(self) -> None:
         """End all programs, because the run is over."""

@@ -22,7 +22,7 @@ class IncompleteEntries:
     def __init__(self) -> None:
         self.counts: Counter[str] = Counter()
         """The counts of events that concern partly received log entries. The keys are field names
-        of `world.Counts`.
+        of `results.Counts`.
         """
 
     def before_message(self, state: State, received: object) -> None:

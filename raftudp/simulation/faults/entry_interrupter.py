@@ -53,7 +53,7 @@ class EntryInterrupter:
         self._held: list[HeldPacket] = []
         self._is_fault_planned = self._is_fault_over = False
 
-        network.intercept = self._intercept
+        network.start_intercepting(self._intercept)
         schedule.after(LASTS_US, self._end)
 
     def _intercept(self, source: str, destination: str, packet: object) -> bool:
@@ -89,8 +89,7 @@ class EntryInterrupter:
         self._cause_fault(leader, follower)
 
     def _end(self) -> None:
-        if self._network.intercept == self._intercept:
-            self._network.intercept = None
+        self._network.stop_intercepting(self._intercept)
         held = self._held
         self._held = []
         self._network.deliver_soon(held)

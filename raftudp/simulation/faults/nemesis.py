@@ -123,7 +123,7 @@ class Nemesis:
         to lose that process's data.
         """
         victim = self._choose_process(processes)
-        victim.crash_after = self._random.randrange(BOUNDARIES_MAXIMUM)
+        victim.plan_crash(after_points=self._random.randrange(BOUNDARIES_MAXIMUM))
 
     def _cut_power(self, processes: list[Process]) -> None:
         """Crash one process, or all processes with disks at once."""
@@ -183,8 +183,7 @@ class Nemesis:
         )
 
         for victim in self._random.sample(members, count):
-            victim.must_lose_data = True
-            victim.crash_after = self._random.randrange(BOUNDARIES_MAXIMUM)
+            victim.plan_data_loss(after_points=self._random.randrange(BOUNDARIES_MAXIMUM))
         self._administrators.disaster()
 
     def _pause(self, processes: list[Process]) -> None:
@@ -284,7 +283,7 @@ class Nemesis:
             sizes.change_all_of(one)
 
     def _interrupt_entry(self, _: list[Process]) -> None:
-        if self._network.intercept is None:
+        if not self._network.is_intercepted:
             EntryInterrupter(self._schedule, self._random, self._network, self._interrupt)
 
     def _interrupt(self, leader: str, follower: str) -> None:
@@ -300,7 +299,7 @@ class Nemesis:
         if sizes is not None and draw < 0.3:
             sizes.change(leader, follower)
         elif draw < 0.6:
-            victim.crash_after = random.randrange(BOUNDARIES_MAXIMUM)
+            victim.plan_crash(after_points=random.randrange(BOUNDARIES_MAXIMUM))
         elif draw < 0.7:
             self._transfer(self._pods.running())
         else:  # The others elect a leader, or compact their logs.

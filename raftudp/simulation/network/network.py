@@ -3,7 +3,8 @@
 It loses, repeats, delays and reorders messages, and may deliver them after their sender has ended.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from operator import itemgetter
 from random import Random
 from typing import Any, Final, NamedTuple
@@ -24,6 +25,15 @@ HELD_MAXIMUM: Final = 64
 releases a random one.
 """
 HELD_US_MAXIMUM: Final = 5_000_000
+
+type BlockCutter = Callable[[str, str, object], Sequence[object]]
+"""A function that returns the packets that travel in place of one, which may be a block. It is
+called with the source, the destination and the packet.
+"""
+type Interceptor = Callable[[str, str, object], bool]
+"""A function that may take packets out of the network. It is called with the source, the
+destination and the packet, and returns True if it takes the packet.
+"""
 
 
 class HeldPacket(NamedTuple):
@@ -86,7 +96,13 @@ class Network:
         random: Random,
         drawn_faults: DrawnFaults,
         deliver: Callable[[str, Sequence[Any]], None],
+        *,
+        path_sizes: PathSizes | None = None,
+        handle_loss: Callable[[str, str, object], None] | None = None,
     ) -> None:
+        """Create the network. `handle_loss` is called for each lost packet, with the source, the
+        destination and the packet.
+        """
         self._schedule = schedule
         self._random = random
         self._draw = random.random
@@ -112,24 +128,16 @@ class Network:
         it handles the batch)` to a list of `(arrival time, packet)`.
         """
 
-        self.handle_loss: Callable[[str, str, object], None] | None = None
-        """Called for each lost packet, with the source, the destination and the packet."""
-        self.is_faulty = True
-        self.links: Uplinks | None = None
-        """The uplinks of the hosts, which limit their sending rate and add a delay. With None, the
-        rate is unlimited.
-        """
-        self.path_sizes: PathSizes | None = None
+        self._handle_loss = handle_loss
+        self._is_faulty = True
+        self._links: Uplinks | None = None
+        """The uplinks of the hosts. With None, the sending rate is unlimited."""
+        self._cut_block: BlockCutter | None = None
+        self._intercept: Interceptor | None = None
+
+        self.path_sizes: Final = path_sizes
         """The size limits of the paths, which stay when the faults end. With None, packets of any
         size arrive.
-        """
-        self.cut_block: Callable[[str, str, object], Sequence[object]] | None = None
-        """Returns the packets that travel in place of one, which may be a block. It is called with
-        the source, the destination and the packet. With None, no path carries blocks.
-        """
-        self.intercept: Callable[[str, str, object], bool] | None = None
-        """A hook that may take packets out of the network. It is called with the source, the
-        destination and the packet, and returns True if it takes the packet.
         """
         self.extra_delay_us: dict[str, int] = {}
         """The additional delay of packets to and from each host, by name. The larger delay of both
@@ -140,10 +148,10 @@ class Network:
 
     def send(self, source: str, destination: str, packet: object) -> None:
         """Accept a packet. It may be lost, repeated, delayed or held back."""
-        if self.cut_block is None:
+        if self._cut_block is None:
             self._send(source, destination, packet)
             return
-        for travelling in self.cut_block(source, destination, packet):
+        for travelling in self._cut_block(source, destination, packet):
             self._send(source, destination, travelling)
 
     def _send(self, source: str, destination: str, packet: object) -> None:
@@ -151,11 +159,11 @@ class Network:
         due_us: int | None = self._schedule.now_us
         if self.path_sizes is not None and not self.path_sizes.carries(source, destination, packet):
             due_us = None
-        elif self.links is not None:
-            due_us = self.links.carry(source, packet, self._schedule.now_us)
+        elif self._links is not None:
+            due_us = self._links.carry(source, packet, self._schedule.now_us)
 
-        if due_us is not None and not self.is_faulty:
-            spread_us = SPREAD_US if self.links is None else 0
+        if due_us is not None and not self._is_faulty:
+            spread_us = SPREAD_US if self._links is None else 0
             self._schedule_arrival(source, destination, packet, due_us, spread_us)
             return
 
@@ -166,11 +174,11 @@ class Network:
             or (self._loss and draw() < self._loss)
         ):
             self.lost += 1
-            if self.handle_loss is not None:
-                self.handle_loss(source, destination, packet)
+            if self._handle_loss is not None:
+                self._handle_loss(source, destination, packet)
             return
 
-        if self.intercept is not None and self.intercept(source, destination, packet):
+        if self._intercept is not None and self._intercept(source, destination, packet):
             return
         if self._holding and draw() < self._holding:
             self._hold(HeldPacket(source, destination, packet))
@@ -229,6 +237,49 @@ class Network:
             arriving.sort(key=itemgetter(0))
         self._deliver(place[0], [packet for _, packet in arriving])
 
+    # ---- how packets travel
+
+    @property
+    def is_faulty(self) -> bool:
+        """Whether the run's faults affect packets now."""
+        return self._is_faulty
+
+    @contextmanager
+    def undisturbed(self) -> Iterator[None]:
+        """Carry packets without faults and without uplinks within this block."""
+        links = self._links
+        self._links = None
+        self._is_faulty = False
+        try:
+            yield
+        finally:
+            self._links = links
+            self._is_faulty = True
+
+    def route_through(self, links: Uplinks) -> None:
+        """Send all further packets through these uplinks, which limit the hosts' sending rate and
+        add a delay.
+        """
+        self._links = links
+
+    def carry_blocks(self, cut_block: BlockCutter) -> None:
+        """Let the paths carry blocks, whose fragments travel as separate packets."""
+        self._cut_block = cut_block
+
+    @property
+    def is_intercepted(self) -> bool:
+        """Whether an `Interceptor` sees the packets."""
+        return self._intercept is not None
+
+    def start_intercepting(self, interceptor: Interceptor) -> None:
+        """Offer each packet that is not lost to `interceptor`, which replaces an earlier one."""
+        self._intercept = interceptor
+
+    def stop_intercepting(self, interceptor: Interceptor) -> None:
+        """Offer no more packets to `interceptor`. Does nothing if another one has replaced it."""
+        if self._intercept == interceptor:
+            self._intercept = None
+
     # ---- held messages
 
     def _hold(self, held: HeldPacket) -> None:
@@ -251,7 +302,7 @@ class Network:
         self._held_packets = kept
 
     def deliver_soon(self, packets: Sequence[HeldPacket]) -> None:
-        """Deliver packets that the `intercept` hook took out of the network, even if their links
+        """Deliver packets that an `Interceptor` took out of the network, even if their links
         are cut.
         """
         for source, destination, packet in packets:
@@ -285,6 +336,6 @@ class Network:
         """End all network faults, except the limits on datagram sizes in `path_sizes`."""
         self.mend()
         self.release()
-        self.links = self.intercept = None
+        self._links = self._intercept = None
         self.extra_delay_us.clear()
-        self.is_faulty = False
+        self._is_faulty = False

@@ -82,7 +82,7 @@ class Restores:
         self.commands: list[SimulatedCommand] = []
         self.counts: Counter[str] = Counter()
         """The counts of finished and cancelled restores. The keys are field names of
-        `world.Counts`. Empty until `check` has run.
+        `results.Counts`. Empty until `check` has run.
         """
 
     # ---- processes
@@ -216,16 +216,14 @@ class Restores:
             self._end_pending()
 
     @property
-    def unsettled(self) -> str:
-        """A description of the unfinished restore work that keeps the run from ending, or an empty
-        string.
-        """
+    def unsettled(self) -> str | None:
+        """A description of the unfinished restore work that keeps the run from ending, or None."""
         if self.is_running or self.is_pending:
             return "a restore has not ended"
         stores = [one.state_machine for one in self._pods.running()]
         if any(one.get(key) for one in stores for key in (files.LEASED_KEY, files.TIMED_KEY)):
             return "a restored key has not expired"
-        return "replaced data was not freed" if any(one.dropped.parts for one in stores) else ""
+        return "replaced data was not freed" if any(one.dropped.parts for one in stores) else None
 
     def end_all(self) -> None:
         """End all clients and commands that this object has started. Called at the end of

@@ -125,11 +125,7 @@ class Pods:
         stays paused, and no disk fails.
         """
         for process in self.all_running():
-            process.crash_after = None
-            process.must_lose_data = False
-            if process.disk is not None:
-                process.disk.files.mend()
-            process.resume()
+            process.heal()
 
         for name, twin in self.twins.items():
             place = self.latest[name]
@@ -279,7 +275,7 @@ class Pods:
             raise Violation(
                 "departure", f"{process.identity} has permission to stop, but would leave no quorum"
             )
-        process.was_stop_cancelled = True
+        process.cancel_stop()
 
 
 def _has_quorum(membership: Membership, alive: set[ServerId]) -> bool:

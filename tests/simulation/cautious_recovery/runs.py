@@ -59,7 +59,7 @@ class CautiousWorld(ScriptedWorld):
         super().__init__(servers, seed)
         # The usual marker file has a check of its own, which would hide the checks of these runs.
         self.administrators.marker = SimulatedMarker(self._marker_changed)
-        self.network.intercept = self._crosses_sites
+        self.network.start_intercepting(self._crosses_sites)
         self.actions: list[str] = []
         """What happened, one line for each action. A violation shows these lines."""
         self.attempts = 0

@@ -14,10 +14,10 @@ from raftudp.simulation.environment.simulated_clock import MILLION
 from raftudp.simulation.models.old_logs import level_needed
 from raftudp.simulation.old_releases import EARLY_RELEASE
 from raftudp.simulation.restores.commands import BackupCommand
+from raftudp.simulation.results import Counts
 from raftudp.simulation.servers.process import Process
 from raftudp.simulation.settings import DrawnFaults, Fault
 from raftudp.simulation.users.operators import creation
-from raftudp.simulation.world import Counts
 from tests.simulation.long_times.bounds import ExpiryBounds
 from tests.simulation.long_times.timer_user import KEPT_PREFIX, TimerUser
 from tests.simulation.schedules.world_schedules import ScriptedWorld

@@ -14,10 +14,11 @@ from raftudp.diagnosis.scaled_down import with_missing_pods
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.environment.simulated_clock import MILLION
 from raftudp.simulation.network.transport import address_of
+from raftudp.simulation.results import Counts
 from raftudp.simulation.servers.process import Environment, Process
 from raftudp.simulation.settings import DrawnFaults
 from raftudp.simulation.trace_lines import Incident
-from raftudp.simulation.world import SLICE_US, Counts
+from raftudp.simulation.world import SLICE_US
 from tests.simulation.planned_actions.expiry_probe import ExpiryProbe
 from tests.simulation.planned_actions.stateful_set import (
     STOP_TIMEOUT_US,
@@ -67,8 +68,7 @@ class PlannedWorld(ScriptedWorld):
 
     def __init__(self, replicas: int, seed: int, *, has_volumes: bool = False) -> None:
         self._has_volumes = has_volumes
-        super().__init__(replicas, seed)
-        self.settings = self.settings._replace(rate=10)
+        super().__init__(replicas, seed, rate=10)
         interval_us = self._random.choice((100_000, MILLION))
         self.stateful_set = StatefulSet(self.schedule, self.pods, interval_us)
         self.stop_checks = StopChecks(self.schedule, self.checks, self.pods, self.stateful_set)

@@ -160,7 +160,7 @@ class _ReadingWorld(ScriptedWorld):
         """The latest answer of a confirmer."""
         self._confirmed_read: ConfirmedRead | None = None
         self._is_invited = False
-        self.network.intercept = self._watch
+        self.network.start_intercepting(self._watch)
 
     def _draw_faults(self, random: Random) -> DrawnFaults:
         """With even delays, each follower answers before the leader's round ends."""

@@ -47,7 +47,7 @@ class ConflictWorld(ScriptedWorld):
         assert not rival.is_alive
 
         committed = len(self.checks.committed)
-        self.network.intercept = self._is_lost
+        self.network.start_intercepting(self._is_lost)
         self.network.mend()
         self.isolate(self.survivor.name)
         self.run_until(lambda: len(self.checks.committed) > committed, step_us=10_000)
@@ -103,7 +103,7 @@ class ConflictWorld(ScriptedWorld):
         self.start_operator(recovery(self.names, self.survivor.name, ()))
         self.run_until(lambda: not self.administrators.running, step_us=10_000)
 
-        self.network.intercept = None
+        self.network.stop_intercepting(self._is_lost)
         self.caller.pause(0)
         self.run_until(lambda: not self.caller.is_alive, step_us=10_000)
 

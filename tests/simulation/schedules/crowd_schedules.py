@@ -36,7 +36,7 @@ def watches_resume_late(seed: int) -> None:
         world.start_bystander(world.schedule.now_us + SERVED_US)  # only its first write
         world.run_s(1)
         for number in range(5):
-            world.crowds[0].submit(Put(b"unused", b"%d" % number), Delete(b"unused"))
+            world.crowds.members[0].submit(Put(b"unused", b"%d" % number), Delete(b"unused"))
             world.run_s(1)
             world.rush_at_once(Rush.WATCHES)
         world.finish()
@@ -70,19 +70,19 @@ class CrowdedWorld(ScriptedWorld):
 
     def rush_at_once(self, kind: Rush, server: str | None = None) -> None:
         """Let all crowds send the same kind of requests, and wait for their answers."""
-        for crowd in self.crowds:
+        for crowd in self.crowds.members:
             crowd.rush(kind, server)
         self._await_crowds()
 
     def _await_crowds(self) -> None:
-        while not all(crowd.has_finished for crowd in self.crowds):
+        while not all(crowd.has_finished for crowd in self.crowds.members):
             self.schedule.run_until(self.schedule.now_us + SLICE_US)
 
     def send_snapshot_under_load(self) -> None:
         """Cut a follower off until it needs a snapshot, and reconnect it while the leader applies
         long commands and the follower serves a long read. Runs until a snapshot is installed.
         """
-        reader, *writers = self.crowds
+        reader, *writers = self.crowds.members
         self._await_crowds()
         leader = self.leader
         follower = next(one for one in self.pods.running() if one is not leader)

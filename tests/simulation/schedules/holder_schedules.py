@@ -65,7 +65,8 @@ class HolderWorld(RestoreWorld):
         """
         self.back_up()
 
-        self.holders = self.start_holders()
+        self._holders.start_holders()
+        self.holders = self._holders.members
         for holder in self.holders:
             holder.is_steady = True
             if isinstance(holder, EtcdHolder):

@@ -17,9 +17,9 @@ from raftudp.simulation.environment.simulated_clock import MILLION
 from raftudp.simulation.restores.commands import BackupCommand, CancelCommand, RestoreCommand
 from raftudp.simulation.restores.files import TOKEN_KEY, SimulatedBackup
 from raftudp.simulation.restores.users import AccessGateway, Reader, RestoreUser
+from raftudp.simulation.results import Counts
 from raftudp.simulation.settings import DrawnFaults
 from raftudp.simulation.users.operators import Operator, creation, recovery
-from raftudp.simulation.world import Counts
 from raftudp.system.marker.content import MarkerState
 from tests.simulation.schedules.world_schedules import ScriptedWorld
 
@@ -48,8 +48,7 @@ class RestoreWorld(ScriptedWorld):
         """Create the cluster, and start its clients. `is_in_use`: whether there are clients that
         write, at this `rate`.
         """
-        super().__init__(3, seed)
-        self.settings = self.settings._replace(rate=rate)
+        super().__init__(3, seed, rate=rate)
         self.create_cluster()
         self.reader = self.restores.start_user(Reader)
         if is_in_use:
@@ -70,8 +69,8 @@ class RestoreWorld(ScriptedWorld):
 
     def wait_for_next_holder(self) -> None:
         """Run the simulation until a client acquires the lock with a higher fencing token."""
-        token = self._resource.highest_granted
-        self.run_until(lambda: self._resource.highest_granted > token, step_us=10_000)
+        token = self._lockers.resource.highest_granted
+        self.run_until(lambda: self._lockers.resource.highest_granted > token, step_us=10_000)
 
     def restore(self, file: SimulatedBackup, leases: LeaseRule | None = None) -> None:
         """Run a restore that nothing disturbs. It must succeed."""

@@ -16,7 +16,7 @@ from raftudp.simulation.network.network import HeldPacket
 from raftudp.simulation.network.transport import RequestPacket
 from raftudp.simulation.restores.commands import BackupCommand
 from raftudp.simulation.restores.files import SimulatedBackup
-from raftudp.simulation.world import RunResult
+from raftudp.simulation.results import RunResult
 from tests.simulation.schedules.restore_schedules import RestoreWorld
 
 
@@ -64,7 +64,7 @@ class ServiceWorld(RestoreWorld):
         """Stop the producers, and run until no job is waiting or running."""
         self.service.stop_producers()
         try:
-            self.run_until(lambda: not self.service.unsettled, step_us=50_000)
+            self.run_until(lambda: self.service.unsettled is None, step_us=50_000)
         except Stuck:
             raise Stuck(self.service.unsettled) from None
 
@@ -135,7 +135,7 @@ def late_removal(seed: int) -> RunResult:
 
         with world.all_busy():
             world.run_s(1)  # workers know their next job only if many wait
-        world.network.intercept = hold
+        world.network.start_intercepting(hold)
         world.run_until(lambda: bool(held), step_us=10_000)
         service.stop_producers()
         running, waiting = _job_and_next(held[0].packet)
@@ -147,7 +147,7 @@ def late_removal(seed: int) -> RunResult:
             step_us=10_000,
         )
         claim = get(CLAIMS + job_id)
-        world.network.intercept = None
+        world.network.stop_intercepting(hold)
         world.network.deliver_soon(held[:1])
         world.run_s(1)
         if not get(running) or get(CLAIMS + job_id) != claim:

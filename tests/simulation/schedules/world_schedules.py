@@ -5,7 +5,6 @@ from typing import Self
 
 from raftudp.core.consensus.vocabulary import Role
 from raftudp.simulation.checks.violations import Stuck, Violation
-from raftudp.simulation.clients.watchers import Watcher
 from raftudp.simulation.environment.simulated_clock import MILLION
 from raftudp.simulation.servers.process import Process
 from raftudp.simulation.settings import Settings
@@ -158,9 +157,9 @@ def _appended(world: World) -> str | None:
 class ScriptedWorld(World):
     """A whole simulated cluster. Its only faults are those of the script."""
 
-    def __init__(self, servers: int, seed: int) -> None:
+    def __init__(self, servers: int, seed: int, *, rate: int = Settings().rate) -> None:
         super().__init__(
-            Settings(servers, faults=(), is_exhaustive=False, uses_keyspace=False), seed
+            Settings(servers, rate=rate, faults=(), is_exhaustive=False, uses_keyspace=False), seed
         )
         self.names = tuple(self.pods.wanted)
         self.start_operator = self.administrators.start_operator
@@ -205,10 +204,7 @@ class ScriptedWorld(World):
 
     def start_watcher(self, server: str) -> None:
         """Add a watcher that is given only this server."""
-        name = f"watcher-{len(self._watchers)}"
-        watcher = Watcher(name, self._new_environment((server,)))
-        self._callers[name] = watcher
-        self._watchers.append(watcher)
+        self._watchers.start_one((server,))
 
     def heal_and_judge(self) -> None:
         """End all faults, let the clients finish, and check what they saw."""

@@ -1,0 +1,1 @@
+"""The users of a simulated cluster, with one group for each kind of user."""
