@@ -3,7 +3,7 @@
 from collections import defaultdict
 from collections.abc import Sequence
 from operator import attrgetter
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.timeline.events import Event, Name
 
@@ -15,6 +15,16 @@ _LINKS: Final = 3
 """The number of passes that `in_causal_order` makes, one for each causal step of an election: from
 the vote request to a vote, from votes to the win, and from the win to a follower that learns of it.
 """
+
+
+class _Cause(NamedTuple):
+    """What must precede an election event."""
+
+    name: Name
+    """The name of the causing events."""
+    candidate: str
+    needed_count: int
+    """How many such events must have happened."""
 
 
 def in_causal_order(events: Sequence[Event], servers: int, tolerance_us: int) -> list[Event]:
@@ -30,12 +40,14 @@ def in_causal_order(events: Sequence[Event], servers: int, tolerance_us: int) ->
 
         latest_us: dict[str, int] = {}
         for place, event in enumerate(ordered):
-            name, candidate, needed = _cause_of(event, servers)
-            # A later cluster has the same terms again.
-            causes_us = times_us.get((name, candidate, event.term), ())
-            near_us = [at_us for at_us in causes_us if abs(at_us - event.at_us) < tolerance_us]
-            earliest_us = [at_us + MESSAGE_US for at_us in near_us[:needed]]
-            at_us = max([event.at_us, latest_us.get(event.server, event.at_us), *earliest_us])
+            at_us = max(event.at_us, latest_us.get(event.server, event.at_us))
+            if cause := _cause_of(event, servers):
+                # A later cluster has the same terms again.
+                causes_us = times_us.get((cause.name, cause.candidate, event.term), ())
+                near_us = [one for one in causes_us if abs(one - event.at_us) < tolerance_us]
+                for cause_us in near_us[: cause.needed_count]:
+                    at_us = max(at_us, cause_us + MESSAGE_US)
+
             latest_us[event.server] = at_us
             if at_us != event.at_us:
                 ordered[place] = event._replace(at_us=at_us)
@@ -44,16 +56,14 @@ def in_causal_order(events: Sequence[Event], servers: int, tolerance_us: int) ->
     return ordered
 
 
-def _cause_of(event: Event, servers: int) -> tuple[str, str, int]:
-    """Return what must precede an election event: the name of the causing events, the candidate
-    that they concern, and how many are needed. The count is 0 for an event without such a cause.
-    """
+def _cause_of(event: Event, servers: int) -> _Cause | None:
+    """Return what must precede an election event, or None for any other event."""
     match event.name:
         case Name.GRANT_VOTE:
-            return Name.TIMEOUT, event.other, 1
+            return _Cause(Name.TIMEOUT, event.other, 1)
         case Name.BECOME_LEADER:
-            return Name.GRANT_VOTE, event.server, servers // 2
+            return _Cause(Name.GRANT_VOTE, event.server, servers // 2)
         case Name.FOLLOW:
-            return Name.BECOME_LEADER, event.other, 1
+            return _Cause(Name.BECOME_LEADER, event.other, 1)
         case _:
-            return "", "", 0
+            return None

@@ -4,7 +4,6 @@ from collections.abc import Mapping
 from enum import StrEnum, auto
 from typing import Final, NamedTuple
 
-from raftudp.formats.wire.replica_states import NO_QUORUM, READY
 from raftudp.timeline.timing import Timing
 
 NOTHING: Final = -1
@@ -97,53 +96,57 @@ class Event(NamedTuple):
     """Whether nobody saw the event, so that `at_us` is only its earliest possible time."""
 
 
-def finds_leader(event: Event) -> bool:
-    """Whether the server leads or follows after this event."""
-    return event.name in {Name.BECOME_LEADER, Name.FOLLOW} or event.state in {READY, "leader"}
-
-
-def misses_leader(event: Event) -> bool:
-    """Whether the server hears no leader after this event."""
-    return event.name == Name.PRE_CAMPAIGN or event.state in {
-        NO_QUORUM,
-        "pre-candidate",
-        "candidate",
-    }
-
-
-KINDS: Final[Mapping[str, str]] = {
-    Name.CRASHED: "crash",
-    Name.KILLED: "crash",
-    Name.WIPED: "crash",
-    Name.UNREACHABLE: "crash",
-    Name.PAUSED: "stop",
-    Name.BROKEN: "broken",
-    Name.CUT_OFF: "warning",
-    Name.LINK_CUT: "warning",
-    Name.RESUMED: "start",
-    Name.REACHABLE: "start",
-    Name.HEALED: "healed",
-    Name.STARTED: "start",
-    Name.STOPPED: "stop",
-    Name.PRE_CAMPAIGN: "timer",
-    Name.TIMEOUT: "election",
-    Name.GRANT_VOTE: "vote",
-    Name.REFUSE_VOTE: "refusal",
-    Name.BECOME_LEADER: "leader",
-    Name.STEP_DOWN: "down",
-    Name.OVER: "data",
-    Name.VACATE: "data",
-    Name.CAUGHT_UP: "data",
-    Name.ADOPT_EPOCH: "data",
-    Name.FILL: "data",
-    Name.SNAPSHOT_INSTALLED: "data",
-    Name.COMMIT: "commit",
-}
-"""Maps an event's name to its category, which selects its symbol in the chart. Unlisted events get
-the category `warning` or `other`.
-"""
-
-
-def kind_of(event: Event) -> str:
+class Kind(StrEnum):
     """The category of an event, which selects its symbol in the chart."""
-    return KINDS.get(event.name) or ("warning" if event.is_warning else "other")
+
+    BROKEN = auto()
+    COMMIT = auto()
+    CRASH = auto()
+    DATA = auto()
+    DOWN = auto()
+    ELECTION = auto()
+    HEALED = auto()
+    LEADER = auto()
+    OTHER = auto()
+    REFUSAL = auto()
+    START = auto()
+    STOP = auto()
+    TIMER = auto()
+    VOTE = auto()
+    WARNING = auto()
+
+
+KINDS: Final[Mapping[str, Kind]] = {
+    Name.CRASHED: Kind.CRASH,
+    Name.KILLED: Kind.CRASH,
+    Name.WIPED: Kind.CRASH,
+    Name.UNREACHABLE: Kind.CRASH,
+    Name.PAUSED: Kind.STOP,
+    Name.BROKEN: Kind.BROKEN,
+    Name.CUT_OFF: Kind.WARNING,
+    Name.LINK_CUT: Kind.WARNING,
+    Name.RESUMED: Kind.START,
+    Name.REACHABLE: Kind.START,
+    Name.HEALED: Kind.HEALED,
+    Name.STARTED: Kind.START,
+    Name.STOPPED: Kind.STOP,
+    Name.PRE_CAMPAIGN: Kind.TIMER,
+    Name.TIMEOUT: Kind.ELECTION,
+    Name.GRANT_VOTE: Kind.VOTE,
+    Name.REFUSE_VOTE: Kind.REFUSAL,
+    Name.BECOME_LEADER: Kind.LEADER,
+    Name.STEP_DOWN: Kind.DOWN,
+    Name.OVER: Kind.DATA,
+    Name.VACATE: Kind.DATA,
+    Name.CAUGHT_UP: Kind.DATA,
+    Name.ADOPT_EPOCH: Kind.DATA,
+    Name.FILL: Kind.DATA,
+    Name.SNAPSHOT_INSTALLED: Kind.DATA,
+    Name.COMMIT: Kind.COMMIT,
+}
+"""The categories of events by name. Unlisted events get `Kind.WARNING` or `Kind.OTHER`."""
+
+
+def kind_of(event: Event) -> Kind:
+    unlisted = Kind.WARNING if event.is_warning else Kind.OTHER
+    return KINDS.get(event.name, unlisted)

@@ -85,20 +85,26 @@ def spans(events: Iterable[Event], end_us: int) -> list[Span]:
     return sorted([*found, *current.values()], key=lambda span: (span.server, span.from_us))
 
 
-def cuts(events: Iterable[Event], end_us: int) -> list[tuple[str, int, int, str]]:
-    """Return the periods in which a server had network links cut, as (server, start, end, label). A
-    cut that was not healed ends at `end_us`.
-    """
-    found = []
-    began: dict[str, tuple[int, str]] = {}
+class Cut(NamedTuple):
+    """A time in which a server had network links cut."""
+
+    server: str
+    from_us: int
+    to_us: int
+    label: str
+
+
+def cuts(events: Iterable[Event], end_us: int) -> list[Cut]:
+    """Return the cuts of all servers. One that was not healed ends at `end_us`."""
+    healed = []
+    lasting: dict[str, Cut] = {}
     for event in events:
-        if event.name == Name.HEALED and event.server in began:
-            from_us, label = began.pop(event.server)
-            found.append((event.server, from_us, event.at_us, label))
+        if event.name == Name.HEALED and event.server in lasting:
+            healed.append(lasting.pop(event.server)._replace(to_us=event.at_us))
         elif event.name in {Name.CUT_OFF, Name.LINK_CUT}:
             label = "cut off" if event.name == Name.CUT_OFF else "a link is cut"
-            began.setdefault(event.server, (event.at_us, label))
-    return found + [(server, from_us, end_us, label) for server, (from_us, label) in began.items()]
+            lasting.setdefault(event.server, Cut(event.server, event.at_us, end_us, label))
+    return [*healed, *lasting.values()]
 
 
 def _after(event: Event, before: Span | None) -> tuple[str, int]:

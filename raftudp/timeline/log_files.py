@@ -54,10 +54,8 @@ class LogEvents(NamedTuple):
     """Number of lines that are not empty."""
     left_out: int
     """Number of non-empty lines that are not JSON log lines of a replica."""
-    damage: str = ""
-    """The error message of a damaged gzip file that could not be read to its end; otherwise
-    empty.
-    """
+    damage: str | None = None
+    """The error message of a damaged gzip file that could not be read to its end, or None."""
 
 
 class _Limited:
@@ -131,7 +129,7 @@ def read_log(file: BinaryIO) -> LogEvents:
     """Read all events of a log. Raises TextError if it can't be read, and OSError."""
     events: list[Event] = []
     lines = left_out = 0
-    damage = ""
+    damage = None
     try:
         for text in log_lines(file):
             lines += 1
@@ -209,18 +207,19 @@ def _event(facts: Mapping[str, Any]) -> Event | None:
     """The event of a log line; None if its time is not valid."""
     if (at := time_of(facts)) is None:
         return None
+
     return Event(
-        round(at.timestamp() * 1_000_000),
-        facts["server"],
-        facts["event"],
-        _text(facts, "message") or facts["event"],
-        _number(facts, "term"),
-        _number(facts, "index"),
-        _text(facts, "other"),
-        _text(facts, "state"),
-        facts.get("level") in WARNINGS,
-        1_000 * max(0, _number(facts, "duration_ms")),
-        _timing(facts),
+        at_us=round(at.timestamp() * 1_000_000),
+        server=facts["server"],
+        name=facts["event"],
+        text=_text(facts, "message") or facts["event"],
+        term=_number(facts, "term"),
+        log_index=_number(facts, "index"),
+        other=_text(facts, "other"),
+        state=_text(facts, "state"),
+        is_warning=facts.get("level") in WARNINGS,
+        duration_us=1_000 * max(0, _number(facts, "duration_ms")),
+        timing=_timing(facts),
     )
 
 

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 from raftudp.timeline.bundle import bundle
 from raftudp.timeline.chart_data import chart_data
 from raftudp.timeline.details import Details, details_data
-from raftudp.timeline.events import Event
+from raftudp.timeline.events import Event, Name
 
 EVENTS_MAXIMUM: Final = 100_000
 """The maximum number of events on a timeline page, so that a browser can still handle it. If there
@@ -88,7 +88,7 @@ def _most_important(events: Sequence[Event]) -> tuple[Sequence[Event], str]:
     """
     if len(events) <= EVENTS_MAXIMUM:
         return events, ""
-    rare = [event for event in events if event.name != "commit"]
+    rare = [event for event in events if event.name != Name.COMMIT]
     if len(rare) <= EVENTS_MAXIMUM:
         return rare, "Commits are left out, because there are too many."
     return rare[-EVENTS_MAXIMUM:], f"Only the last {EVENTS_MAXIMUM:,} events are shown."

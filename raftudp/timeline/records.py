@@ -10,8 +10,9 @@ from enum import Enum, auto
 from operator import attrgetter
 from typing import Final, NamedTuple
 
-from raftudp.timeline.events import OBSERVED, Event, Name, finds_leader, misses_leader
-from raftudp.timeline.lanes import LEADER
+from raftudp.formats.wire.replica_states import NO_QUORUM, READY
+from raftudp.timeline.events import OBSERVED, Event, Name
+from raftudp.timeline.lanes import CANDIDATE, LEADER, PRE_CANDIDATE
 
 NEVER: Final = 1 << 62
 FIRST_TERM: Final = 0
@@ -52,7 +53,7 @@ class Absence:
     evidence: Event
     from_us: int
     to_us: int = NEVER
-    ending: str = ""
+    ending: str | None = None
     """The name of the event that ended the absence, if one has."""
 
 
@@ -133,7 +134,7 @@ class Record:
             if event.name in _ENDINGS[absence.evidence.name]:
                 absence.to_us = event.at_us
                 absence.ending = event.name
-        lasting = tuple(one for one in status.absences if not one.ending)
+        lasting = tuple(one for one in status.absences if one.ending is None)
         if event.name not in _ENDINGS or status.absence(event.name):
             return lasting
 
@@ -149,14 +150,24 @@ class Record:
         return (*lasting, self.absences[-1])
 
 
+def _finds_leader(event: Event) -> bool:
+    """Whether the server leads or follows after this event."""
+    return event.name in {Name.BECOME_LEADER, Name.FOLLOW} or event.state in {READY, LEADER}
+
+
+def _misses_leader(event: Event) -> bool:
+    """Whether the server hears no leader after this event."""
+    return event.name == Name.PRE_CAMPAIGN or event.state in {NO_QUORUM, PRE_CANDIDATE, CANDIDATE}
+
+
 def _role_after(event: Event, status: Status) -> Status:
     if event.name == Name.BECOME_LEADER or event.state == LEADER:
         return status._replace(role=Role.LEADS, lost=None, campaign=None)
-    if finds_leader(event) and (event.name == Name.FOLLOW or status.role is not Role.LEADS):
+    if _finds_leader(event) and (event.name == Name.FOLLOW or status.role is not Role.LEADS):
         return status._replace(role=Role.FOLLOWS, lost=None, campaign=None)
     if event.name == Name.PRE_CAMPAIGN:
         return status._replace(role=Role.CAMPAIGNS, campaign=status.campaign or event)
-    if misses_leader(event) and status.role is not Role.CAMPAIGNS:
+    if _misses_leader(event) and status.role is not Role.CAMPAIGNS:
         return status._replace(role=Role.MISSES)
 
     if event.name == Name.STEP_DOWN and status.lost is not None:

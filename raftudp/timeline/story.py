@@ -2,8 +2,9 @@
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from enum import StrEnum, auto
 from itertools import takewhile, zip_longest
-from typing import Final, Literal, NamedTuple
+from typing import Final, NamedTuple
 
 from raftudp.common.sentences import listed
 from raftudp.formats.wire.replica_states import QUORUM_LOST, TOTAL_LOSS
@@ -11,7 +12,14 @@ from raftudp.timeline.events import Event, Name
 from raftudp.timeline.records import NEVER, Leadership, Record, Role, Status, records_of
 from raftudp.timeline.timing import SILENT_US
 
-type Severity = Literal["good", "warning", "error"]
+
+class Severity(StrEnum):
+    """How good or bad the news of a sentence is. The page selects its colour by this."""
+
+    GOOD = auto()
+    WARNING = auto()
+    ERROR = auto()
+
 
 _FAILURES: Final[Mapping[str, str]] = {
     Name.STOPPED: "{was} stopped",
@@ -38,16 +46,16 @@ _RETURNS: Final[Mapping[str, str]] = {
 _UNHEARD: Final = (Name.PAUSED, Name.UNREACHABLE, Name.CUT_OFF)
 """The absences in which a process keeps its role, although the others may not hear it."""
 _FACTS: Final[Mapping[str, tuple[Severity, str]]] = {
-    Name.VACATE: ("warning", "{other} lost its data, and can't vote until it has caught up"),
-    Name.FILL: ("good", "{other} has the data again, and can vote"),
-    Name.ADD: ("good", "{other} has the data, and became a member"),
-    Name.REMOVE: ("warning", "{other} was removed from the cluster"),
-    Name.EVICT: ("error", "{other} lost data that it had acknowledged"),
-    Name.ADOPT_EPOCH: ("good", "The cluster was recovered with the data of {server}"),
-    Name.BROKEN: ("error", "A safety rule is broken on {server}"),
-    Name.DATA_FULL: ("error", "The store of {server} is full"),
-    Name.RESTORE_INTERRUPTED: ("error", "{server} reports that a restore was interrupted"),
-    Name.RESTORE_FINISHED: ("good", "{server} serves the data of a backup"),
+    Name.VACATE: (Severity.WARNING, "{other} lost its data, and can't vote until it has caught up"),
+    Name.FILL: (Severity.GOOD, "{other} has the data again, and can vote"),
+    Name.ADD: (Severity.GOOD, "{other} has the data, and became a member"),
+    Name.REMOVE: (Severity.WARNING, "{other} was removed from the cluster"),
+    Name.EVICT: (Severity.ERROR, "{other} lost data that it had acknowledged"),
+    Name.ADOPT_EPOCH: (Severity.GOOD, "The cluster was recovered with the data of {server}"),
+    Name.BROKEN: (Severity.ERROR, "A safety rule is broken on {server}"),
+    Name.DATA_FULL: (Severity.ERROR, "The store of {server} is full"),
+    Name.RESTORE_INTERRUPTED: (Severity.ERROR, "{server} reports that a restore was interrupted"),
+    Name.RESTORE_FINISHED: (Severity.GOOD, "{server} serves the data of a backup"),
 }
 _LOSSES: Final[Mapping[str, str]] = {
     QUORUM_LOST: "Quorum lost: a majority of the members lost their data",
@@ -101,7 +109,7 @@ class _Gap(NamedTuple):
     from_us: int
     is_upper_bound: bool
     to_us: int = NEVER
-    ending: str = ""
+    ending: str | None = None
     """The name of the event that ended the gap, if one has."""
     needs_election: bool = False
     """Whether the leader has ended or stepped down, or the data is lost."""
@@ -127,20 +135,22 @@ class _Period(NamedTuple):
 def story(events: Sequence[Event], end_us: int) -> Story:
     """Summarise the events, which are in order. Outages that continue end at `end_us`."""
     records, leaderships = records_of(events)
-    found = Story([], [])
+    told: list[Sentence | Outage] = []
     for server, record in records.items():
-        _tell_absences(found, server, record, end_us)
+        told += _tell_absences(server, record, end_us)
     for leadership, following in zip_longest(leaderships, leaderships[1:]):
-        _tell_period(found, _Period(leadership, following, records, end_us))
+        told += _tell_period(_Period(leadership, following, records, end_us))
 
-    found.sentences.sort(key=lambda sentence: sentence.from_us)
-    found.outages.sort(key=lambda outage: outage.from_us)
-    return found
+    told.sort(key=lambda one: one.from_us)
+    return Story(
+        sentences=[one for one in told if isinstance(one, Sentence)],
+        outages=[one for one in told if isinstance(one, Outage)],
+    )
 
 
-def _tell_period(found: Story, period: _Period) -> None:
+def _tell_period(period: _Period) -> Iterator[Sentence | Outage]:
     old, new, records, _ = period
-    found.sentences.extend(_facts(old))
+    yield from _facts(old)
 
     gaps = _gaps(period)
     election_gap = gaps[-1] if new and gaps and gaps[-1].to_us == new.from_us else None
@@ -149,11 +159,11 @@ def _tell_period(found: Story, period: _Period) -> None:
     if is_handover and election_gap:
         gaps.pop()
     for gap in gaps:
-        _tell_gap(found, gap, records, old.leader)
+        yield from _tell_gap(gap, records, old.leader)
 
     if new is not None:
         text = _election_text(old, new, records, is_handover=is_handover)
-        found.sentences.append(Sentence(new.from_us, new.from_us, "good", text))
+        yield Sentence(new.from_us, new.from_us, Severity.GOOD, text)
 
 
 def duration_text(duration_us: int) -> str:
@@ -170,7 +180,7 @@ def _failure_text(servers: Sequence[str], name: str) -> str:
     return f"{listed(servers)} {_FAILURES[name].format(was='were' if servers[1:] else 'was')}"
 
 
-def _tell_absences(found: Story, server: str, record: Record, end_us: int) -> None:
+def _tell_absences(server: str, record: Record, end_us: int) -> Iterator[Sentence | Outage]:
     """Absences that end together, such as a pause and a kill during it, are one outage."""
     told = set()
     for absence in record.absences:
@@ -178,34 +188,34 @@ def _tell_absences(found: Story, server: str, record: Record, end_us: int) -> No
         is_earliest = absence.evidence.is_earliest
         text = _failure_text([server], absence.evidence.name)
         when = " at this time or later" if is_earliest else ""
-        found.sentences.append(Sentence(from_us, from_us, "warning", text + when))
+        yield Sentence(from_us, from_us, Severity.WARNING, text + when)
 
         if (absence.to_us, absence.ending) in told:
             continue
         told.add((absence.to_us, absence.ending))
 
         outage = Outage(server, from_us, absence.to_us if absence.ending else end_us, is_earliest)
-        found.outages.append(outage)
-        if absence.ending in _RETURNS:
+        yield outage
+        if absence.ending is not None and absence.ending in _RETURNS:
             text = f"{server} {_RETURNS[absence.ending]} after {outage.duration}"
-            found.sentences.append(Sentence(outage.to_us, outage.to_us, "good", text))
+            yield Sentence(outage.to_us, outage.to_us, Severity.GOOD, text)
 
 
-def _loss_text(event: Event) -> str:
-    """The sentence for an event that reports the loss of the cluster's data; empty for others."""
-    return _LOSSES.get(QUORUM_LOST if event.name == Name.QUORUM_LOST else event.state, "")
+def _loss_text(event: Event) -> str | None:
+    """The sentence for an event that reports the loss of the cluster's data; None for others."""
+    return _LOSSES.get(QUORUM_LOST if event.name == Name.QUORUM_LOST else event.state)
 
 
 def _facts(leadership: Leadership) -> Iterator[Sentence]:
-    told = ""
+    told_loss = None
     for event in leadership.events:
         if event.name in _FACTS:
             severity, text = _FACTS[event.name]
             text = text.format(server=event.server, other=event.other)
             yield Sentence(event.at_us, event.at_us, severity, text)
-        elif _loss_text(event) not in {"", told}:
-            told = _loss_text(event)
-            yield Sentence(event.at_us, event.at_us, "error", told)
+        elif (loss := _loss_text(event)) and loss != told_loss:
+            told_loss = loss
+            yield Sentence(event.at_us, event.at_us, Severity.ERROR, loss)
 
 
 def _successor(leadership: Leadership) -> str:
@@ -268,7 +278,7 @@ def _gaps(period: _Period) -> list[_Gap]:
         is_upper_bound = gaps[-1].is_upper_bound or (lost is not None and lost.is_earliest)
         gaps[-1] = gaps[-1]._replace(is_upper_bound=is_upper_bound, needs_election=True)
     if gaps and gaps[-1].to_us == NEVER:
-        ending = new.events[0].name if new else ""
+        ending = new.events[0].name if new else None
         gaps[-1] = gaps[-1]._replace(to_us=new.from_us if new else end_us, ending=ending)
     return gaps
 
@@ -277,7 +287,7 @@ def _needs_election(period: _Period, event: Event) -> bool:
     """Whether the leader has ended or stepped down at this event, or the data is lost."""
     lost = period.leader_status(event.at_us).lost
     has_fallen = lost is not None and lost.at_us >= period.leadership.from_us
-    return has_fallen or bool(_loss_text(event))
+    return has_fallen or _loss_text(event) is not None
 
 
 def _silences(period: _Period, events: Iterable[Event]) -> Iterator[_Gap]:
@@ -329,9 +339,9 @@ def _joined(gaps: Iterable[_Gap]) -> list[_Gap]:
     return joined
 
 
-def _tell_gap(found: Story, gap: _Gap, records: Mapping[str, Record], leader: str) -> None:
+def _tell_gap(gap: _Gap, records: Mapping[str, Record], leader: str) -> Iterator[Sentence | Outage]:
     logged = {server: record.at(gap.to_us) for server, record in records.items() if record.events}
-    is_shut_down = not gap.ending and all(
+    is_shut_down = gap.ending is None and all(
         status.absence(Name.STOPPED) for status in logged.values()
     )
     if (is_shut_down or not leader) and gap.to_us - gap.from_us < FIRST_ELECTION_US:
@@ -343,13 +353,13 @@ def _tell_gap(found: Story, gap: _Gap, records: Mapping[str, Record], leader: st
     if leader and leader not in logged and not is_proven:
         # The servers whose logs we have may only have been cut off.
         text = f"{leader} was not heard for {duration}. Its log is missing"
-        found.sentences.append(Sentence(gap.from_us, gap.to_us, "warning", text))
+        yield Sentence(gap.from_us, gap.to_us, Severity.WARNING, text)
         return
 
     reasons = ", ".join(_reasons(gap, records, leader))
     text = f"No leader for {duration}" + (f": {reasons}" if reasons else "")
-    found.sentences.append(Sentence(gap.from_us, gap.to_us, "error", text))
-    found.outages.append(outage)
+    yield Sentence(gap.from_us, gap.to_us, Severity.ERROR, text)
+    yield outage
 
 
 def _reasons(gap: _Gap, records: Mapping[str, Record], leader: str) -> list[str]:

@@ -70,7 +70,7 @@ def test_each_usual_form(wrap: Callable[[str], str], encode: Callable[[str], byt
     """All lines of the replica are found, and the others are counted."""
     data = encode(f"{wrap(LINE)}\n\nanother line\n{wrap(LINE)}")
     found = read_log(io.BytesIO(data))
-    assert (found.lines, found.left_out, found.damage) == (3, 1, "")
+    assert (found.lines, found.left_out, found.damage) == (3, 1, None)
     assert [(each.server, each.name, each.term) for each in found.events] == [
         ("ss-0", "become_leader", 2)
     ] * 2

@@ -22,6 +22,7 @@ from raftudp.timeline.merged_logs.prefixes import PrefixRemover
 NO_TIME: Final = datetime.min.replace(tzinfo=UTC)
 LEVELS: Final = ("debug", "info", *WARNINGS)
 DURATION: Final = re.compile(r"\b(\d{1,12}) ms\b")
+_AUDIT_EVENT: Final = "audit"
 _FIRST_DETAIL: Final = re.compile(r" \w+=")
 
 
@@ -37,18 +38,18 @@ class MergedLine(NamedTuple):
     the log line is filtered out.
     """
     has_own_time: bool = True
-    level: str = ""
-    """The log level. Empty for other output, such as a traceback."""
-    sentence: str = ""
-    """The log message without its `name=value` details, by which repetitions are recognised. Empty
+    level: str | None = None
+    """The log level. None for other output, such as a traceback."""
+    sentence: str | None = None
+    """The log message without its `name=value` details, by which repetitions are recognised. None
     for a line that must never be hidden as a repetition, such as an audit line.
     """
     is_note: bool = False
     """Whether `raftudp logs` has generated this line to report on Kubernetes, such as a deleted
     pod. Its time is then exact only to about a second.
     """
-    ready_server: str = ""
-    """The name of the server if this line reports its state as `ready`; otherwise empty. It is set
+    ready_server: str | None = None
+    """The name of the server if this line reports its state as `ready`; otherwise None. It is set
     even if the line is filtered out.
     """
     without_advice: list[str] | None = None
@@ -66,7 +67,7 @@ class Selection(NamedTuple):
     level: str = LEVELS[0]
     since: datetime = NO_TIME
 
-    def has(self, at: datetime, level: str) -> bool:
+    def has(self, at: datetime, level: str | None) -> bool:
         """Whether a line with this time and level is shown. The level filter never hides output
         without a level, because such output may report a crash.
         """
@@ -80,10 +81,10 @@ class _Record(NamedTuple):
     """
 
     fields: Mapping[str, Any]
-    level: str = ""
-    sentence: str = ""
+    level: str | None = None
+    sentence: str | None = None
     """See `MergedLine.sentence`."""
-    indented_level: str = ""
+    indented_level: str | None = None
     """The level of the indented lines that follow. Only the text format has such lines."""
 
 
@@ -91,19 +92,19 @@ class _Inherited(NamedTuple):
     """What a line without a timestamp takes from the last line of its pod that had one."""
 
     at: datetime = NO_TIME
-    indented_level: str = ""
+    indented_level: str | None = None
 
 
 def parsed(lines: Iterable[str], selection: Selection) -> Iterator[MergedLine]:
     """Parse the lines of one file or pipe, which may come from several pods. A line that
     `selection` rejects is yielded with empty `texts`.
     """
-    inherited: defaultdict[str, _Inherited] = defaultdict(_Inherited)
+    inherited: defaultdict[str | None, _Inherited] = defaultdict(_Inherited)
     for pod, stamp, text in map(PrefixRemover().remove, lines):
         before = inherited[pod]
-        continued_level = before.indented_level if text.startswith(INDENT) else ""
+        continued_level = before.indented_level if text.startswith(INDENT) else None
         record = _text_record(text, pod)
-        if record is None and not continued_level:
+        if record is None and continued_level is None:
             record = _json_record(text) or _stamped_record(text, stamp)
 
         if record and (at := time_of(record.fields)):
@@ -113,7 +114,7 @@ def parsed(lines: Iterable[str], selection: Selection) -> Iterator[MergedLine]:
             yield _undated(text, before.at, pod, continued_level, selection)
 
 
-def _text_record(text: str, pod: str) -> _Record | None:
+def _text_record(text: str, pod: str | None) -> _Record | None:
     """Parse a line in the format of `--log-format text`. Returns None for any other line."""
     if not (found := TEXT_LINE.match(text)):
         return None
@@ -128,7 +129,7 @@ def _text_record(text: str, pod: str) -> _Record | None:
     may_be_audit = bool(details) and DURATION.search(sentence) is None
     if may_be_audit:
         return _Record(fields, level, indented_level=level)
-    return _Record(fields, level, sentence, indented_level=level)
+    return _Record(fields, level, sentence or None, indented_level=level)
 
 
 def _json_record(text: str) -> _Record | None:
@@ -137,26 +138,27 @@ def _json_record(text: str) -> _Record | None:
     fields = fields_of(text) or fields_of(text, needs_server=False)
     if not fields:
         return None
-    level = str(fields.get("level", ""))
-    if not level or fields["event"] == "audit":
+
+    level = str(fields.get("level", "")) or None
+    if level is None or fields["event"] == _AUDIT_EVENT:
         return _Record(fields, level)
-    return _Record(fields, level, sentence=str(fields.get("message", "")))
+    return _Record(fields, level, sentence=str(fields.get("message", "")) or None)
 
 
-def _stamped_record(text: str, stamp: str) -> _Record | None:
+def _stamped_record(text: str, stamp: str | None) -> _Record | None:
     """Build a record for output that is not a log line, dated with the `stamp` that a tool such as
     `kubectl logs --timestamps` has added. None without a stamp, or for a blank or indented line.
     """
-    if not stamp or not text.strip() or text.startswith(INDENT):
+    if stamp is None or not text.strip() or text.startswith(INDENT):
         return None
     return _Record({"timestamp": stamp, "server": "", "event": "", "message": text})
 
 
-def _merged(record: _Record, at: datetime, pod: str, selection: Selection) -> MergedLine:
+def _merged(record: _Record, at: datetime, pod: str | None, selection: Selection) -> MergedLine:
     fields = record.fields
     shown = fields if selection.with_routine else without_routine(fields)
     server = printable(_server_of(fields, pod))
-    ready_server = server if fields.get("state") == READY else ""
+    ready_server = server if fields.get("state") == READY else None
     if shown is None or not selection.has(at, record.level):
         return MergedLine(at=at, server="", texts=[], ready_server=ready_server)
 
@@ -168,21 +170,23 @@ def _merged(record: _Record, at: datetime, pod: str, selection: Selection) -> Me
         server=server,
         texts=sentence_lines(shown),
         level=record.level,
-        sentence=printable(record.sentence),
+        sentence=None if record.sentence is None else printable(record.sentence),
         ready_server=ready_server,
         without_advice=without_advice,
     )
 
 
-def _undated(text: str, at: datetime, pod: str, level: str, selection: Selection) -> MergedLine:
+def _undated(
+    text: str, at: datetime, pod: str | None, level: str | None, selection: Selection
+) -> MergedLine:
     texts = [printable(text)] if selection.has(at, level) else []
-    return MergedLine(at, printable(pod), texts, has_own_time=False, level=level)
+    return MergedLine(at, printable(pod or ""), texts, has_own_time=False, level=level)
 
 
-def _server_of(fields: Mapping[str, Any], pod: str) -> str:
+def _server_of(fields: Mapping[str, Any], pod: str | None) -> str:
     if "server" not in fields:  # the JSON line of a gateway
         return pod or GATEWAY
-    return str(fields["server"] or pod)
+    return str(fields["server"] or pod or "")
 
 
 def _level_in_text(message: str) -> str:

@@ -4,7 +4,7 @@ import heapq
 from collections.abc import Callable, Iterator
 from datetime import datetime
 from itertools import count
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.limits import MERGED_LINES_MAXIMUM
 from raftudp.timeline.merged_logs.lines import NO_TIME, MergedLine
@@ -24,6 +24,15 @@ QUIET_S: Final = 10.0
 """The time without new lines to print after which all series of repeated lines are ended, and the
 counts of their hidden repetitions are printed.
 """
+
+
+class _HeldLine(NamedTuple):
+    """A line that waits to be printed. Such lines are sorted by time, and then by arrival."""
+
+    at: datetime
+    number: int
+    due_s: float
+    line: MergedLine
 
 
 class LogMerger:
@@ -47,7 +56,7 @@ class LogMerger:
         self._folds = folds
         self._new_wait_s = new_wait_s
 
-        self._held: list[tuple[datetime, int, float, MergedLine]] = []
+        self._held: list[_HeldLine] = []
         self._numbers = count()
         self._past_ends_s = 0.0
         self._quiet_s = 0.0
@@ -63,13 +72,13 @@ class LogMerger:
     def add(self, line: MergedLine, now_s: float) -> None:
         if line.has_own_time and line.at < self._started:
             self.expect_past(now_s)
-        self._rows.width = max(self._rows.width, len(line.server))
+        self._rows.make_room_for(line.server)
         if server := line.ready_server:
             self._ready[server] = max(line.at, self._ready.get(server, NO_TIME))
         if line.texts:
             due_s = now_s + self._new_wait_s
             self._quiet_s = now_s + QUIET_S
-            heapq.heappush(self._held, (line.at, next(self._numbers), due_s, line))
+            heapq.heappush(self._held, _HeldLine(line.at, next(self._numbers), due_s, line))
 
     def expect_past(self, now_s: float) -> None:
         """Hold back the output for the next `PAST_WAIT_S` seconds, because older log lines are
@@ -87,9 +96,9 @@ class LogMerger:
     def _due_lines(self, now_s: float) -> Iterator[MergedLine]:
         held = self._held
         while held and (
-            now_s >= max(self._past_ends_s, held[0][2]) or len(held) > MERGED_LINES_MAXIMUM
+            now_s >= max(self._past_ends_s, held[0].due_s) or len(held) > MERGED_LINES_MAXIMUM
         ):
-            line = heapq.heappop(held)[3]
+            line = heapq.heappop(held).line
             if line.is_note:
                 line = line._replace(at=max(line.at, self._shown))
             if line.without_advice and line.at < self._ready.get(line.server, NO_TIME):

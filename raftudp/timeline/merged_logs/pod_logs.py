@@ -29,7 +29,7 @@ about a second late, and that report must still be sorted into the output.
 """
 RETRY_S: Final = 2.0
 _LIST: Final = ("get", "pods", f"--selector={SELECTOR}", "--output=json")
-_NORMAL_WAITS: Final = ("", "ContainerCreating", "PodInitializing")
+_NORMAL_WAITS: Final = (None, "ContainerCreating", "PodInitializing")
 
 
 @dataclass(slots=True)
@@ -77,21 +77,22 @@ class PodLogs:
 
     def read(self) -> None:
         self._update_all(self._first)
-        said = ""
+        has_warned = False
         while self._follows:
             try:
                 for line in self._kubectl.lines(*_LIST, "--watch", "--output-watch-events"):
                     event = json.loads(line)
                     if event["type"] != "ERROR" and (pod := pod_of(event["object"])):
                         self._update(pod, is_gone=event["type"] == "DELETED")
-                        said = ""
+                        has_warned = False
             except KubectlError as error:
                 time.sleep(RETRY_S)  # Ctrl-C ends kubectl too, and that needs no warning
                 if error.is_forbidden:
                     raise
-                if not said:
-                    said = f"Changes of the pods are not shown until this works again: {error}"
-                    self._note("", None, said, "warning")
+                if not has_warned:
+                    has_warned = True
+                    text = f"Changes of the pods are not shown until this works again: {error}"
+                    self._note("", None, text, "warning")
 
             # The API server ends each watch after some time. Pods may be gone by the next one.
             time.sleep(RETRY_S)
@@ -150,7 +151,7 @@ class PodLogs:
         ended, if it has.
         """
         last = NO_TIME
-        said = ""
+        has_warned = False
         pod = self._pods[uid]
         while container in pod.containers and uid in self._present:
             end = pod.containers[container]
@@ -173,11 +174,12 @@ class PodLogs:
                 self._sources.arrivals.put(PastExpected())  # the exit code comes soon
             before = pod
             pod = self._next_state(pod)
-            if failure and not said and pod is before and not pod.deleted_at:
-                said = f"The log is not shown until this works again: {failure}"
-                self._note(pod.name, None, said, "warning")
+            if failure and not has_warned and pod is before and not pod.deleted_at:
+                has_warned = True
+                text = f"The log is not shown until this works again: {failure}"
+                self._note(pod.name, None, text, "warning")
             if not failure:
-                said = ""
+                has_warned = False
 
         if end := pod.containers.get(container):
             at = max(end.at or last, last)

@@ -17,7 +17,7 @@ _KILLED: Final = 128 + 9
 class ContainerEnd(NamedTuple):
     at: datetime | None
     exit_code: int
-    reason: str
+    reason: str | None
 
     @property
     def text(self) -> str:
@@ -39,17 +39,17 @@ class Pod(NamedTuple):
     """Maps the IDs of the pod's previous and current replica container to how each ended, or to
     None if it still runs.
     """
-    previous: str
+    previous: str | None
     """The ID of the pod's previous replica container, whose log `kubectl logs --previous` prints.
-    Empty if there is none.
+    None if there is none.
     """
-    waits_for: str
+    waits_for: str | None
     """Kubernetes' reason why the replica's container is waiting to start, such as
-    `CrashLoopBackOff`. Empty if it is not waiting.
+    `CrashLoopBackOff`. None if it is not waiting.
     """
     is_pending: bool
-    why_no_node: str
-    """The scheduler's explanation of why it can't assign the pod to a node; otherwise empty."""
+    why_no_node: str | None
+    """The scheduler's explanation of why it can't assign the pod to a node; otherwise None."""
     deleted_at: datetime | None
     ready_at: datetime | None
 
@@ -71,7 +71,7 @@ def pod_of(item: Mapping[str, Any]) -> Pod | None:
     last = own.get("lastState", {}).get("terminated", {})
     containers: dict[str, ContainerEnd | None] = {
         end["containerID"]: ContainerEnd(
-            _time(end.get("finishedAt")), end["exitCode"], end.get("reason", "")
+            _time(end.get("finishedAt")), end["exitCode"], end.get("reason")
         )
         for end in (last, state.get("terminated", {}))
         if end.get("containerID")
@@ -87,7 +87,7 @@ def pod_of(item: Mapping[str, Any]) -> Pod | None:
         if (one["type"], one["status"]) == ("Ready", "True")
     ]
     unscheduled = (
-        one.get("message") or one.get("reason", "")
+        one.get("message") or one.get("reason")
         for one in status.get("conditions", ())
         if (one["type"], one["status"]) == ("PodScheduled", "False")
     )
@@ -99,10 +99,10 @@ def pod_of(item: Mapping[str, Any]) -> Pod | None:
         stateful_set=stateful_set,
         release=metadata.get("labels", {}).get("app.kubernetes.io/instance", ""),
         containers=containers,
-        previous=last.get("containerID", ""),
-        waits_for=state.get("waiting", {}).get("reason", ""),
+        previous=last.get("containerID"),
+        waits_for=state.get("waiting", {}).get("reason") or None,
         is_pending=status.get("phase") == "Pending",
-        why_no_node=next(unscheduled, ""),
+        why_no_node=next(unscheduled, None),
         deleted_at=deleted_at,
         ready_at=ready[0] if ready and not deleted_at else None,
     )

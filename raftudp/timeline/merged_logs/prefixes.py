@@ -26,11 +26,12 @@ _PREFIXES_MAXIMUM: Final = 256
 class BareLine(NamedTuple):
     """A log line as the server wrote it, with the source and timestamp from its removed prefix."""
 
-    source: str
-    """The name of the pod or container that wrote the line, taken from the line's prefix. Empty if
+    source: str | None
+    """The name of the pod or container that wrote the line, taken from the line's prefix. None if
     the prefix names none.
     """
-    stamp: str
+    stamp: str | None
+    """The time that the prefix has, if any."""
     text: str
 
 
@@ -38,7 +39,7 @@ class PrefixRemover:
     """Removes the prefixes from the lines of one file or pipe."""
 
     def __init__(self) -> None:
-        self._sources: dict[str, str] = {}
+        self._sources: dict[str, str | None] = {}
         """Maps each line prefix of the log viewer stern to the pod that it names. Such a prefix
         looks like ordinary words, so it is learnt from lines in raftudp's text format, and then
         also removed from other lines.
@@ -47,25 +48,25 @@ class PrefixRemover:
     def remove(self, line: str) -> BareLine:
         known = _KNOWN.match(line)
         assert known, "all its parts are optional"
-        source = known["kubectl"] or known["compose"] or ""
+        source = known["kubectl"] or known["compose"]
         text = line[known.end() :]
         if not known[0]:
             source, text = self._without_words(line)
-        return BareLine(source, known["stamp"] or "", _unwrapped(text))
+        return BareLine(source, known["stamp"], _unwrapped(text))
 
-    def _without_words(self, line: str) -> tuple[str, str]:
+    def _without_words(self, line: str) -> tuple[str | None, str]:
         found = TEXT_LINE.search(line)
         if found and _WORDS.fullmatch(prefix := line[: found.start()]):
             words = re.sub(_COLOUR, "", prefix).split()
             names = [word for word in words if _NAMES.fullmatch(word)]
-            source = names[-2:][0] if names else ""  # the container follows the pod
+            source = names[-2:][0] if names else None  # the container follows the pod
             if len(self._sources) < _PREFIXES_MAXIMUM:
                 self._sources[prefix] = source
             return source, found[0]
         for prefix, source in self._sources.items():
             if line.startswith(prefix):
                 return source, line.removeprefix(prefix)
-        return "", line
+        return None, line
 
 
 def _unwrapped(text: str) -> str:

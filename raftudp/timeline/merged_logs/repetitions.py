@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.timeline.merged_logs.lines import DURATION, NO_TIME, MergedLine
 
@@ -16,6 +16,15 @@ PERIOD: Final = timedelta(minutes=1)
 that a lasting problem is printed again.
 """
 _RUNS_MAXIMUM: Final = 100
+
+
+class _Likeness(NamedTuple):
+    """What a log line has in common with its repetitions."""
+
+    server: str
+    level: str | None
+    text: str
+    """The line's sentence and advice, without their durations."""
 
 
 @dataclass(slots=True)
@@ -40,7 +49,7 @@ class Repetitions:
     """Folds repeated lines into counts. Lines must be given in order of time."""
 
     def __init__(self) -> None:
-        self._runs: dict[tuple[str, str, str], _Run] = {}
+        self._runs: dict[_Likeness, _Run] = {}
         self._at = NO_TIME
         self._run: _Run | None = None
         """The series of repetitions to which the latest timestamped line belongs. None if there is
@@ -59,19 +68,15 @@ class Repetitions:
             yield from self._fold_other(line)
             return
 
-        key = (
-            line.server,
-            line.level,
-            DURATION.sub("", "\n".join([line.sentence, *line.texts[1:]])),
-        )
+        text = "\n".join([line.sentence or "", *line.texts[1:]])
+        key = _Likeness(line.server, line.level, DURATION.sub("", text))
+
         # After other news of a server, the same sentence is news again: ready, not ready, ready.
         # A line with a duration is a measurement. It is no news, and news does not end its run.
-        is_news = key not in self._runs and not DURATION.search(line.sentence)
+        is_news = key not in self._runs and not _durations_ms(line)
         is_full = len(self._runs) >= _RUNS_MAXIMUM
         for other, run in list(self._runs.items()):
-            is_outdated = (
-                is_news and other[0] == line.server and not DURATION.search(run.slowest.sentence)
-            )
+            is_outdated = is_news and other.server == line.server and not _durations_ms(run.slowest)
             if is_full or is_outdated or line.at - run.began >= PERIOD:
                 yield from self._count(self._runs.pop(other))
 
@@ -82,7 +87,7 @@ class Repetitions:
             self._run = run = self._runs.setdefault(key, _Run(line.at, line))
             run.count += 1
             self._folded = [line] if run.count > SHOWN else []
-            if run.count == SHOWN + 1 or _duration_ms(line) > _duration_ms(run.slowest):
+            if run.count == SHOWN + 1 or _longest_ms(line) > _longest_ms(run.slowest):
                 run.slowest = line
 
         if not self._folded:
@@ -115,10 +120,17 @@ class Repetitions:
     def _count(self, run: _Run) -> Iterator[MergedLine]:
         if (count := run.count - SHOWN) > 0:
             line = run.slowest
-            which = ", the slowest" if count > 1 and DURATION.search(line.sentence) else ""
+            which = ", the slowest" if count > 1 and _durations_ms(line) else ""
             text = f"({count} more since {run.began:%H:%M:%S}{which}) {line.texts[0]}"
             yield line._replace(at=self._at, texts=[text])
 
 
-def _duration_ms(line: MergedLine) -> int:
-    return max(map(int, DURATION.findall(line.sentence)), default=0)
+def _durations_ms(line: MergedLine) -> list[int]:
+    """The durations that the line's sentence mentions."""
+    if line.sentence is None:
+        return []
+    return [int(digits) for digits in DURATION.findall(line.sentence)]
+
+
+def _longest_ms(line: MergedLine) -> int:
+    return max(_durations_ms(line), default=0)

@@ -20,6 +20,12 @@ commands or tracebacks, and stay whole.
 """
 
 
+def _text_colour(line: MergedLine) -> str | None:
+    if line.level in _LEVEL_COLOURS:
+        return _LEVEL_COLOURS[line.level]
+    return _BOLD if line.is_note else None
+
+
 class Rows:
     """Formats log lines as rows, and adds a note if the date changes or the time goes back."""
 
@@ -28,14 +34,19 @@ class Rows:
         output is not a terminal.
         """
         self._columns = columns
-        self.width = 0
+        self._width = 0
         """The width of the column for the server, in characters."""
         self._has_colours = has_colours
         self._colours: dict[str, str] = {}
         self._shown = NO_TIME
         self._has_unsorted = False
 
+    def make_room_for(self, server: str) -> None:
+        """Widen the column for the server, if this name does not fit into it."""
+        self._width = max(self._width, len(server))
+
     def of(self, line: MergedLine) -> Iterator[str]:
+        """Yield the rows that show `line`, after any notes about its time."""
         clock = ""
         if line.has_own_time:
             if line.at < self._shown:
@@ -49,17 +60,17 @@ class Rows:
             yield self._note(_UNSORTED)
 
         start = self._painted(f"{clock:12}", _DIM) + "  "
-        start += self._painted(f"{line.server:{self.width}}", self._colour_of(line.server))
-        colour = _LEVEL_COLOURS.get(line.level, _BOLD if line.is_note else "")
+        start += self._painted(f"{line.server:{self._width}}", self._colour_of(line.server))
+        colour = _text_colour(line)
         for text in self._wrapped(line):
             yield f"{start}  {self._painted(text, colour)}"
-            start = " " * (14 + self.width)
+            start = " " * (14 + self._width)
 
     def _wrapped(self, line: MergedLine) -> Iterator[str]:
         """Yield the texts of `line`, wrapped between words to the terminal's width. An indented
         command is not wrapped, so that it can be copied.
         """
-        room = self._columns() - 16 - self.width
+        room = self._columns() - 16 - self._width
         for text in line.texts:
             indent = INDENT if text.startswith(INDENT) else ""
             if _TEXT_COLUMNS_MINIMUM <= room < len(text) and (not indent or _PARAGRAPH.match(text)):
@@ -73,14 +84,15 @@ class Rows:
             else:
                 yield text
 
-    def _colour_of(self, server: str) -> str:
+    def _colour_of(self, server: str) -> str | None:
+        """Return the colour of a server's name. A new server gets the next colour."""
         if not server:
-            return ""
+            return None
         next_colour = _SERVER_COLOURS[len(self._colours) % len(_SERVER_COLOURS)]
         return self._colours.setdefault(server, next_colour)
 
     def _note(self, text: str) -> str:
         return self._painted(f"-- {text} --", _DIM)
 
-    def _painted(self, text: str, colour: str) -> str:
+    def _painted(self, text: str, colour: str | None) -> str:
         return f"\x1b[{colour}m{text}\x1b[0m" if self._has_colours and colour else text

@@ -50,13 +50,14 @@ class Sources:
 
     def _run(self, name: str, read: Callable[[], None]) -> None:
         problem = f"{name} can't be read to its end"
+        is_complete = False
         try:
             read()
-            problem = ""
+            is_complete = True
         except (RaftudpError, OSError, *DAMAGE) as error:
             problem += f": {error}"
         finally:
-            if problem:
+            if not is_complete:
                 self.arrivals.put(Problem(problem))
             with self._lock:
                 self._running -= 1
