@@ -29,7 +29,7 @@ class CertificateReport(NamedTuple):
 
 
 class RefusedFile(NamedTuple):
-    """A file that a running gateway can't use. Version 0.6.0 ignores these reports."""
+    """A file that a running gateway can't use."""
 
     file: str
     """The kind of file, such as `users_file`, spelled as in the gateway's metric labels."""
@@ -72,9 +72,15 @@ def decode_reports(values: Iterable[bytes]) -> list[CertificateReport]:
                     "path": str(path),
                     "server": str(server),
                 }:
-                    reports.append(
-                        CertificateReport(expires, has_expired, is_authority, subject, path, server)
+                    report = CertificateReport(
+                        expires=expires,
+                        has_expired=has_expired,
+                        is_authority=is_authority,
+                        subject=subject,
+                        path=path,
+                        server=server,
                     )
+                    reports.append(report)
                 case _:
                     pass
     return sorted(reports)

@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 
 from raftudp.common.sentences import Names
 from raftudp.diagnosis.advice import CANT_SEND, HINT_CANT_SEND
+from raftudp.diagnosis.causes import Cause
 from raftudp.diagnosis.commands import Remedy
 from raftudp.diagnosis.failed_request import resolve_advice, with_errors
 from raftudp.diagnosis.finding import Finding
@@ -38,10 +39,10 @@ class SeenServer(NamedTuple):
     """What a client finds at one address."""
 
     report: ServerReport
-    ip: str = ""
+    ip: str | None = None
     """The IP addresses of the server's host, separated by commas."""
-    unresolved: str = ""
-    """Why the server's host name can't be resolved. Empty if it was resolved."""
+    unresolved: str | None = None
+    """Why the server's host name can't be resolved. None if it was resolved."""
     is_closed: bool = False
     """Whether a datagram to the server's UDP port was refused, as if nothing listened there."""
 
@@ -96,29 +97,31 @@ class ClientView(NamedTuple):
         read = "A read fails" if error else "A read works"
 
         if not answers:
-            return Finding("", f"{read}, and no server answers.").then(self._silence(silent))
+            return Finding.note(f"{read}, and no server answers.").then(self._silence(silent))
         if len({one.cluster.cluster_id for one in answers if one.cluster}) > 1:
             problem = f"{read}, and the addresses lead to different clusters."
-            return Finding("other-cluster", problem, "Name the servers of only one cluster.")
+            return Finding.of(Cause.OTHER_CLUSTER, problem, "Name the servers of only one cluster.")
         if error is None and not silent:
-            return Finding("none", f"{read}, and all servers answer this client.")
+            return Finding.of(Cause.NONE, f"{read}, and all servers answer this client.")
 
-        found = Finding("", f"{read}: {error.without_advice}." if error else f"{read}.")
+        found = Finding.note(f"{read}: {error.without_advice}." if error else f"{read}.")
         # The cluster has named its members, so only the other addresses can be mistakes.
         if strangers := [one for one in silent if one.report.name is None]:
             names = Names(one.report.server for one in strangers)
-            found = found.then(Finding("", f"No answer comes from {names}."))
+            found = found.then(Finding.note(f"No answer comes from {names}."))
             found = found.then(self._silence(strangers))
         if members := Names(one.report.name for one in silent if one.report.name):
             step = (
                 f"\n{members} {members:does|do} not answer. Check that {members:it runs|they run},"
                 " and that the network admits UDP: a client must reach every member."
             )
-            found = found.then(Finding("members-down", step))
+            found = found.then(Finding.of(Cause.MEMBERS_DOWN, step))
 
         if error is None:
             return found
-        return found._replace(cause=error.finding.cause if error.finding else "no-answer")
+        if error.finding is None:
+            return found.with_cause(Cause.NO_ANSWER)
+        return found._replace(cause=error.finding.cause)
 
     def _silence(self, servers: Sequence[SeenServer]) -> Finding:
         """List the possible reasons why these servers are silent. A client can't tell
@@ -147,10 +150,11 @@ class ClientView(NamedTuple):
             checks.append("The replicas must run, at these addresses and ports.")
 
         if silent:
-            cause = "no-answer"
+            cause = Cause.NO_ANSWER
         elif resolved:
-            cause = "not-running"
+            cause = Cause.NOT_RUNNING
         else:
-            cause = "name-not-resolved"
+            cause = Cause.NAME_NOT_RESOLVED
         text = "\n- ".join(["Check these causes:", *checks]) if checks[1:] else checks[0]
-        return Finding(cause, text, remedy=_SERVICES if self.is_in_pod else None)
+        remedy = _SERVICES if self.is_in_pod else None
+        return Finding.of(cause, text)._replace(remedy=remedy)

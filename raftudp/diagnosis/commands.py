@@ -2,7 +2,7 @@
 
 import shlex
 from collections.abc import Iterable, Sequence
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, Self
 
 from raftudp.diagnosis.places import NOWHERE, Places, Prompt
 from raftudp.system.kubernetes.pod_names import set_and_ordinal
@@ -58,11 +58,25 @@ class CommandLine(str):
     separately, so that the text never has to be parsed.
     """
 
-    program = ""
-    """The program to run, such as `kubectl`. Empty for a command of the raftudp shell."""
-    arguments = ""
-    note = ""
-    """A sentence that says what to write in place of the command's placeholders."""
+    program: str | None
+    """The program to run, such as `kubectl`. None for a command of the raftudp shell."""
+    arguments: str
+    note: str
+    """Sentences that say what to write in place of the command's placeholders."""
+
+    def __new__(
+        cls, line: str, *, program: str | None = None, arguments: str = "", note: str = ""
+    ) -> Self:
+        command = super().__new__(cls, line)
+        command.program = program
+        command.arguments = arguments
+        command.note = note
+        return command
+
+    def with_placeholder(self, placeholder: str, meaning: str) -> CommandLine:
+        """Return this command with a further note on what to write in place of `placeholder`."""
+        note = f"{self.note} Replace {placeholder} by {meaning}.".lstrip()
+        return CommandLine(self, program=self.program, arguments=self.arguments, note=note)
 
     def remedy(self, text: str, places: Places) -> Remedy:
         """Return this command as a `Remedy` that is introduced by `text`, such as "To do this".
@@ -71,7 +85,7 @@ class CommandLine(str):
         to run it in another terminal.
         """
         line = str(self)
-        if places.prompt is Prompt.TERMINAL or not self.program:
+        if places.prompt is Prompt.TERMINAL or self.program is None:
             return Remedy(text, line, self.note)
         if places.programs is not None and self.program == "raftudp":
             line = f"{shlex.quote(f'{places.programs}/raftudp')} {self.arguments}"
@@ -201,7 +215,7 @@ def _cluster_id(it: Subject) -> str:
 
 def _with_cluster_note(command: CommandLine, it: Subject) -> CommandLine:
     if it.cluster_id is None:
-        return _noted(command, UNKNOWN_CLUSTER, "the `cluster_id` in the marker file")
+        return command.with_placeholder(UNKNOWN_CLUSTER, "the `cluster_id` in the marker file")
     return command
 
 
@@ -232,10 +246,8 @@ def guarded_backup(it: Subject, *options: str, file: str = NEW_BACKUP) -> Comman
         return command
 
     # The user's shell creates the file. It has secrets, and an existing one may be the only copy.
-    guarded = CommandLine(f"(umask 077; set -C; {command})")
-    guarded.program = command.program
-    guarded.arguments = command.arguments
-    return guarded
+    guarded = f"(umask 077; set -C; {command})"
+    return CommandLine(guarded, program=command.program, arguments=command.arguments)
 
 
 def member_backup(it: Subject) -> CommandLine:
@@ -266,14 +278,16 @@ def _restore(site: Site, words: Sequence[str], *, saves: bool = False) -> Comman
     places = site.places
     meaning = "the file of the backup"
     if places.known_in_pod is None:
-        return _noted(_command("restore", *site, [*words, UNKNOWN_BACKUP]), UNKNOWN_BACKUP, meaning)
+        command = _command("restore", *site, [*words, UNKNOWN_BACKUP])
+        return command.with_placeholder(UNKNOWN_BACKUP, meaning)
+
     redirect = f" < {UNKNOWN_BACKUP}"
     if saves:
         words = [*words, "--save-current", "-"]
         redirect = f"{redirect} > {UNKNOWN_SAVED}"
         meaning += f", and {UNKNOWN_SAVED} by a new file for the present data"
     command = _in_pod(["raftudp", "restore", "-"], *site, words, redirect)
-    return _noted(command, UNKNOWN_BACKUP, meaning)
+    return command.with_placeholder(UNKNOWN_BACKUP, meaning)
 
 
 def cancel_restore(it: Subject) -> CommandLine:
@@ -294,10 +308,14 @@ def serve_command(
 
     if has_machine:
         command = _line([*words, "--machine", UNKNOWN_MACHINE])
-        command = _noted(command, UNKNOWN_MACHINE, "the state machine of the other replicas")
+        command = command.with_placeholder(
+            UNKNOWN_MACHINE, "the state machine of the other replicas"
+        )
     else:
         command = _line(words)
-    return command if name in dict(servers) else _noted(command, UNKNOWN_ADDRESS, "its address")
+    if name in dict(servers):
+        return command
+    return command.with_placeholder(UNKNOWN_ADDRESS, "its address")
 
 
 def kubectl_command(
@@ -309,15 +327,9 @@ def kubectl_command(
 
 
 def _line(words: Sequence[str], redirect: str = "") -> CommandLine:
-    command = CommandLine(shlex.join(words) + redirect)
-    command.program = words[0]
-    command.arguments = shlex.join(words[1:]) + redirect
-    return command
-
-
-def _noted(command: CommandLine, placeholder: str, meaning: str) -> CommandLine:
-    command.note = f"{command.note} Replace {placeholder} by {meaning}.".lstrip()
-    return command
+    line = shlex.join(words) + redirect
+    arguments = shlex.join(words[1:]) + redirect
+    return CommandLine(line, program=words[0], arguments=arguments)
 
 
 def _gone(it: Subject) -> list[str]:
@@ -377,4 +389,4 @@ def _command(
     where = ["--servers", _named(servers), "--marker", places.marker or UNKNOWN_FILE]
     command = _line(["raftudp", name, *where, *_files(places._replace(marker=None)), *words])
     meaning = "the path of the marker file, which `raftudp init` created"
-    return command if places.marker else _noted(command, UNKNOWN_FILE, meaning)
+    return command if places.marker else command.with_placeholder(UNKNOWN_FILE, meaning)

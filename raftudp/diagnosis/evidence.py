@@ -8,12 +8,13 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from raftudp.core.consensus.trace import Action
 from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.diagnosis.backup_reports import BackupReport
+from raftudp.diagnosis.causes import Cause
 from raftudp.diagnosis.certificate_reports import CertificateReport, RefusedFile
 from raftudp.diagnosis.commands import Site
 from raftudp.diagnosis.figures import measurements_of
 from raftudp.diagnosis.measurements import Measurements
 from raftudp.diagnosis.places import NOWHERE, Places
-from raftudp.diagnosis.reports import FOREIGN_CAUSE, ServerReport
+from raftudp.diagnosis.reports import ServerReport
 from raftudp.formats.wire import replica_states
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer, HistoryAnswer
 from raftudp.formats.wire.client_messages import StatusAnswer
@@ -49,6 +50,15 @@ a replica's CPU limit throttled it. Small percentages are not reported.
 """
 
 
+class LogPosition(NamedTuple):
+    """The end of a server's log. A more recent log compares as greater."""
+
+    epoch: int
+    """The recovery epoch; 0 if the server is empty."""
+    last_term: int
+    last_index: int
+
+
 class LocalProcesses(NamedTuple):
     """What `raftudp up` knows about the processes of its servers, which are given by name."""
 
@@ -78,16 +88,16 @@ class OwnState(NamedTuple):
     site: Site
     marker: MarkerContent | None
     is_marker_known: bool
-    marker_problem: str
+    marker_problem: str | None
     heard: Collection[str]
     """The names of the other servers from which a message arrived within `LEADER_MISSED_US`."""
     is_new: bool
     """Whether the replica has run too briefly to know which servers are silent."""
     has_waited: bool
     """Whether the replica has had no leader for longer than an election normally takes."""
-    unused_marker: str = ""
+    unused_marker: str | None = None
     """The path of a marker file that lies beside the key file but was not given to the replica.
-    Empty if there is none.
+    None if there is none.
     """
     disk_write_us: int = 0
     """Duration of the replica's latest disk write, or 0 if it has no disk."""
@@ -112,9 +122,9 @@ class Evidence:
     server is omitted if that is not known.
     """
     marker: MarkerContent | None = None
-    marker_problem: str = ""
-    """Why the marker file can't be read. Empty if there was no error."""
-    unused_marker: str = ""
+    marker_problem: str | None = None
+    """Why the marker file can't be read. None if there was no error."""
+    unused_marker: str | None = None
     """The path of a marker file that was found nearby but not used, if no marker was read."""
     used_cluster: bytes | None = None
     """The ID of the cluster that this client used before, or None if it has used none."""
@@ -280,7 +290,7 @@ class Evidence:
     @cached_property
     def foreign(self) -> list[str]:
         """The unlisted addresses at which another cluster answers. They count as silent."""
-        reported = [report.server for report in self.reports if report.cause == FOREIGN_CAUSE]
+        reported = [report.server for report in self.reports if report.cause == Cause.OTHER_CLUSTER]
         return list(dict.fromkeys([*reported, *self.found_foreign]))
 
     @cached_property
@@ -472,10 +482,10 @@ def has_log(answer: StatusAnswer) -> bool:
     return answer.cluster is not None and bool(answer.membership.members)
 
 
-def log_position(answer: StatusAnswer) -> tuple[int, int, int]:
-    """Return a sort key for how recent a server's log is: recovery epoch, last term, last index."""
+def log_position(answer: StatusAnswer) -> LogPosition:
+    """Return where a server's log ends."""
     epoch = 0 if answer.cluster is None else answer.cluster.epoch
-    return epoch, answer.last_log_term, answer.last_log_index
+    return LogPosition(epoch, answer.last_log_term, answer.last_log_index)
 
 
 def log_end(answer: StatusAnswer) -> str:

@@ -6,6 +6,7 @@ from typing import Final, NamedTuple, Protocol
 
 from raftudp.common.python_advice import NEW_CLIENT
 from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.diagnosis.causes import Cause
 from raftudp.diagnosis.places import Places
 from raftudp.errors import Diagnosis, NameNotResolved, NoAnswer
 from raftudp.formats.wire.client_messages import LeaderHint
@@ -122,6 +123,11 @@ class FailedRequest(NamedTuple):
         return max(self.answered, key=lambda server: server.condition.value, default=None)
 
     @property
+    def told_cluster(self) -> Cluster | None:
+        """The cluster of the `best` server; None if it is empty, or if no server answered."""
+        return None if self.best is None else self.best.told_cluster
+
+    @property
     def holding(self) -> list[Contact]:
         """The servers whose answers show that they belong to a cluster, and so are not empty."""
         return [server for server in self.answered if server.told_cluster is not None]
@@ -155,7 +161,7 @@ class FailedRequest(NamedTuple):
         """
         reason = _REASONS[self.condition]
         text = f"{found}{_BEGIN_ANEW if self.condition is Condition.OTHER_CLUSTER else ''}"
-        is_name = self.is_directed and found.cause == "name-not-resolved"
+        is_name = self.is_directed and found.cause == Cause.NAME_NOT_RESOLVED
         error = NameNotResolved(text, self.unresolved_hosts) if is_name else NoAnswer(text, reason)
         error.finding = found
         return error

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from raftudp.common.sentences import Names
+from raftudp.diagnosis.causes import Cause
 from raftudp.diagnosis.commands import NO_SITE, CommandLine, Remedy, Site, Subject
 from raftudp.diagnosis.places import Places, Prompt
 from raftudp.errors import Diagnosis
@@ -15,8 +16,8 @@ class Finding(NamedTuple):
     """What is wrong with a cluster, and what to do."""
 
     cause: str
-    """The name of the cause, from raftudp/docs/reference/causes.md. Empty if the finding has no
-    cause of its own, as for a note or the refusal of an administrator's command.
+    """The value of a `Cause`, as the plain text that programs read in `error.finding`. Empty if the
+    finding has no cause of its own, as for a note or the refusal of an administrator's command.
     """
     problem: str
     step: str = ""
@@ -37,6 +38,24 @@ class Finding(NamedTuple):
     """Whether the command or the footnote proposes `recover`. `why` then suggests a backup first.
     """
 
+    @classmethod
+    def of(cls, cause: Cause, problem: str, step: str = "") -> Finding:
+        """Return a finding about a problem whose cause is known."""
+        return cls(cause.value, problem, step)
+
+    @classmethod
+    def note(cls, text: str) -> Finding:
+        """Return a finding that has no cause of its own."""
+        return cls("", text)
+
+    def with_cause(self, cause: Cause) -> Finding:
+        """Return this finding with another cause."""
+        return self._replace(cause=cause.value)
+
+    def as_note(self) -> Finding:
+        """Return this finding without its cause, so that `then` keeps the earlier one."""
+        return self._replace(cause="")
+
     def then(self, other: Finding | None) -> Finding:
         """Return this finding with the text of `other` appended to its next step.
 
@@ -51,7 +70,7 @@ class Finding(NamedTuple):
     @property
     def is_loss(self) -> bool:
         """Whether a majority of the members lost their data."""
-        return self.cause in {"quorum-lost", "total-loss"}
+        return self.cause in {Cause.QUORUM_LOST, Cause.TOTAL_LOSS}
 
     @property
     def text(self) -> str:
@@ -113,7 +132,9 @@ class Template(ABC):
         )
         subject = Subject(site, names, survivor, cluster_id)
         command = self.command(subject).remedy(purpose, site.places) if self.command else None
-        return Finding(found.cause, problem, step, command, names, survivor, found.is_urgent)
+        return found._replace(
+            problem=problem, step=step, remedy=command, servers=names, survivor=survivor
+        )
 
     @abstractmethod
     def _unfilled(self) -> Finding:
@@ -124,13 +145,12 @@ class Template(ABC):
 class Case(Template):
     """A diagnosis: a problem whose cause is known."""
 
-    cause: str
-    """The name of the cause, from raftudp/docs/reference/causes.md."""
+    cause: Cause
     problem: str
     is_urgent: bool = False
 
     def _unfilled(self) -> Finding:
-        return Finding(self.cause, self.problem, is_urgent=self.is_urgent)
+        return Finding.of(self.cause, self.problem)._replace(is_urgent=self.is_urgent)
 
 
 @dataclass(frozen=True)
@@ -140,7 +160,7 @@ class Fragment(Template):
     text: str = ""
 
     def _unfilled(self) -> Finding:
-        return Finding(cause="", problem=self.text)
+        return Finding.note(self.text)
 
 
 def for_prompt(found: Diagnosis, places: Places) -> str:

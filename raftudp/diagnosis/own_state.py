@@ -20,9 +20,14 @@ NEW_POD_US: Final = JUST_STARTED_S * 1_000_000 + LEADER_MISSED_US
 class WatchedMarker(Protocol):
     """What a replica knows about its marker file: see `MarkerWatch`."""
 
-    content: MarkerContent | None
-    is_known: bool
-    problem: str
+    @property
+    def content(self) -> MarkerContent | None: ...
+
+    @property
+    def is_known(self) -> bool: ...
+
+    @property
+    def problem(self) -> str | None: ...
 
 
 class OwnStateJudge:
@@ -34,7 +39,7 @@ class OwnStateJudge:
         marker: WatchedMarker,
         clock: Callable[[], int],
         heard_us: Callable[[], Iterable[tuple[str, int]]],
-        unused_marker: str = "",
+        unused_marker: str | None = None,
         *,
         has_disk: bool = False,
         disk_write_us: Callable[[], int] = lambda: 0,
@@ -63,12 +68,12 @@ class OwnStateJudge:
         as_of_us = self._clock() if has_waited else self._leader_seen_us
 
         own = OwnState(
-            state,
-            status,
-            self._site,
-            self._marker.content,
-            self._marker.is_known,
-            self._marker.problem,
+            state=state,
+            status=status,
+            site=self._site,
+            marker=self._marker.content,
+            is_marker_known=self._marker.is_known,
+            marker_problem=self._marker.problem,
             heard={name for name, heard_us in self._heard_us() if heard_us > since_us},
             is_new=self._started_us > since_us,
             has_waited=has_waited,

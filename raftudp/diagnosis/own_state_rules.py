@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from raftudp.diagnosis import advice
+from raftudp.diagnosis.causes import Cause
 from raftudp.diagnosis.cluster_rules.delays import SLOW_DISK_US
 from raftudp.diagnosis.cluster_rules.without_data import not_created, total_loss
 from raftudp.diagnosis.cluster_rules.without_leader import add_rollout_warning
@@ -20,7 +21,7 @@ def explain_own_state(own: OwnState) -> Finding:
     if own.status.is_dismissed:
         found = advice.OWN_REMOVAL.found(own.site, [own.status.identity.name])
     elif own.state == "ready":
-        found = Finding("none", "")
+        found = Finding.of(Cause.NONE, "")
     elif own.state == replica_states.OUTDATED:
         found = advice.LEFT_BEHIND.found(servers=[own.status.identity.name])
     elif own.state == "total-loss":

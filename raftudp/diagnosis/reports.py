@@ -1,14 +1,12 @@
 """What `status()` and `explain()` of a client return."""
 
 from collections.abc import Iterable
-from typing import Final, NamedTuple
+from typing import NamedTuple, Self
 
 from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.diagnosis.causes import Cause
 from raftudp.errors import ClientError, NoAnswer
 from raftudp.formats.wire.client_messages import StatusAnswer
-
-FOREIGN_CAUSE: Final = "other-cluster"
-"""The cause in the report about an unlisted address at which another cluster answers."""
 
 
 class _ErrorText(str):
@@ -19,8 +17,16 @@ class _ErrorText(str):
     unpack reports.
     """
 
-    cause = ""
-    send_error = ""
+    cause: str | None
+    send_error: str | None
+
+    def __new__(
+        cls, error: object, *, cause: str | None = None, send_error: str | None = None
+    ) -> Self:
+        text = super().__new__(cls, error)
+        text.cause = cause
+        text.send_error = send_error
+        return text
 
 
 class ServerReport(NamedTuple):
@@ -38,17 +44,20 @@ class ServerReport(NamedTuple):
     @property
     def cause(self) -> str:
         """The cause of the error, if it is known."""
-        return self.error.cause if isinstance(self.error, _ErrorText) else ""
+        if isinstance(self.error, _ErrorText) and self.error.cause is not None:
+            return str(self.error.cause)
+        return ""
 
 
-def failure_report(server: str, name: str | None, error: object, cause: str = "") -> ServerReport:
+def failure_report(
+    server: str, name: str | None, error: object, cause: str | None = None
+) -> ServerReport:
     """The report about a server that did not answer."""
-    text = _ErrorText(error)
-    text.cause = cause
     if isinstance(error, ClientError) and error.finding is not None:
-        text.cause = error.finding.cause
-    if isinstance(error, NoAnswer):
-        text.send_error = error._send_error
+        cause = error.finding.cause
+    send_error = error._send_error if isinstance(error, NoAnswer) else None
+
+    text = _ErrorText(error, cause=cause, send_error=send_error)
     return ServerReport(server, name, None, text)
 
 
@@ -62,7 +71,7 @@ def is_foreign(answer: StatusAnswer, ours: Iterable[Cluster | None]) -> bool:
 
 def is_foreign_error(outcome: object) -> bool:
     """Whether the outcome of a status request says that another cluster has answered."""
-    return isinstance(outcome, NoAnswer) and outcome.reason == FOREIGN_CAUSE
+    return isinstance(outcome, NoAnswer) and outcome.reason == Cause.OTHER_CLUSTER
 
 
 def send_errors_of(reports: Iterable[ServerReport]) -> dict[str, str]:

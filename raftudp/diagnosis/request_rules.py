@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from raftudp.common.sentences import Names
 from raftudp.diagnosis import advice
+from raftudp.diagnosis.causes import Cause
 from raftudp.diagnosis.commands import UNKNOWN_ADDRESS, UNKNOWN_NAME, Site
 from raftudp.diagnosis.failed_request import (
     LEADER_MISSED_US,
@@ -45,8 +46,8 @@ def explain_failed_request(failed: FailedRequest) -> Finding:
         used_before = f", but this client used the cluster {our_id} before"
 
     their_id = None
-    if failed.best is not None and failed.best.told_cluster is not None:
-        their_id = failed.best.told_cluster.cluster_id.hex()
+    if (theirs := failed.told_cluster) is not None:
+        their_id = theirs.cluster_id.hex()
 
     # Each template uses only some of these facts.
     return case.found(
@@ -94,7 +95,7 @@ def _case_of_silence(failed: FailedRequest) -> Case:
         case = _general_case(failed)
 
     if not failed.has_key:
-        return replace(case, cause="wrong-key")
+        return replace(case, cause=Cause.WRONG_KEY)
     return case
 
 

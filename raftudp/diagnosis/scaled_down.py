@@ -4,6 +4,7 @@ from collections.abc import Collection
 from dataclasses import replace
 
 from raftudp.diagnosis import advice
+from raftudp.diagnosis.causes import Cause
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.reports import failure_report
 from raftudp.diagnosis.voters import Voters
@@ -21,7 +22,7 @@ def with_missing_pods(evidence: Evidence, without_pod: Collection[str]) -> Evide
     missing = [name for name in without_pod if name in members]
     left = [name for name in without_pod if name not in members]
     reports = [
-        failure_report(report.server, name, advice.HINT_NO_POD, advice.MEMBERS_WITHOUT_PODS.cause)
+        failure_report(report.server, name, advice.HINT_NO_POD, Cause.MEMBERS_WITHOUT_PODS)
         if name in missing
         else report
         for report in evidence.reports

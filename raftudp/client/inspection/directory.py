@@ -7,9 +7,10 @@ from raftudp.client.requests import Question, TimedQuestions
 from raftudp.client.results import ServerReport, Value
 from raftudp.client.same_replica import ReplicaAddress, is_same_replica
 from raftudp.core.consensus.vocabulary import Cluster, Member
-from raftudp.diagnosis.advice import HINT_FOREIGN, HINT_WRONG_REPLICA, NO_ANSWER, SILENT_ADVICE
+from raftudp.diagnosis.advice import HINT_FOREIGN, HINT_WRONG_REPLICA, SILENT_ADVICE
+from raftudp.diagnosis.causes import Cause
 from raftudp.diagnosis.finding import Finding
-from raftudp.diagnosis.reports import FOREIGN_CAUSE, failure_report, is_foreign
+from raftudp.diagnosis.reports import failure_report, is_foreign
 from raftudp.errors import ClientError, InvalidRequest, NoAnswer, NotDone
 from raftudp.formats.wire.client_messages import LeaderHint, Status, StatusAnswer
 from raftudp.formats.wire.replica_states import READY
@@ -141,7 +142,7 @@ class Directory:
                 self._clusters[server] = answer.cluster
 
         for member in members:
-            known = self._addresses.get(member.name, "")
+            known = self._addresses.get(member.name)
             if known in self.servers and known not in self._answered_as:
                 del self._addresses[member.name]  # a match without this list may have been wrong
 
@@ -235,7 +236,7 @@ class Directory:
                     reports.append(failure_report(server, name, outcome))
             elif server not in listed and name is not None:
                 text = HINT_WRONG_REPLICA.format(address=server, other=outcome.name)
-                reports.append(failure_report(server, name, text, NO_ANSWER.cause))
+                reports.append(failure_report(server, name, text, Cause.NO_ANSWER))
 
         return sorted(
             reports, key=lambda report: (report.name is None, numbers_in_order(report.name or ""))
@@ -269,8 +270,8 @@ def address_of_sender(report: ServerReport) -> ReplicaAddress:
 
 
 def _foreign_error(address: str) -> NoAnswer:
-    error = NoAnswer(HINT_FOREIGN.format(address=address), FOREIGN_CAUSE)
-    error.finding = Finding(FOREIGN_CAUSE, str(error))
+    error = NoAnswer(HINT_FOREIGN.format(address=address), Cause.OTHER_CLUSTER.value)
+    error.finding = Finding.of(Cause.OTHER_CLUSTER, str(error))
     return error
 
 

@@ -12,8 +12,8 @@ from raftudp.client.connection.listening import listening
 from raftudp.client.coroutines import MaybeAsync, awaited
 from raftudp.common.clock import monotonic_s
 from raftudp.core.store.keys.items import Item
-from raftudp.diagnosis.advice import ELECTION
 from raftudp.diagnosis.backup_reports import decode_backups
+from raftudp.diagnosis.causes import Cause
 from raftudp.diagnosis.certificate_reports import decode_refused, decode_reports
 from raftudp.diagnosis.cluster_rules.order import diagnose_cluster
 from raftudp.diagnosis.environment import is_started_by_up
@@ -48,7 +48,7 @@ async def investigate(
     while True:
         has_waited = monotonic_s() >= deadline
         evidence = replace(await awaited(ask()), has_waited=has_waited)
-        if (found := diagnose_cluster(evidence)).cause != ELECTION.cause:
+        if (found := diagnose_cluster(evidence)).cause != Cause.ELECTION:
             return evidence, found
         await awaited(sleep(PAUSE_S))
 
@@ -108,7 +108,8 @@ def completed(evidence: Evidence) -> Evidence:
         except (ConfigurationError, FoundingError) as error:
             evidence = replace(evidence, marker_problem=str(error))
     if evidence.marker is None and evidence.processes is None:
-        evidence = replace(evidence, unused_marker=unused_marker(place, evidence.places.key_file))
+        unused = unused_marker(place, evidence.places.key_file)
+        evidence = replace(evidence, unused_marker=unused or None)
     return _with_pods(evidence)
 
 

@@ -1,6 +1,7 @@
 """The rules that use what `raftudp up` knows about its processes."""
 
 from raftudp.diagnosis import advice
+from raftudp.diagnosis.causes import Cause
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding
 
@@ -22,7 +23,7 @@ def add_process_problems(found: Finding, evidence: Evidence) -> Finding:
 
     if found.is_loss and here.set_aside:
         folders = advice.SET_ASIDE.found(folders=", ".join(here.set_aside))
-        if found.cause == advice.TOTAL_LOSS.cause:
+        if found.cause == Cause.TOTAL_LOSS:
             return found._replace(step=f"{folders}.\n{advice.SAVE_SET_ASIDE.text}")
         return found._replace(footnote=f"{found.footnote}\n{folders}".strip())
     return found
@@ -33,9 +34,9 @@ def _with_fault(found: Finding, fault: Finding) -> Finding:
 
     Ending the fault loses no data, so that advice replaces all other advice.
     """
-    if found.cause in {advice.WORKS.cause, "member-apart"}:
+    if found.cause in {Cause.NONE, Cause.MEMBER_APART}:
         found = advice.WORKS_WITH_FAULT.found(servers=fault.servers, fault=fault.problem)
         return found._replace(remedy=fault.remedy)
-    if found.cause == advice.WRONG_KEY.cause:
+    if found.cause == Cause.WRONG_KEY:
         found = advice.ALL_PAUSED.found(servers=found.servers)
     return found._replace(step="", footnote="", advises_recovery=False).then(fault)

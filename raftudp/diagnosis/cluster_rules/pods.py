@@ -3,6 +3,7 @@
 from functools import reduce
 
 from raftudp.diagnosis import advice
+from raftudp.diagnosis.causes import Cause
 from raftudp.diagnosis.cluster_rules.delays import waiting_writes
 from raftudp.diagnosis.commands import kubectl_command
 from raftudp.diagnosis.evidence import JUST_STARTED_S, Evidence
@@ -43,7 +44,8 @@ def add_possible_restart(found: Finding, evidence: Evidence) -> Finding:
     not show a restart after the `stop` command, because the replica restarts inside the same
     container.
     """
-    if not evidence.is_on_kubernetes or found.cause not in {"member-down", "leader-unreachable"}:
+    is_silence = found.cause in {Cause.MEMBER_DOWN, Cause.LEADER_UNREACHABLE}
+    if not evidence.is_on_kubernetes or not is_silence:
         return found
     if not evidence.heard_within(JUST_STARTED_S * 1_000_000).issuperset(found.servers):
         return found
@@ -70,7 +72,7 @@ def add_pod_problems(found: Finding, evidence: Evidence) -> Finding:
 def _append_reports(found: Finding, evidence: Evidence) -> Finding:
     """Keep the text and the command of a finding, and add the reports about the pods."""
     service = _service(evidence)
-    implies_service = found.cause in (advice.WORKS.cause, advice.MEMBER_DOWN.cause) or found.is_loss
+    implies_service = found.cause in (Cause.NONE, Cause.MEMBER_DOWN) or found.is_loss
     if not implies_service and service.problem != found.problem:
         found = found.then(service)
 
@@ -147,10 +149,10 @@ def _silent_with_waiting_pods(evidence: Evidence) -> list[str]:
 
 def _pods_explain(found: Finding, evidence: Evidence) -> bool:
     """Whether a finding only says that servers are not heard, and their pods show the reason."""
-    is_silence = found.cause in {"member-down", "member-apart", "leader-unreachable"}
-    if found.cause in {"members-down", "no-answer", "name-not-resolved"}:
+    is_silence = found.cause in {Cause.MEMBER_DOWN, Cause.MEMBER_APART, Cause.LEADER_UNREACHABLE}
+    if found.cause in {Cause.MEMBERS_DOWN, Cause.NO_ANSWER, Cause.NAME_NOT_RESOLVED}:
         return bool(found.servers) and all(_has_just_failed(evidence, n) for n in found.servers)
-    is_start = found.cause == advice.JUST_STARTED.cause and not found.is_urgent
+    is_start = found.cause == Cause.CATCHING_UP and not found.is_urgent
     return (is_silence or is_start) and all(pod_explains(evidence, n) for n in found.servers)
 
 
@@ -185,7 +187,7 @@ def _service(evidence: Evidence) -> Finding:
     if not evidence.is_open or len(working_voters(evidence)) < Voters(evidence).needed:
         return advice.SERVES_NOT.found()
     if leader and (waiting := waiting_writes(evidence, leader.name)):
-        return Finding("", waiting.problem)
+        return Finding.note(waiting.problem)
 
     case = case_by_tolerance(
         evidence,

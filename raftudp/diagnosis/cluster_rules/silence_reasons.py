@@ -3,6 +3,7 @@
 from typing import Final
 
 from raftudp.diagnosis import advice
+from raftudp.diagnosis.causes import Cause
 from raftudp.diagnosis.cluster_rules.pods import pod_explains
 from raftudp.diagnosis.cluster_rules.silent_servers import on_kubernetes
 from raftudp.diagnosis.evidence import Evidence
@@ -13,8 +14,8 @@ RECENT_US: Final = 5_000_000
 
 def add_reason_for_silence(found: Finding, evidence: Evidence) -> Finding:
     """Replace the general advice about members that are down or apart, if more is known."""
-    is_apart = found.cause in {"members-apart", "member-apart"}
-    is_down = found.cause in {"members-down", "member-down"}
+    is_apart = found.cause in {Cause.MEMBERS_APART, Cause.MEMBER_APART}
+    is_down = found.cause in {Cause.MEMBERS_DOWN, Cause.MEMBER_DOWN}
     if not (is_apart or is_down):
         return found
 

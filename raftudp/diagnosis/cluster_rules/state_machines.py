@@ -3,6 +3,7 @@
 from raftudp.common.sentences import Names
 from raftudp.common.sizes import size_text
 from raftudp.diagnosis import advice
+from raftudp.diagnosis.causes import Cause
 from raftudp.diagnosis.cluster_rules.silent_servers import on_kubernetes
 from raftudp.diagnosis.commands import Site
 from raftudp.diagnosis.evidence import Evidence
@@ -84,11 +85,11 @@ def add_low_limits(found: Finding, evidence: Evidence) -> Finding:
         return found
 
     named_limits = Names(f"{name} ({size_text(limits[name])})" for name in names)
-    if found.cause == advice.STORE_FULL.cause:  # that finding has the size and the advice
+    if found.cause == Cause.STORE_FULL:  # that finding has the size and the advice
         return found.then(advice.LIMIT_EXCEEDED.found(limits=named_limits))
 
     low = advice.LIMIT_TOO_LOW.found(servers=names, used=size_text(used), limits=named_limits)
     low = low.then(on_kubernetes(advice.RAISE_IN_STATEFUL_SET, evidence))
-    if found.cause == advice.WORKS.cause:
-        return low.then(found._replace(cause="", problem=""))
-    return found.then(low._replace(cause=""))
+    if found.cause == Cause.NONE:
+        return low.then(found.as_note()._replace(problem=""))
+    return found.then(low.as_note())

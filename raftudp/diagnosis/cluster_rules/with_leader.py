@@ -8,6 +8,7 @@ from raftudp.common.durations import duration_text
 from raftudp.common.sentences import Names
 from raftudp.core.consensus.vocabulary import FIRST_EPOCH, ServerId
 from raftudp.diagnosis import advice
+from raftudp.diagnosis.causes import Cause
 from raftudp.diagnosis.certificate_reports import CertificateReport
 from raftudp.diagnosis.cluster_rules.delays import (
     all_followers_slow,
@@ -78,7 +79,7 @@ def _findings(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding | No
 
 def _not_open(evidence: Evidence, leader: StatusAnswer) -> Finding:
     marker = evidence.marker
-    epoch = log_position(leader)[0]
+    epoch = log_position(leader).epoch
     survivor = leader.name
     is_creation = epoch == FIRST_EPOCH
     if not is_creation and marker is not None and marker.cluster == leader.cluster:
@@ -219,9 +220,9 @@ def _add_refused_files(found: Finding, evidence: Evidence) -> Finding:
 
     files = reduce(Finding.then, [*refused, advice.REPAIR_FILES.found()])
     # Another problem can last for days, and must not hide that a removed user still gets in.
-    if found.cause in (advice.WORKS.cause, advice.CERTIFICATE_EXPIRING.cause):
+    if found.cause in (Cause.NONE, Cause.CERTIFICATE_EXPIRING):
         return files
-    return found.then(files._replace(cause=""))
+    return found.then(files.as_note())
 
 
 def _refused_files(evidence: Evidence) -> Iterator[Finding]:

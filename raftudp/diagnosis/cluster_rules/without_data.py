@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from raftudp.core.consensus.vocabulary import FIRST_EPOCH
 from raftudp.diagnosis import advice
+from raftudp.diagnosis.causes import Cause
 from raftudp.diagnosis.cluster_rules.silent_servers import about_silent, on_kubernetes
 from raftudp.diagnosis.commands import Site
 from raftudp.diagnosis.evidence import Evidence
@@ -47,7 +48,7 @@ def _may_give_up(evidence: Evidence, silent: Sequence[str]) -> bool:
 
 def _nobody_answers(evidence: Evidence) -> Finding:
     silent = evidence.silent
-    unresolved = [r.server for r in evidence.reports if r.cause == advice.UNRESOLVED.cause]
+    unresolved = [r.server for r in evidence.reports if r.cause == Cause.NAME_NOT_RESOLVED]
     if unresolved:
         found = advice.UNRESOLVED.found(evidence.site, [evidence.names[at] for at in unresolved])
         return found.then(on_kubernetes(advice.NAMES_OF_PODS, evidence))
@@ -117,7 +118,7 @@ def unfinished_creation(usual: Case, site: Site, epoch: int) -> Finding:
     if epoch == FIRST_EPOCH or site.places.prompt is Prompt.SHELL_OF_UP:
         return usual.found(site)
     found = advice.REPLACEMENT_INTERRUPTED.found(site)
-    return found._replace(cause=usual.cause, footnote=str(advice.FINISH_EMPTY.found(site)))
+    return found.with_cause(usual.cause)._replace(footnote=str(advice.FINISH_EMPTY.found(site)))
 
 
 def data_elsewhere(evidence: Evidence) -> Finding | None:

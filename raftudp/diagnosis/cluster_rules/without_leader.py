@@ -3,6 +3,7 @@
 from raftudp.common.sentences import Names
 from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.diagnosis import advice
+from raftudp.diagnosis.causes import Cause
 from raftudp.diagnosis.cluster_rules.delays import delayed_server, long_round_trip
 from raftudp.diagnosis.cluster_rules.silence_reasons import reason_for_silence
 from raftudp.diagnosis.cluster_rules.silent_servers import about_silent, at_addresses
@@ -29,7 +30,7 @@ def interrupted_recovery(evidence: Evidence) -> Finding | None:
             if evidence.leader:
                 return found
             # The recovery has not produced a leader yet, so the quorum still counts as lost.
-            return found._replace(cause="quorum-lost")
+            return found.with_cause(Cause.QUORUM_LOST)
     return None
 
 
@@ -120,7 +121,7 @@ def diagnose(evidence: Evidence, voters: Voters) -> Finding:
         if evidence.has_waited:
             return found
         # The others may soon elect a new leader. This cause makes `explain` wait and ask again.
-        return found._replace(cause=advice.ELECTION.cause)
+        return found.with_cause(Cause.ELECTION)
 
     # Present silence outranks an earlier pause.
     is_apart = evidence.diagnoses and all(map(evidence.is_cut_off, evidence.diagnoses))

@@ -174,10 +174,10 @@ class AdministrativeCommand:
         self._deadline_s = settings.clock() + settings.timeout_s
         self._gone = frozenset(gone)
 
-        self._last_line = ""
-        self._unresolved = ""
+        self._last_line: str | None = None
+        self._unresolved: str | None = None
         """The host names that could not be resolved in the latest round of status requests, each
-        with the reason, separated by commas. Empty if all were resolved.
+        with the reason, separated by commas. None if all were resolved.
         """
         self._send_errors: dict[str, str] = {}
         """The kernel's error for each address to which that round could not be sent."""
@@ -293,7 +293,7 @@ class AdministrativeCommand:
         names = ", ".join(each.name for each in outcomes if isinstance(each, NameNotResolved))
         if names and names != self._unresolved:
             self._settings.progress(f"can't resolve {names}")
-        self._unresolved = names
+        self._unresolved = names or None
 
     def _write_state(self, content: MarkerContent, state: MarkerState) -> bool:
         """Change the state in the marker file. False if another command changed the file."""

@@ -4,6 +4,7 @@ import threading
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from enum import StrEnum
 from typing import Final, NamedTuple
 
 from raftudp.common.clock import monotonic_us
@@ -16,7 +17,28 @@ from raftudp.operations.local.local_cluster import LocalCluster
 from raftudp.operations.local.process_evidence import process_evidence
 from raftudp.operations.local.process_manager import ProcessManager
 
-_FAILURES: Final = {"kill", "pause", "wipe", "cut_off"}
+
+class ControlAction(StrEnum):
+    """What the user can do to the replicas. The live page sends and receives these values."""
+
+    KILL = "kill"
+    START = "start"
+    PAUSE = "pause"
+    RESUME = "resume"
+    WIPE = "wipe"
+    CUT_OFF = "cut_off"
+    HEAL = "heal"
+    RECOVER = "recover"
+    INIT = "init"
+
+
+_FAILURES: Final = {
+    ControlAction.KILL,
+    ControlAction.PAUSE,
+    ControlAction.WIPE,
+    ControlAction.CUT_OFF,
+}
+_PAUSES: Final = {ControlAction.PAUSE, ControlAction.RESUME}
 
 
 class Faults(NamedTuple):
@@ -30,13 +52,23 @@ class Faults(NamedTuple):
 class RunningAction(NamedTuple):
     """An action that has begun and not ended, with the names of its replicas."""
 
-    action: str
+    action: ControlAction
     names: Sequence[str]
+
+
+class ReplicaEvent(NamedTuple):
+    """What a completed action has done to one replica."""
+
+    name: str
+    event: str
+    """The name of the event in the dashboard's timeline, such as "killed"."""
+    at_us: int
+    """The time of the event on the monotonic clock."""
 
 
 class _PastAction(NamedTuple):
     at_us: int
-    action: str
+    action: ControlAction
     names: Sequence[str]
     causes_election: bool
 
@@ -53,21 +85,18 @@ class Controls:
         self._isolated: list[str] = []
         self._past: list[_PastAction] = []
         self.running: RunningAction | None = None
-        self.done: deque[tuple[str, str, int]] = deque()
-        """The completed actions that the dashboard has not yet taken for its timeline. Each is a
-        tuple of the replica's name, an event name such as "killed", and the monotonic time in
-        microseconds.
-        """
-        self._actions: dict[str, Callable[[Sequence[str]], None]] = {
-            "kill": self._kill,
-            "start": self._start,
-            "pause": self._pause,
-            "resume": self._resume,
-            "wipe": self._wipe,
-            "cut_off": self._cut_off,
-            "heal": self._heal,
-            "recover": self._recover,
-            "init": self._init,
+        self.done: deque[ReplicaEvent] = deque()
+        """The completed actions that the dashboard has not yet taken for its timeline."""
+        self._actions: dict[ControlAction, Callable[[Sequence[str]], None]] = {
+            ControlAction.KILL: self._kill,
+            ControlAction.START: self._start,
+            ControlAction.PAUSE: self._pause,
+            ControlAction.RESUME: self._resume,
+            ControlAction.WIPE: self._wipe,
+            ControlAction.CUT_OFF: self._cut_off,
+            ControlAction.HEAL: self._heal,
+            ControlAction.RECOVER: self._recover,
+            ControlAction.INIT: self._init,
         }
 
     def faults(self) -> Faults:
@@ -99,7 +128,7 @@ class Controls:
         """Return `here` with the current faults and the user's recent actions."""
         faults = self.faults()
         recent = self._recent_actions()
-        pauses = [past for past in recent if past.action in {"pause", "resume"}]
+        pauses = [past for past in recent if past.action in _PAUSES]
         return here._replace(
             paused=faults.paused,
             cut_off=faults.cut_off,
@@ -113,18 +142,19 @@ class Controls:
 
     def check(self, action: str, names: Sequence[str]) -> None:
         """Raise ConfigurationError if the action or a name is wrong."""
-        if action not in self._actions:
-            actions = ", ".join(self._actions)
+        if action not in ControlAction:
+            actions = ", ".join(ControlAction)
             raise ConfigurationError(f"there is no action {action!r}; use one of {actions}")
         for name in names:
             self._processes.find(name)
-        if action == "recover" and len(names) != 1:
+        if action == ControlAction.RECOVER and len(names) != 1:
             raise ConfigurationError("name the one server whose data is kept")
-        if action != "init" and not names:
+        if action != ControlAction.INIT and not names:
             raise ConfigurationError("name at least one server")
 
-    def run(self, action: str, names: Sequence[str]) -> None:
+    def run(self, action_name: str, names: Sequence[str]) -> None:
         """Run an action that passed `check`. Raises RaftudpError or OSError."""
+        action = ControlAction(action_name)
         if not self._lock.acquire(blocking=False):
             raise RaftudpError("another action is still running; try again when it has ended")
         try:
@@ -133,7 +163,8 @@ class Controls:
             self._actions[action](names)
 
             ends_term = leader is not None and (leader in names or not self._has_majority())
-            past = _PastAction(monotonic_us(), action, names, ends_term or action == "recover")
+            causes_election = ends_term or action is ControlAction.RECOVER
+            past = _PastAction(monotonic_us(), action, names, causes_election)
             self._past = [*self._recent_actions(), past]
         finally:
             self.running = None
@@ -151,7 +182,7 @@ class Controls:
 
     def _note(self, event: str, names: Sequence[str]) -> None:
         now_us = monotonic_us()
-        self.done.extend([(name, event, now_us) for name in names])
+        self.done.extend([ReplicaEvent(name, event, now_us) for name in names])
 
     def _kill(self, names: Sequence[str]) -> None:
         running = [name for name in names if self._processes.is_running(name)]

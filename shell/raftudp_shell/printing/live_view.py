@@ -53,8 +53,8 @@ class Line(NamedTuple):
     """A line of the screen."""
 
     text: str
-    style: str = ""
-    """The line's colour or weight as an ANSI SGR parameter, such as `RED`. Empty for plain text."""
+    style: str | None = None
+    """The line's colour or weight as an ANSI SGR parameter, such as `RED`. None for plain text."""
 
 
 class LiveView:
@@ -195,7 +195,7 @@ class LiveView:
         rows: list[tuple[str, ...]] = [
             ("NAME", "ROLE", "TERM", "COMMIT", "LAG", "RTT ms", "OPS/s", "STATE")
         ]
-        styles = [BOLD]
+        styles: list[str | None] = [BOLD]
 
         for report in self._evidence.reports:
             name = report.name or report.server
@@ -219,7 +219,7 @@ class LiveView:
                     visible(answer.state),
                 )
             )
-            styles.append("")
+            styles.append(None)
 
         if is_narrow:
             rows = [(row[0], row[1], row[3], row[4], row[7]) for row in rows]

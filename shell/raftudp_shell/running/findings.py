@@ -7,6 +7,7 @@ from pathlib import Path
 
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.methods import survey
+from raftudp.diagnosis.causes import Cause
 from raftudp.diagnosis.cluster_rules.order import diagnose_cluster
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.places import Places, Prompt
@@ -77,7 +78,7 @@ def urgent_advice(
         found = diagnose_cluster(evidence)
         is_clear = found.is_urgent and evidence.answers.keys() >= set(emptied)
         if is_clear or time.monotonic() >= deadline:
-            if is_brief and found.cause == "quorum-lost" and found.survivor and found.command:
+            if is_brief and found.cause == Cause.QUORUM_LOST and found.survivor and found.command:
                 return f"{found.problem} Next, run:\n{found.command}"
             return str(found) if found.is_urgent else None
         time.sleep(PAUSE_S)

@@ -9,6 +9,7 @@ from raftudp.client.inspection.directory import numbers_in_order
 from raftudp.client.results import ServerReport
 from raftudp.client.same_replica import ReplicaAddress
 from raftudp.common.user_text import unusual_characters
+from raftudp.diagnosis.causes import Cause
 from raftudp.diagnosis.failed_request import NO_KEY, with_errors
 from raftudp.diagnosis.reports import failure_report, send_errors_of
 from raftudp.errors import ClientError, NotDone, RaftudpError
@@ -43,7 +44,7 @@ def require_answers(reports: tuple[ServerReport, ...]) -> tuple[ServerReport, ..
 
         if (send_errors := send_errors_of(reports)) and len(send_errors) == len(reports):
             raise NotDone(str(ERROR_CANT_SEND.found(unsent=with_errors(send_errors))))
-        has_no_key = any(report.cause == "wrong-key" for report in reports)
+        has_no_key = any(report.cause == Cause.WRONG_KEY for report in reports)
         raise NotDone(str(ERROR_NO_STATUS.found(no_key=NO_KEY if has_no_key else "")))
     return reports
 
@@ -174,7 +175,7 @@ class Servers:
             from raftudp.diagnosis.advice import HINT_NO_MEMBER
 
             return failure_report(report.server, name, f"{name} {HINT_NO_MEMBER}", _OUTSIDE)
-        is_unexplained = report.cause == "no-answer" and not send_errors_of([report])
+        is_unexplained = report.cause == Cause.NO_ANSWER and not send_errors_of([report])
         if is_unexplained and self._processes is None and is_kubernetes(report.server):
             from raftudp.diagnosis.advice import HINT_SILENT_POD
 
@@ -230,7 +231,10 @@ class Servers:
         for name in (answer.name, *members, *answer.membership.dismissed):
             self._unconfirmed.pop(name, None)
 
-        given_name = self._given_names.get(address, "")
+        given_name = self._given_names.get(address)
+        if given_name is None:
+            return
+
         is_unknown = self._unconfirmed.pop(given_name, None) is not None
         # If the user knows this replica's own name, another name can't be a label for it.
         if is_unknown and answer.name not in self._given_names.values():

@@ -11,6 +11,7 @@ from raftudp.client.coroutines import run_blocking
 from raftudp.client.inspection.explanation import investigate
 from raftudp.client.inspection.json_fields import JsonObject, why_fields
 from raftudp.diagnosis.advice import SAVE_COPY
+from raftudp.diagnosis.causes import Cause
 from raftudp.diagnosis.cluster_rules.order import diagnose_cluster
 from raftudp.diagnosis.commands import ANOTHER_TERMINAL
 from raftudp.diagnosis.finding import for_prompt
@@ -21,7 +22,13 @@ from raftudp_shell.printing.command_results import CommandResult, ExitStatus, Fa
 from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.findings import evidence_of, stopped_servers, urgent_advice
 
-WORKS: Final = {"none", "catching-up", "removed", "store-full", "file-refused"}
+HARMLESS_CAUSES: Final = {
+    Cause.NONE,
+    Cause.CATCHING_UP,
+    Cause.REMOVED,
+    Cause.STORE_FULL,
+    Cause.FILE_REFUSED,
+}
 """The diagnosed conditions of the cluster that don't delay commands. A progress message never gives
 them as the reason for a wait.
 """
@@ -62,7 +69,7 @@ def run(context: CommandContext, *, check: bool = False) -> CommandResult:
     details = [*steps, "\nServers:", *servers] if is_command_first else [*servers, *steps]
     lines = [explanation.text, *details]
 
-    status = ExitStatus.failed_if(check and found.cause != "none")
+    status = ExitStatus.failed_if(check and found.cause != Cause.NONE)
     return CommandResult("\n".join(filter(None, lines)), [why_fields(explanation)], status)
 
 
@@ -98,7 +105,7 @@ def reason_to_wait(context: CommandContext) -> str | None:
     except RaftudpError:
         return None  # the client was closed
     found = diagnose_cluster(evidence)
-    return None if found.cause in WORKS else found.problem
+    return None if found.cause in HARMLESS_CAUSES else found.problem
 
 
 def error_text(context: CommandContext, error: RaftudpError) -> str:
