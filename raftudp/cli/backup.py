@@ -38,8 +38,14 @@ from raftudp_shell.printing.output import Output
 from raftudp_shell.program.options import WrongSettings, client_addresses
 
 _FIELDS: Final = (
-    *("file", "cluster_id", "epoch", "index", "keys", "size_bytes"),
-    *("revision", "from_member"),
+    "file",
+    "cluster_id",
+    "epoch",
+    "index",
+    "keys",
+    "size_bytes",
+    "revision",
+    "from_member",
 )
 
 
@@ -173,7 +179,13 @@ def _client(servers: str | None, key_file: Path | None) -> Client:
 def _json_line(file: Path, facts: BackupFacts) -> str:
     cluster_id, epoch, _ = facts.cluster
     values = (
-        *(str(file), cluster_id.hex(), epoch, facts.index, facts.keys, facts.size_bytes),
-        *(facts.revision, facts.from_member or None),
+        str(file),
+        cluster_id.hex(),
+        epoch,
+        facts.index,
+        facts.keys,
+        facts.size_bytes,
+        facts.revision,
+        facts.from_member or None,
     )
     return json.dumps(dict(zip(_FIELDS, values, strict=True)))

@@ -54,11 +54,14 @@ class CommandProcesses:
         is cached so that not every check has to scan /proc.
         """
 
-    def are_running(self) -> bool:
-        """Whether any process of the command is still running."""
-        return self._reap() and (
-            self._is_command_running or self._has_orphans() or _has_child_ended()
-        )
+    def reap_and_check(self) -> bool:
+        """Reap the children that have ended, and return whether any process of the command still
+        runs. This sets `status` when the command itself has ended.
+        """
+        has_children = self._reap()
+        if not has_children:
+            return False
+        return self._is_command_running or self._look_for_orphans() or _has_child_ended()
 
     def kill(self) -> list[int]:
         """Send SIGKILL to all processes of the command. Returns the IDs of the processes that this
@@ -108,8 +111,10 @@ class CommandProcesses:
             if process == self._command:
                 self.status = os.waitstatus_to_exitcode(status)
 
-    def _has_orphans(self) -> bool:
-        """Whether processes are left, now that the command itself has ended."""
+    def _look_for_orphans(self) -> bool:
+        """Return whether processes are left, now that the command itself has ended. One of them is
+        remembered for the next call.
+        """
         if self._orphan is None or os.getsid(self._orphan) not in self._sessions:
             self._orphan = next((process.number for process in self._find()), None)
         return self._orphan is not None

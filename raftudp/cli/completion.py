@@ -11,6 +11,7 @@ import os
 import re
 import shlex
 from contextlib import suppress
+from enum import StrEnum
 from pathlib import Path
 from typing import Final
 
@@ -19,10 +20,20 @@ import click
 from raftudp.cli.completion_candidates import candidates_of
 from raftudp.common.program import examples
 
-PROGRAMS: Final = ("raftudp", "raftudp-shell")
-SHELLS: Final = ("bash", "zsh", "fish")
+
+class _Shell(StrEnum):
+    """A shell for which there is a completion script."""
+
+    BASH = "bash"
+    ZSH = "zsh"
+    FISH = "fish"
+
+
+_SHELL_PROGRAM: Final = "raftudp-shell"
+PROGRAMS: Final = ("raftudp", _SHELL_PROGRAM)
+SHELLS: Final = tuple(shell.value for shell in _Shell)
 _SCRIPTS: Final = {
-    "bash": r"""
+    _Shell.BASH: r"""
 _raftudp_completion() {
     local word line=${COMP_LINE:0:COMP_POINT} redirection=$'[^\\][<>] *["\']?$'
     COMPREPLY=()
@@ -38,7 +49,7 @@ _raftudp_completion() {
 }
 complete -F _raftudp_completion raftudp raftudp-shell
 """,
-    "zsh": r"""
+    _Shell.ZSH: r"""
 (( $+functions[compdef] )) || { autoload -Uz compinit && compinit; }
 _raftudp_completion() {
     local line="${words[1,CURRENT-1]} $QIPREFIX$PREFIX"
@@ -53,7 +64,7 @@ _raftudp_completion() {
 }
 compdef _raftudp_completion raftudp raftudp-shell
 """,
-    "fish": r"""
+    _Shell.FISH: r"""
 function __raftudp_completion
     command -q raftudp; or return
     raftudp completion fish --line=(commandline -cp | string collect) 2>/dev/null
@@ -86,37 +97,41 @@ def completion(*, shell: str | None, line: str | None, word: str) -> None:
     name = shell or Path(os.environ.get("SHELL", "")).name
     if name not in SHELLS:
         raise click.UsageError(f"your shell is not known; name one of {', '.join(SHELLS)}")
+    chosen = _Shell(name)
 
     if line is None:
         # The script may be appended to a file whose last line has no newline.
         click.echo("\n# Tab completion for raftudp and raftudp-shell")
-        click.echo(_SCRIPTS[name].strip())
+        click.echo(_SCRIPTS[chosen].strip())
         return
 
     (*words, typed), quote = _split(line)
     start = next((at for at, text in enumerate(words) if Path(text).name in PROGRAMS), 0)
-    is_shell = bool(words) and Path(words[start]).name == "raftudp-shell"
+    is_shell = bool(words) and Path(words[start]).name == _SHELL_PROGRAM
     main = click.get_current_context().find_root().command
 
     # Bash replaces only what follows the last colon, equals sign or open quote.
-    kept = len(_split(line.removesuffix(word))[0][-1])
+    before_word, _ = _split(line.removesuffix(word))
+    kept = len(before_word[-1])
+
     candidates = candidates_of(main, words[start + 1 :], typed, is_shell=is_shell)
     for text in filter(str.isprintable, candidates):
-        click.echo(_for_bash(text[kept:], quote, word) if name == "bash" else text)
+        click.echo(_for_bash(text[kept:], quote, word) if chosen is _Shell.BASH else text)
 
 
-def _split(line: str) -> tuple[list[str], str]:
+def _split(line: str) -> tuple[list[str], str | None]:
     """Split an unfinished command line. Returns its words, of which the last may be empty, and the
-    quote character that is still open, or ''.
+    quote character that is still open, or None.
     """
-    for quote in ("", "'", '"'):
+    joined = line.replace("\\\n", "")
+    for quote in (None, "'", '"'):
         with suppress(ValueError):
-            *words, last = shlex.split(line.replace("\\\n", "") + _CURSOR + quote)
+            *words, last = shlex.split(joined + _CURSOR + (quote or ""))
             return [*words, last.removesuffix(_CURSOR)], quote
     raise AssertionError("one of the quotes closes every line")
 
 
-def _for_bash(text: str, quote: str, typed: str) -> str:
+def _for_bash(text: str, quote: str | None, typed: str) -> str:
     """Escape a completion candidate so that bash expands nothing in it, except a leading `~` that
     the user typed. Other shells escape candidates themselves.
     """

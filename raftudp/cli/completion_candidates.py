@@ -8,7 +8,7 @@ from typing import Final
 import click
 from click.shell_completion import ShellComplete
 
-from raftudp.cli.dispatch import is_for_shell
+from raftudp.cli.dispatch import SHELL, is_for_shell
 from raftudp.common.connection import find_connection
 from raftudp.errors import ConfigurationError, RaftudpError
 from raftudp_shell.parsing.arguments import HELP, JSON
@@ -52,7 +52,7 @@ def candidates_of(
 
     if is_shell:
         return _of_program(shell_program.main, given, typed)
-    if given.words[:1] == ["shell"]:
+    if given.words[:1] == [SHELL]:
         words = separate(given.words[1:]).words
         return _of_program(shell_program.main, given._replace(words=words), typed)
     if given.words and not is_for_shell(given.words[0]):

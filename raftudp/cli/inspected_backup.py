@@ -126,7 +126,7 @@ def _etcd_lines(facts: BackupFacts, etcd: EtcdFacts) -> list[str]:
     left_out = {
         "earlier values and deletions": etcd.earlier_changes,
         "members": etcd.members,
-        "authentication": "enabled" if etcd.is_auth_enabled else "",
+        "authentication": "enabled" if etcd.is_auth_enabled else None,
         "users": ", ".join(etcd.users),
         "roles": ", ".join(etcd.roles),
         "alarms": ", ".join(etcd.alarms),

@@ -2,8 +2,9 @@
 
 import json
 import sys
+from enum import StrEnum
 from pathlib import Path
-from typing import Any
+from typing import Any, assert_never
 
 import click
 
@@ -20,6 +21,14 @@ from raftudp.system.disk.inspection import (
     read_items,
 )
 from raftudp.system.disk.live_copies import LiveCopy, find_live_copy
+
+
+class _NextStart(StrEnum):
+    """What a replica does when it starts with the directory: the JSON field `at_a_start`."""
+
+    EMPTY = "blank"
+    RESUMES = "resumes"
+    REFUSED = "refused"
 
 
 def inspect_directory(directory: Path, *, with_keys: bool, as_json: bool) -> None:
@@ -50,6 +59,27 @@ def inspect_directory(directory: Path, *, with_keys: bool, as_json: bool) -> Non
         sys.exit(FAILED)
 
 
+def _next_start(found: Inspection, copy: LiveCopy | None) -> _NextStart:
+    if copy is not None:
+        return _NextStart.REFUSED
+    if found.log is None or found.log.log_state.cluster is None or found.damage is not None:
+        return _NextStart.EMPTY
+    return _NextStart.RESUMES
+
+
+def _next_start_text(found: Inspection, copy: LiveCopy | None) -> str:
+    next_start = _next_start(found, copy)
+    match next_start:
+        case _NextStart.EMPTY:
+            return "starts empty, and gets the data from the other replicas"
+        case _NextStart.RESUMES:
+            return "continues with this data"
+        case _NextStart.REFUSED:
+            return f"refused: {copy}"
+        case _:
+            assert_never(next_start)
+
+
 def _objects(found: Inspection, copy: LiveCopy | None) -> list[dict[str, Any]]:
     """Build the JSON output: an object for the directory, then one per log segment and snapshot."""
     log = found.log
@@ -57,7 +87,6 @@ def _objects(found: Inspection, copy: LiveCopy | None) -> list[dict[str, Any]]:
     cluster = None if log is None else log.log_state.cluster
     voted_for = None if hard_state is None else hard_state.voted_for
 
-    at_start = "blank" if cluster is None or found.damage is not None else "resumes"
     directory = {
         "kind": "directory",
         "server": found.server,
@@ -69,7 +98,7 @@ def _objects(found: Inspection, copy: LiveCopy | None) -> list[dict[str, Any]]:
         "snapshot_index": found.base_index,
         "last_log_index": None if log is None else log.log_state.last_index,
         "feature_level": found.level,
-        "at_a_start": at_start if copy is None else "refused",
+        "at_a_start": _next_start(found, copy).value,
         "refusal": None if copy is None else str(copy),
         "damage": found.damage,
         "set_aside": found.set_aside,
@@ -114,13 +143,8 @@ def _lines(found: Inspection, copy: LiveCopy | None, set_aside: Path | None) -> 
             f"log          up to {facts['last_log_index']}, feature level {found.level}",
         ]
 
-    at_start = {
-        "blank": "starts empty, and gets the data from the other replicas",
-        "resumes": "continues with this data",
-        "refused": f"refused: {copy}",
-    }
     if set_aside is None:
-        lines.append(f"next start   {at_start[facts['at_a_start']]}")
+        lines.append(f"next start   {_next_start_text(found, copy)}")
     else:
         lines.append("next start   not used: this data was set aside. --keys shows what it has")
     if found.damage is not None:

@@ -98,10 +98,10 @@ def lease_run(
     cluster = _typed(servers=servers, key_file=key_file and key_file.absolute(), marker=marker)
     job = SupervisedCommand(
         command,
-        _NAME,
-        "the lease",
-        ttl,
-        lambda lease: {**cluster, "RAFTUDP_LEASE": lease_text(lease)},
+        holder=_NAME,
+        held="the lease",
+        ttl_s=ttl,
+        environment=lambda lease: {**cluster, "RAFTUDP_LEASE": lease_text(lease)},
         # A script's background processes ignore Ctrl-C, and would keep its keys for ever.
         waits_for_background=False,
     )

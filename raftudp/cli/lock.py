@@ -112,10 +112,10 @@ def lock_command(
 
     job = SupervisedCommand(
         command,
-        "raftudp lock",
-        f"the lock {name!r}",
-        ttl,
-        lambda token: {"RAFTUDP_LOCK_TOKEN": str(token)},
+        holder="raftudp lock",
+        held=f"the lock {name!r}",
+        ttl_s=ttl,
+        environment=lambda token: {"RAFTUDP_LOCK_TOKEN": str(token)},
         waits_for_background=True,
     )
     job.check()  # before the lock is taken: another machine may have the command

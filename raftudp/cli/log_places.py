@@ -16,9 +16,12 @@ from raftudp.errors import ConfigurationError
 SILENCE_S: Final = 1.0
 
 
-def default_source(command: str, if_none: str) -> str:
+def default_source(command: str, if_none: str, *, accepts_empty_input: bool = False) -> str:
     """Return the default source of logs: `-` if standard input is a pipe or a file, or else the
     directory of `raftudp up`.
+
+    Without either, this raises a usage error with the text `if_none`. With `accepts_empty_input`,
+    /dev/null as standard input is correct usage, so the error is then an ordinary failure.
     """
     if _has_input():
         # Under cron, a slow pipe is normal, and any output on standard error causes a mail.
@@ -28,7 +31,7 @@ def default_source(command: str, if_none: str) -> str:
         return "-"
     if directory := directory_of_up():
         return directory
-    if _is_input_readable() and command == "logs":
+    if _is_input_readable() and accepts_empty_input:
         raise click.ClickException(if_none)
     raise click.UsageError(if_none)
 

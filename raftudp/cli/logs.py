@@ -164,7 +164,7 @@ def _start_files(
     """Start to read the files, or else the default source. Returns whether lines can still come."""
     is_abandoned = None
     if not files:
-        source = default_source("logs", _no_lines_message())
+        source = default_source("logs", _no_lines_message(), accepts_empty_input=True)
         files = [source]
         if source != "-":
             is_abandoned = partial(has_up_moved, source)

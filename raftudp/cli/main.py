@@ -13,6 +13,7 @@ from raftudp.common.program import SETTINGS, run
 from raftudp.common.start import loading, start_collecting
 from raftudp.common.working_directory import is_due_to_deleted_directory
 from raftudp.version import __version__
+from raftudp_shell.parsing.arguments import HELP_WORD
 from raftudp_shell.parsing.command_table import command_tree
 from raftudp_shell.parsing.other_tools import about_other_tool
 
@@ -24,6 +25,10 @@ class Subcommand(NamedTuple):
     """The click command, as `MODULE:NAME`."""
     summary: str
     """The subcommand's line in `raftudp --help`, which would be slow if it imported them all."""
+    tells_misspelt_settings: bool = False
+    """Whether the subcommand warns of misspelt environment variables in its own way. `serve` writes
+    to its log, and `backup` must keep the warnings out of its data.
+    """
 
 
 COMMANDS: Final = {
@@ -31,7 +36,9 @@ COMMANDS: Final = {
         "raftudp.cli.access:access", "Manage tokens and users, for HTTP and for etcd's API."
     ),
     "backup": Subcommand(
-        "raftudp.cli.backup:backup_command", "Save the data of a cluster to a file."
+        "raftudp.cli.backup:backup_command",
+        "Save the data of a cluster to a file.",
+        tells_misspelt_settings=True,
     ),
     "benchmark": Subcommand(
         "raftudp.cli.benchmark:benchmark", "Measure how fast a running cluster is."
@@ -72,7 +79,9 @@ COMMANDS: Final = {
         "raftudp.cli.rotate_backups:rotate_backups", "Delete the old files of a nightly backup job."
     ),
     "serve": Subcommand(
-        "raftudp.cli.serve:serve", "Run one replica, until SIGTERM or Ctrl-C stops it."
+        "raftudp.cli.serve:serve",
+        "Run one replica, until SIGTERM or Ctrl-C stops it.",
+        tells_misspelt_settings=True,
     ),
     "setup": Subcommand("raftudp.cli.setup:setup", "Set up a replica as a service of systemd."),
     "shell": Subcommand(
@@ -131,7 +140,7 @@ class Commands(click.Group):
     def _summary(self, name: str) -> str:
         if name in COMMANDS:
             return COMMANDS[name].summary
-        if name == "help":
+        if name == HELP_WORD:
             return "List all commands of the shell."
         text = command_tree(with_start=False).children[name].commands()[0].help
         return f"{text[0].upper()}{text[1:]}."
@@ -185,8 +194,10 @@ def main(context: click.Context) -> None:
     COMMAND --help` explains a command.
     """
     start_collecting()
-    # `serve` writes these warnings to its log, and `backup` must keep them out of its data.
-    if context.invoked_subcommand not in ("serve", "backup"):
+
+    name = context.invoked_subcommand
+    assert name is not None, "click calls this function only for a subcommand"
+    if not COMMANDS[name].tells_misspelt_settings:
         for warning in misspelt_settings(os.environ):
             click.echo(f"Warning: {warning}", err=True)
 

@@ -63,12 +63,12 @@ def misspelt_settings(environment: Iterable[str]) -> list[str]:
     ]
 
 
-def _resembled(name: str, settings: Iterable[str]) -> str:
-    """Return the setting that most resembles `name`, or '' if none is similar enough."""
+def _resembled(name: str, settings: Iterable[str]) -> str | None:
+    """Return the setting that most resembles `name`, or None if none is similar enough."""
     return max(
         (setting for setting in settings if _similarity(name, setting) >= _SIMILARITY_MINIMUM),
         key=lambda setting: _similarity(name, setting),
-        default="",
+        default=None,
     )
 
 

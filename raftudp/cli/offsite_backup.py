@@ -86,4 +86,5 @@ def offsite_backup(
     ):
         path, facts = back_up_offsite(AdminSteps(client), directory, upload, settings)
 
-    click.echo(f"Uploaded {facts.size_text} of the cluster {facts.cluster[0].hex()}: {path}")
+    cluster_id = facts.cluster.cluster_id.hex()
+    click.echo(f"Uploaded {facts.size_text} of the cluster {cluster_id}: {path}")

@@ -275,7 +275,8 @@ def _ask_nothing(_cluster_id: bytes, _lines: Sequence[str]) -> None:
 
 
 def _result_line(done: Restored, name: str) -> str:
-    cluster_id = done.created.cluster.cluster_id.hex()
+    cluster = done.created.cluster
+    cluster_id = cluster.cluster_id.hex()
     keys = done.keys
     missing = sum(one.keys for one in done.left_out)
     rest = f"; left out {counted(missing)}" if missing else ""

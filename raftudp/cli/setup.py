@@ -48,6 +48,8 @@ from raftudp_shell.program.options import WrongSettings
 
 ANSWER_TIMEOUT_S: Final = 20.0
 PAUSE_S: Final = 0.1
+_ETCD_FILE: Final = f"{SETTINGS}/{ETCD}.env"
+"""The path of the etcd gateway's settings, below the root directory."""
 _SERVERS: Final = "ss-0=10.0.0.1:6000,ss-1=10.0.0.2:6000,ss-2=10.0.0.3:6000"
 
 
@@ -163,7 +165,7 @@ def setup(
 
 
 def _warn_of_dropped_restrictions(root: Path) -> None:
-    own = root / SETTINGS / f"{ETCD}.env"
+    own = root / _ETCD_FILE
     for path in SETTINGS_OF_ETCD:
         for text in dropped_restrictions(variables_in(root / path), variables_in(own)):
             click.echo(f"Warning: {root / path}: {text} in {own}.", err=True)
@@ -193,10 +195,13 @@ def _set_up(wanted: MachineSettings) -> None:
 
     root = Path("/")
     files = machine_files(root, wanted)
-    if etcd_file := files.get(f"{SETTINGS}/{ETCD}.env"):
+    if etcd_file := files.get(_ETCD_FILE):
         _require_rights_of_certificates(etcd_file.text)
-    etcd_settings = files[f"{SETTINGS}/{ETCD}.env"].text if wanted.has_etcd else ""
-    if etcd_address := listening_address(etcd_settings):
+
+    etcd_address = None
+    if wanted.has_etcd:
+        etcd_address = listening_address(files[_ETCD_FILE].text)
+    if etcd_address:
         etcd_api(EtcdSettings())  # fails if the gateway's packages are not installed
         _require_free_port(etcd_address)
 
@@ -218,7 +223,7 @@ def _set_up(wanted: MachineSettings) -> None:
         f"The firewall must admit the other machines and all clients to UDP port {wanted.port}."
     )
     if etcd_address:
-        _tell_of_etcd(etcd_address, etcd_settings)
+        _tell_of_etcd(etcd_address, files[_ETCD_FILE].text)
     if wanted.restic is not None:
         click.echo("When the cluster has its data, try the upload:\nsystemctl start raftudp-backup")
     if TOKEN in files:
@@ -239,7 +244,7 @@ def _require_rights_of_certificates(settings: str) -> None:
     try:
         own.require_rights_of_certificates(has_users_file=bool(values.get("USERS_FILE")))
     except ConfigurationError as error:
-        raise ConfigurationError(f"in /{SETTINGS}/{ETCD}.env, {error}") from None
+        raise ConfigurationError(f"in /{_ETCD_FILE}, {error}") from None
 
 
 def _is_own_address(address: str) -> bool:
@@ -277,7 +282,7 @@ def _wait_for_etcd(address: HostPort) -> None:
             if time.monotonic() >= deadline_s:
                 raise RaftudpError(
                     f"the etcd gateway does not listen at {address}. Its settings are in"
-                    f" /{SETTINGS}/{ETCD}.env, and its log says more:\n"
+                    f" /{_ETCD_FILE}, and its log says more:\n"
                     "journalctl -u raftudp-etcd -n 20"
                 ) from None
             time.sleep(PAUSE_S)
@@ -290,14 +295,14 @@ def _tell_of_etcd(address: HostPort, settings: str) -> None:
     if not re.search(r"^\s*RAFTUDP_TLS_CERTIFICATE_FILE=.", settings, re.MULTILINE):
         click.echo(
             "It has no TLS, so others in the network can read passwords and values. To add TLS,"
-            f" edit /{SETTINGS}/{ETCD}.env."
+            f" edit /{_ETCD_FILE}."
         )
 
     values = _values_in(settings)
     if values.get("ANONYMOUS_TOKEN") == ADMINISTRATOR and values.get("TLS_CLIENT_CA_FILE"):
         click.echo(
             "Warning: a certificate with an unknown name has all rights. Declare the certificates"
-            f" in RAFTUDP_USERS_FILE, without RAFTUDP_ANONYMOUS_TOKEN, in /{SETTINGS}/{ETCD}.env.",
+            f" in RAFTUDP_USERS_FILE, without RAFTUDP_ANONYMOUS_TOKEN, in /{_ETCD_FILE}.",
             err=True,
         )
 

@@ -68,8 +68,12 @@ signal, because the command has received it directly. A period is needed because
 equal pending signals, so the supervisor may see two Ctrl-C as one.
 """
 PASSED_ON: Final = (
-    *(signal.SIGTERM, signal.SIGHUP, signal.SIGINT, signal.SIGQUIT),
-    *(signal.SIGUSR1, signal.SIGUSR2),
+    signal.SIGTERM,
+    signal.SIGHUP,
+    signal.SIGINT,
+    signal.SIGQUIT,
+    signal.SIGUSR1,
+    signal.SIGUSR2,
 )
 """The signals that `raftudp lock` and `raftudp lease run` forward to the supervised command."""
 _OF_TERMINALS: Final = (signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU)
@@ -218,7 +222,7 @@ class Supervisor:
         if status >= 0 and not self._job.waits_for_background:
             return status
         processes = CommandProcesses()
-        while processes.are_running():  # the supervisor was killed
+        while processes.reap_and_check():  # the supervisor was killed
             processes.send(signal.SIGKILL)
             time.sleep(KILL_AGAIN_S)
         return status
@@ -283,7 +287,7 @@ class _Supervision:
             if self._channel is None or self.is_stopping:
                 return FAILED
             self._wait(CHECK_S)
-        while self._processes.are_running():
+        while self._processes.reap_and_check():
             waits_for_all = self._job.waits_for_background or self.is_stopping
             if self._processes.status is not None and not waits_for_all:
                 break
@@ -322,13 +326,18 @@ class _Supervision:
             case _Kind.UNTIL:
                 self._until_us = number
             case _Kind.SIGNAL:
-                if self._processes is not None and not self._has_come_from_terminal(number):
-                    if number not in self._stops or self._stops[number].accept():
-                        self._processes.send(number)
+                self._forward(number)
 
-    def _has_come_from_terminal(self, number: int) -> bool:
-        """Whether a key at the terminal, such as Ctrl-C, sent this signal to the supervisor too. In
-        that case the command has already received the signal.
+    def _forward(self, number: int) -> None:
+        """Send a signal of the holder to the command, unless it has received it already."""
+        if self._processes is None or self._take_terminal_signal(number):
+            return
+        if number not in self._stops or self._stops[number].accept():
+            self._processes.send(number)
+
+    def _take_terminal_signal(self, number: int) -> bool:
+        """Take this signal if it is pending for the supervisor too. Returns whether a key at the
+        terminal, such as Ctrl-C, has just sent it, and so has also reached the command.
         """
         if not IS_LINUX:
             raise AssertionError("the command is refused at its start")

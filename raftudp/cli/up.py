@@ -151,8 +151,8 @@ def up(
                 status = _up(
                     cluster,
                     directory,
-                    no_shell,
                     commands,
+                    no_shell=no_shell,
                     gateway_port=gateway_port,
                     etcd_port=ETCD_PORT if etcd and etcd_port is None else etcd_port,
                     as_json=as_json,
@@ -163,7 +163,8 @@ def up(
                 with undisturbed():
                     failures = _failures(cluster)
                     cluster.processes.end()
-        keeps_files = _told(failures, directory.path)
+        _tell_failures(failures, directory.path)
+        keeps_files = bool(failures)
     except ConfigurationError as error:
         raise WrongSettings(str(error)) from error
     except RaftudpError as error:
@@ -250,9 +251,9 @@ def _cluster(
 def _up(
     cluster: LocalCluster,
     directory: TemporaryDirectory | KeptDirectory,
-    no_shell: bool,
     commands: tuple[str, ...],
     *,
+    no_shell: bool,
     gateway_port: int,
     etcd_port: int | None,
     as_json: bool,
@@ -518,8 +519,7 @@ def _failures(cluster: LocalCluster) -> dict[str, ProcessFailure]:
     return {name: failure for name, failure in found.items() if failure is not None}
 
 
-def _told(failures: dict[str, ProcessFailure], directory: Path) -> bool:
-    """Report replicas that ended with an error; returns whether there are any."""
+def _tell_failures(failures: dict[str, ProcessFailure], directory: Path) -> None:
+    """Report the replicas that ended with an error."""
     for name, failure in failures.items():
         click.echo(f"{name} {visible(failure.text)}; its log is {directory}/{name}.log", err=True)
-    return bool(failures)

@@ -39,8 +39,10 @@ class WorkDisplay:
         self._hidden_step = hidden_step
         self._is_terminal = sys.stderr.isatty()
         self._bar: Progress | None = None
-        self._work = ""
-        self._told_share = self._told_s = 0.0
+        self._work: str | None = None
+        """The label of the current step; None before the first one."""
+        self._told_share = 0.0
+        self._told_s = 0.0
 
     def show(self, work: str, share: float | None) -> None:
         """Show the progress of the step whose label is `work`.

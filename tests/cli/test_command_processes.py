@@ -27,9 +27,9 @@ def test_a_command_that_cannot_be_stopped_still_runs(monkeypatch: pytest.MonkeyP
         with monkeypatch.context() as patch:
             patch.setattr(os, "kill", refuse)
             assert processes.send(signal.SIGKILL) == [command.pid]
-        assert processes.are_running()
+        assert processes.reap_and_check()
         assert command.stdin is not None
         command.stdin.close()
         os.waitid(os.P_PID, command.pid, os.WEXITED | os.WNOWAIT)
-        assert not processes.are_running()
+        assert not processes.reap_and_check()
         assert processes.status == 7

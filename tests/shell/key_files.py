@@ -4,6 +4,7 @@ import pytest
 
 from raftudp.core.store.keys.items import Item
 from raftudp_shell.running.key_files import text_window
+from raftudp_shell.running.key_files.format_names import FileFormat
 from raftudp_shell.running.key_files.formats import lines_in, read_keys
 
 KEYS = {b"k%03d" % number: b"line\n%d'" % number for number in range(100)}
@@ -14,7 +15,7 @@ def limit_entries(patch: pytest.MonkeyPatch, characters: int) -> None:
 
 
 def text_in(name: str, keys: dict[bytes, bytes]) -> str:
-    return "".join(lines_in(name, (Item(*pair, 1) for pair in keys.items())))
+    return "".join(lines_in(FileFormat(name), (Item(*pair, 1) for pair in keys.items())))
 
 
 def outcome(pieces: str | list[str]) -> dict[bytes, bytes] | str:

@@ -78,8 +78,7 @@ def run(
     is_cluster = isinstance(cluster, InMemoryCluster)
     with connect(cluster) if is_cluster else nullcontext(cluster) as client:
         context = context_for(client, processes, places=places, ask=ask, output=output)
-        shell = Shell.with_context(context, output)
-        shell.keep_going = True
+        shell = Shell.with_context(context, output, keep_going=True)
         shell.run_all(lines, "line")
     return shell.exit_status
 

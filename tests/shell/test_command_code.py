@@ -6,7 +6,7 @@ from unittest import mock
 
 import pytest
 
-from raftudp_shell.parsing.arguments import ShellCommand
+from raftudp_shell.parsing.arguments import CommandCall, ShellCommand
 from raftudp_shell.parsing.command_table import command_tree
 from raftudp_shell.running.context import CommandCode
 from raftudp_shell.shell import Shell
@@ -25,7 +25,7 @@ def code_of(command: ShellCommand) -> CommandCode:
     getattr(shell, f"do_{first}")("")
 
     _name, _arguments, code = runner.run.call_args.args
-    return code if isinstance(code, CommandCode) else code[" ".join(others)]
+    return code if isinstance(code, CommandCode) else code[others[0] if others else None]
 
 
 @each_command
@@ -53,3 +53,10 @@ def test_a_command_declares_the_functions_that_its_module_has(command: ShellComm
     assert has_own_fields or command.full_words in (("help",), ("exit",), ("servers",))
     if command.changes_state and hasattr(module, "command_to_check"):
         assert code.command_to_check is module.command_to_check
+
+
+@pytest.mark.parametrize(("verb", "check"), [("grant", "lease list"), ("revoke", "lease show 5f")])
+def test_an_interrupted_change_of_a_lease_names_its_check(verb: str, check: str) -> None:
+    (command,) = [one for one in COMMANDS if one.words == ("lease", verb)]
+
+    assert code_of(command).command_to_check(CommandCall(command, ("5f",))) == check

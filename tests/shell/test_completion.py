@@ -140,7 +140,7 @@ def test_the_next_prompt_offers_the_keys_of_a_new_client(
 ) -> None:
     for name in ("PromptTerminal", "Keyboard", "SharedHistory", "LineEditor"):
         monkeypatch.setattr(session, name, mock.Mock())
-    session.PromptTerminal.return_value.was_full = False
+    session.PromptTerminal.return_value.take_overflow.return_value = False
     shell = Shell.with_context(context_for(idle), Output())
     terminal = session.TerminalSession(shell._runner, lambda _: None)
     *_, suggestions = session.LineEditor.call_args.args

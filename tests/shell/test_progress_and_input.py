@@ -286,8 +286,8 @@ def test_up_starts_without_progress_if_its_shell_gets_a_pipe(
         up._up(
             cluster,
             Mock(),
-            no_shell,
             commands,
+            no_shell=no_shell,
             gateway_port=0,
             etcd_port=None,
             as_json=False,

@@ -58,11 +58,11 @@ def test_every_text_can_be_one_word(texts: list[str]) -> None:
 @given(st.lists(LINES, min_size=1, max_size=4))
 def test_an_open_quote_is_found_line_by_line(lines: list[str]) -> None:
     """As in the whole text, up to the first line that ends without one."""
-    quote = ""
+    quote = None
     for count, line in enumerate(lines, 1):
         quote = open_quote(line, quote)
-        assert (split("\n".join(lines[:count])).problem is not None) == (quote != "")
-        if not quote:
+        assert (split("\n".join(lines[:count])).problem is not None) == (quote is not None)
+        if quote is None:
             break
 
 

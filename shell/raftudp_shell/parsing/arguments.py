@@ -3,7 +3,7 @@
 Execution, `?` and completion use the same functions, so that they accept the same input.
 """
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from enum import Enum
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple
@@ -14,10 +14,14 @@ from raftudp_shell.parsing.texts import bytes_of, text_of, unescaped
 from raftudp_shell.parsing.words import Word, Words, quoted, split
 
 YES: Final = "--yes"
+HELP_WORD: Final = "help"
+"""The name of the command that explains the others."""
 LEADER: Final = "leader"
 """The word that the user can type in place of a server's name to mean the current leader."""
 OPTIONS_END: Final = "--"
 """The word that ends the options. Later words are arguments, even if they look like options."""
+_BANG_COMMAND: Final = "shell"
+"""The command for which `cmd` takes a line that begins with `!`, if a subclass has it."""
 _WRITE_OPTIONS_END: Final = f"write '{OPTIONS_END}' before it"
 
 
@@ -25,22 +29,28 @@ class WrongUsage(Exception):
     """The line is not a valid command (exit status 2). The text says how to correct it."""
 
     def __init__(
-        self, message: str, words: tuple[str, ...] = (), values: tuple[str, ...] = ()
+        self,
+        message: str,
+        words: tuple[str, ...] = (),
+        values: tuple[str, ...] = (),
+        *,
+        as_json: bool = False,
+        surplus: int = 0,
     ) -> None:
         """Create the error. `words` name the command, and `values` are its arguments, if known."""
         super().__init__(message)
         self.words = words
         self.values = values
-        self.as_json = False
+        self.as_json = as_json
         """Whether the invalid line has `--json`, so that the error is also printed as JSON."""
-        self.surplus = 0
+        self.surplus = surplus
         """The number of excess arguments given to a command that takes a value, usually because a
         value with spaces was not quoted. It is 0 for other errors.
         """
 
 
 class ArgumentKind(Enum):
-    """The type of a command's argument, which determines its help and completion."""
+    """The type of an argument or of an option's value, which determines its help and completion."""
 
     SERVER = "server"
     KEY = "key"
@@ -54,6 +64,8 @@ class ArgumentKind(Enum):
     """A word after `queue`: the prefix, the action, or the ID of a job."""
     LEASE = "lease"
     NUMBER = "number"
+    EXPORT_FORMAT = "export format"
+    IMPORT_FORMAT = "import format"
 
 
 class Argument(NamedTuple):
@@ -94,6 +106,14 @@ class CommandOption(NamedTuple):
     """The name of the command's only argument in error messages if this option is given, such as
     `PREFIX` for `del --prefix`. None keeps the usual name.
     """
+    value_kind: ArgumentKind | None = None
+    """The type of the option's value, for completion. None if the value is not completed."""
+    prints_data: bool = False
+    """Whether the command prints data for programs with this option, even without `--json`."""
+    makes_endless: bool = False
+    """Whether the command runs until it is interrupted with this option, as `status --live`."""
+    sets_end: bool = False
+    """Whether an endless command ends by itself with this option, as `watch --count`."""
 
     @property
     def keyword(self) -> str:
@@ -132,8 +152,13 @@ class ShellCommand(NamedTuple):
     """
     is_endless: bool = False
     """Whether the command runs until it is interrupted, so that Ctrl-C is not a failure. This does
-    not apply if --count is given.
+    not apply with an option that `sets_end`.
     """
+    needs_cluster: bool = True
+    """Whether the command fails if the shell has no client, or its `raftudp up` has ended."""
+    reports_epoch: bool = False
+    """Whether the command's result names the new recovery epoch, so that no note must tell it."""
+    ends_shell: bool = False
     has_low_priority: bool = False
     """Whether other commands take precedence over this one if an abbreviation is ambiguous. For
     example, `sta` means `status`, because `start` has low priority.
@@ -152,8 +177,8 @@ class ShellCommand(NamedTuple):
     """Whether a subclass of `Shell` added the command as a `do_*` method. Such a command has no
     grammar: the method parses the rest of the line itself.
     """
-    example: str = ""
-    """The example line that `help` shows for this subcommand. If empty, `help` shows the example in
+    example: str | None = None
+    """The example line that `help` shows for this subcommand. If None, `help` shows the example in
     the docstring of the `do_*` method.
     """
     other_form: tuple[Argument, ...] = ()
@@ -165,6 +190,11 @@ class ShellCommand(NamedTuple):
         return (
             f"{self.help}; also: {', '.join(self.other_names)}" if self.other_names else self.help
         )
+
+    @property
+    def is_help(self) -> bool:
+        """Whether this is the command `help`."""
+        return self.words == (HELP_WORD,)
 
     @property
     def full_words(self) -> tuple[str, ...]:
@@ -190,23 +220,62 @@ class ShellCommand(NamedTuple):
 class Node:
     """A node in the tree of command words."""
 
-    def __init__(self, path: tuple[str, ...] = ()) -> None:
-        self.path = path
+    def __init__(
+        self,
+        path: tuple[str, ...] = (),
+        *,
+        unlisted: Iterable[ShellCommand] = (),
+        elsewhere: Mapping[str, str] | None = None,
+    ) -> None:
+        """Create a node without a command or children. `path` has the words that lead to it."""
+        self.path: Final = path
         self.command: ShellCommand | None = None
-        self.docstring = ""
-        self.children: dict[str, Node] = {}
-        self.unlisted: dict[str, Node] = {}
-        """The child nodes, by word, of commands that can be run and have help, but are not listed,
-        completed or abbreviated.
-        """
-        self.elsewhere: dict[str, str] = {}
-        """Commands that are not available in this shell. Maps each name to the end of the error
-        message, which says where to run the command.
-        """
-        self.synonyms: dict[str, str] = {}
+        self.docstring: str | None = None
+        """The docstring of the `do_*` method, after `attach_docstrings`."""
+        self.children: Final[dict[str, Node]] = {}
+        self.synonyms: Final[dict[str, str]] = {}
         """Maps each alternative word to the name of the child that it means, such as `read` to
         `get`. These words can't be abbreviated.
         """
+        self.elsewhere: Final[Mapping[str, str]] = elsewhere or {}
+        """Commands that are not available in this shell. Maps each name to the end of the error
+        message, which says where to run the command.
+        """
+        self.unlisted: Final[dict[str, Node]] = {}
+        """The child nodes, by word, of commands that can be run and have help, but are not listed,
+        completed or abbreviated.
+        """
+        for command in unlisted:
+            node = Node(command.words)
+            node.add(command)
+            self.unlisted[command.words[-1]] = node
+
+    def add(self, command: ShellCommand) -> None:
+        """Put a command at or below this node, and create the nodes for its further words."""
+        node = self
+        for word in command.words[len(self.path) :]:
+            if word not in node.children:
+                node.children[word] = Node((*node.path, word))
+            node = node.children[word]
+
+        assert node.command is None, f"two commands are called {command.words}"
+        node.command = command
+
+    def add_synonyms(self, synonyms: Mapping[str, str]) -> None:
+        """Accept further words for children. `synonyms` maps each word to the child's name."""
+        self.synonyms.update(synonyms)
+
+    def attach_docstrings(self, docstring_of: Callable[[str], str | None]) -> None:
+        """Give each command below this root the docstring of its first word. A subcommand with an
+        alias gets that of the alias, as `submit read` gets that of `get`.
+        """
+        for name, first in (self.unlisted | self.children).items():
+            first.docstring = docstring_of(name)
+            for subcommand in first.children.values():
+                if subcommand.command and subcommand.command.other_names:
+                    subcommand.docstring = docstring_of(subcommand.command.other_names[0])
+                else:
+                    subcommand.docstring = first.docstring
 
     @property
     def is_added(self) -> bool:
@@ -271,6 +340,11 @@ class CommandCall(NamedTuple):
     as_json: bool = False
 
     @property
+    def given_options(self) -> list[CommandOption]:
+        """The command's options that the line has."""
+        return [option for option in self.command.options if option.keyword in self.options]
+
+    @property
     def keywords(self) -> dict[str, Any]:
         """The given options as keyword arguments of the command's function. A flag is True."""
         flags = {option.keyword for option in self.command.options if option.value is None}
@@ -287,15 +361,18 @@ class HelpWanted(NamedTuple):
     as_json: bool = False
 
 
-def tree_of(commands: Iterable[ShellCommand]) -> Node:
-    """Build the tree of command words for `commands`, and return its root."""
-    root: Node = Node()
+def tree_of(
+    commands: Iterable[ShellCommand],
+    *,
+    unlisted: Iterable[ShellCommand] = (),
+    elsewhere: Mapping[str, str] | None = None,
+) -> Node:
+    """Build the tree of command words for `commands`, and return its root. `Node` describes
+    `unlisted` and `elsewhere`.
+    """
+    root = Node(unlisted=unlisted, elsewhere=elsewhere)
     for command in commands:
-        node = root
-        for word in command.words:
-            node = node.children.setdefault(word, Node((*node.path, word)))
-        assert node.command is None, f"two commands are called {command.words}"
-        node.command = command
+        root.add(command)
     return root
 
 
@@ -426,10 +503,10 @@ def first_word(root: Node, line: str) -> tuple[str | None, str]:
     A line that asks for help, such as `stop ?`, is for the command `help`.
     """
     line = line.lstrip()
-    if line.startswith("!") and "shell" in root.children:  # `cmd` treats `!` the same way
-        return "shell", line[1:].strip()
+    if line.startswith("!") and _BANG_COMMAND in root.children:
+        return _BANG_COMMAND, line[1:].strip()
     if line.startswith("?"):
-        return "help", line[1:].strip()
+        return HELP_WORD, line[1:].strip()
 
     words = split(line).words
     _, texts = _without_common_options([word.text for word in words])
@@ -449,7 +526,7 @@ def first_word(root: Node, line: str) -> tuple[str | None, str]:
 
     is_for_help = arguments in ("?", HELP.name) if node.is_added else _asks_for_help(root, words)
     if is_for_help:
-        return "help", " ".join(node.path)
+        return HELP_WORD, " ".join(node.path)
     return (node.path[0] if node.path else None), arguments
 
 
@@ -460,7 +537,7 @@ def _asks_for_help(root: Node, words: tuple[Word, ...]) -> bool:
         parsed = parse(root, Words(words, None))
     except WrongUsage:
         return False
-    return not isinstance(parsed, CommandCall) or parsed.command.words == ("help",)
+    return not isinstance(parsed, CommandCall) or parsed.command.is_help
 
 
 def parse(root: Node, line: str | Words) -> CommandCall | HelpWanted | None:
@@ -472,9 +549,11 @@ def parse(root: Node, line: str | Words) -> CommandCall | HelpWanted | None:
         parsed = _parsed(root, words, common, texts)
     except WrongUsage as error:
         other = None if words.problem else about_other_tool(texts, root.children)
-        wrong = error if other is None else WrongUsage(other, error.words, error.values)
-        wrong.as_json = as_json
-        raise wrong from None
+        if other is not None:
+            raise WrongUsage(other, error.words, error.values, as_json=as_json) from None
+        raise WrongUsage(
+            str(error), error.words, error.values, as_json=as_json, surplus=error.surplus
+        ) from None
     return parsed and parsed._replace(as_json=as_json)
 
 
@@ -495,7 +574,7 @@ def _parsed(
     if HELP.name in common:
         before = [word.text for word in words]
         topic = locate(root, before[: before.index(HELP.name)]).node.path
-        return _call(root, ["help", *topic])
+        return _call(root, [HELP_WORD, *topic])
 
     if not texts:
         if common:
@@ -527,15 +606,21 @@ def _call(root: Node, texts: Sequence[str], *, has_options: bool = False) -> Com
 
     wrong = _wrong_arguments(command, position, has_options=has_options or bool(position.options))
     if wrong is not None:
-        error = WrongUsage(wrong, command.full_words, position.values)
-        if takes_value(command) and position.pending is None and "file" not in position.options:
-            error.surplus = max(0, len(position.values) - len(command.arguments))
-        raise error
+        surplus = _surplus(command, position)
+        raise WrongUsage(wrong, command.full_words, position.values, surplus=surplus)
 
     values = position.values
     if values and command.arguments[0].kind in (ArgumentKind.KEY, ArgumentKind.LOCK):
         values = (text_of(bytes_of(values[0])), *values[1:])  # keys are UTF-8 in every locale
     return CommandCall(command, values, position.options)
+
+
+def _surplus(command: ShellCommand, position: LinePosition) -> int:
+    """Count the excess arguments that may be further words of a typed value."""
+    is_from_file = any(one.replaces and one.keyword in position.options for one in command.options)
+    if not takes_value(command) or position.pending is not None or is_from_file:
+        return 0
+    return max(0, len(position.values) - len(command.arguments))
 
 
 def _with_escapes_read(call: CommandCall) -> CommandCall:

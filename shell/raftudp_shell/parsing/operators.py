@@ -3,6 +3,7 @@
 import re
 
 from raftudp_shell.parsing.arguments import Node, ShellCommand, WrongUsage, locate, takes_value
+from raftudp_shell.parsing.command_table import EXPORT, IMPORT
 from raftudp_shell.parsing.words import Word, split
 
 _OPERATOR = re.compile(r"[12&]?>>?|<|\|\|?|&&|&$|;$")
@@ -48,9 +49,9 @@ def _advice(command: ShellCommand, operator: str, line: str, program: str) -> st
     """Say how to get the effect of the operator. Returns None if there is no such advice."""
     if operator in ("&&", "||", "&", ";"):
         return "Type each command on a line of its own"
-    if command.words == ("export",) and ">" in operator:
+    if command.words == EXPORT.words and ">" in operator:
         return "To write a file, use: export [PREFIX] --file FILE"
-    if command.words == ("import",) and operator == "<":
+    if command.words == IMPORT.words and operator == "<":
         return "To read a file, use: import FILE"
     if takes_value(command):
         return "To read a value from a file, use --file FILE" if operator == "<" else None

@@ -21,25 +21,25 @@ def check_quotes(call: CommandCall, line: str, to_copy: Callable[[str], str] = s
     corrected, results = _with_quotes_kept(line, has_parts=has_parts)
     if not results:
         return None
-    advice = (
-        f"To keep them, put the other kind of quotes around the text{_shown(to_copy(corrected))}"
-    )
+
+    advice = "To keep them, put the other kind of quotes around the text"
+    if (shown := _shown(to_copy(corrected))) is not None:
+        advice += shown
+
     if all(map(_is_json, results)):
         return f"Warning: the quotes inside the text are removed. {advice}"
     message = f"the line was not run: the quotes inside the text would be removed. {advice}"
-    error = WrongUsage(message, call.command.full_words, call.values)
-    error.as_json = call.as_json
-    raise error
+    raise WrongUsage(message, call.command.full_words, call.values, as_json=call.as_json)
 
 
-def advice_for_spaces(root: Node, error: WrongUsage, line: str | None) -> str:
-    """Return the quoting advice to append to `error` if a value was split into several words. The
-    result is empty for other errors.
+def advice_for_spaces(root: Node, error: WrongUsage, line: str | None) -> str | None:
+    """Return the quoting advice to append to `error` if a value was split into several words.
+    Returns None for other errors, and if the corrected line is too long to show.
 
     `line` is None if a shell such as bash has already split the command.
     """
     if not error.surplus:
-        return ""
+        return None
 
     command = locate(root, error.words).node.commands()[0]
     kinds = [argument.kind for argument in command.arguments]
@@ -108,5 +108,8 @@ def _is_json(text: str) -> bool:
         return False
 
 
-def _shown(line: str) -> str:
-    return f":\n{line.strip()}" if len(line) <= _SHOWN_CHARACTERS_MAXIMUM else ""
+def _shown(line: str) -> str | None:
+    """Return the end of a message that shows a corrected line, or None if the line is too long."""
+    if len(line) > _SHOWN_CHARACTERS_MAXIMUM:
+        return None
+    return f":\n{line.strip()}"

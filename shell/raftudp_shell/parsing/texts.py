@@ -6,6 +6,8 @@ from typing import Final
 
 from raftudp_shell.parsing.words import quoted
 
+SUBMIT: Final = "submit"
+"""The first word of the full names of `get`, `put` and the like."""
 VALUE_CHARACTERS_SHOWN: Final = 300
 """Maximum number of a value's characters in a table. `get` and `--json` show the whole value."""
 _ESCAPE_SEQUENCE: Final = rb"(?s)\\(?:x([0-9a-fA-F]{2})|u([0-9a-fA-F]{4})|U([0-9a-fA-F]{8})|(.?))"
@@ -55,11 +57,11 @@ def _unescaped_character(match: re.Match[bytes]) -> bytes:
         raise ValueError(f"'{wrong}' is not an escape sequence: {_ESCAPES_HELP}") from None
 
 
-def read_command(key: bytes, typed: Sequence[str] = ("submit",)) -> str:
+def read_command(key: bytes, typed: Sequence[str] = (SUBMIT,)) -> str:
     """Return a command line that reads `key`, for the user to copy. It uses `submit read` if the
     user's command words `typed` include `submit`, and `get` otherwise.
     """
-    read = "submit read" if "submit" in typed else "get"
+    read = "submit read" if SUBMIT in typed else "get"
     return f"{read} {typed_keys(key)}"
 
 

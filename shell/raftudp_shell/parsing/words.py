@@ -74,12 +74,12 @@ def split(line: str) -> Words:
     return Words(tuple(words), None)
 
 
-def open_quote(line: str, quote: str = "") -> str:
-    """Return the quote character that is still open at the end of `line`, or ''. An open quote
+def open_quote(line: str, quote: str | None = None) -> str | None:
+    """Return the quote character that is still open at the end of `line`, or None. An open quote
     continues the word on the next line. `quote` is the quote that earlier lines left open.
     """
     end = 0
-    if quote:
+    if quote is not None:
         rest = re.match(_REST[quote], line)
         if rest is None:
             return quote
@@ -90,7 +90,7 @@ def open_quote(line: str, quote: str = "") -> str:
         end = _end_of_word(line, start)
         if line[end : end + 1] in QUOTES:
             return line[end]
-    return ""
+    return None
 
 
 def has_inner_quotes(word: Word) -> bool:

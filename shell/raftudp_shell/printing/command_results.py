@@ -1,7 +1,7 @@
 """What a command returns: its text for people, its JSON for programs, and its exit status."""
 
 from collections.abc import Callable, Iterable, Sequence
-from enum import IntEnum
+from enum import IntEnum, StrEnum
 from typing import TYPE_CHECKING, NamedTuple
 
 from raftudp.client.inspection.json_fields import JsonObject, text_or_base64
@@ -27,6 +27,20 @@ class ExitStatus(IntEnum):
     def failed_if(cls, is_failure: bool) -> ExitStatus:
         """Return FAILED if `is_failure` is true, and DONE otherwise."""
         return cls.FAILED if is_failure else cls.DONE
+
+
+class Operation(StrEnum):
+    """The JSON field `operation` of the commands for keys."""
+
+    READ = "read"
+    WRITE = "write"
+    DELETE = "delete"
+    COMPARE = "compare"
+    TRANSACTION = "transaction"
+    LIST = "list"
+    INCREMENT = "increment"
+    EXPIRE = "expire"
+    REVERT = "revert"
 
 
 class Unwrapped(str):
@@ -115,15 +129,15 @@ class FailedCommand(NamedTuple):
 
 
 def submit_fields(
-    operation: str | None,
+    operation: Operation | None,
     key: bytes | None,
     value: bytes | None,
     revision: int | None,
     outcome: str,
 ) -> JsonObject:
-    """The JSON fields of all commands that begin with `submit`."""
+    """Return the JSON fields of a command for keys. `operation` is None for `submit` alone."""
     return {
-        "operation": operation,
+        "operation": None if operation is None else operation.value,
         "key": text_or_base64(key),
         "value": text_or_base64(value),
         "revision": revision,

@@ -6,7 +6,7 @@ because it measures and formats each cell several times.
 
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain, islice, zip_longest
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp_shell.printing.command_results import TableLayout
 
@@ -15,6 +15,14 @@ _GAP: Final = "  "
 
 type ItemRow = tuple[str, str, str]
 """The three cells of a table row, such as key, value and revision. The last is right-aligned."""
+
+
+class _Widths(NamedTuple):
+    """The widths of the three columns, in terminal cells."""
+
+    first: int
+    second: int
+    numbers: int
 
 
 def table_texts(head: ItemRow, rows: Iterable[ItemRow], layout: TableLayout) -> Iterator[str]:
@@ -33,11 +41,13 @@ def table_texts(head: ItemRow, rows: Iterable[ItemRow], layout: TableLayout) -> 
         yield "".join(f"{line}\n" for line in lines)
 
 
-def _fitting(widths: Sequence[int], width: int) -> tuple[int, int, int]:
+def _fitting(widths: Sequence[int], width: int) -> _Widths:
     """Return the three column widths, with the first two reduced if the table exceeds `width`."""
     one, other, numbers = widths
     room = max(2, width - numbers - 2 * len(_GAP))
-    return (*((one, other) if one + other <= room else _shared(room, one, other)), numbers)
+    if one + other > room:
+        one, other = _shared(room, one, other)
+    return _Widths(one, other, numbers)
 
 
 def _shared(room: int, one: int, other: int) -> tuple[int, int]:
@@ -50,9 +60,7 @@ def _shared(room: int, one: int, other: int) -> tuple[int, int]:
     return (room - other, other) if other <= half else (half, room - half)
 
 
-def _lines(
-    rows: Iterable[ItemRow], widths: tuple[int, int, int], layout: TableLayout
-) -> Iterator[str]:
+def _lines(rows: Iterable[ItemRow], widths: _Widths, layout: TableLayout) -> Iterator[str]:
     first, second, numbers = widths
     for one, other, number in rows:
         if one.isascii() and other.isascii() and len(one) <= first and len(other) <= second:
@@ -63,9 +71,14 @@ def _lines(
             yield _GAP.join((_padded(one, first), _padded(other, second), number.rjust(numbers)))
 
 
-def _folded_lines(row: ItemRow, widths: tuple[int, int, int]) -> Iterator[str]:
+def _folded_lines(row: ItemRow, widths: _Widths) -> Iterator[str]:
     """The lines of a row whose cells may be wrapped."""
-    columns = _folded(row[0], widths[0]), _folded(row[1], widths[1]), [row[2].rjust(widths[2])]
+    one, other, number = row
+    columns = (
+        _folded(one, widths.first),
+        _folded(other, widths.second),
+        [number.rjust(widths.numbers)],
+    )
     for cells in zip_longest(*columns, fillvalue=""):
         yield _GAP.join(map(_padded, cells, widths, strict=True)).rstrip()
 

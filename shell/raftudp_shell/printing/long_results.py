@@ -101,7 +101,7 @@ class _RowMaker:
         self._has_details = has_details
         self._created_width = max(len("CREATED"), len(str(revision)))
 
-    def titles(self) -> tuple[str, str, str]:
+    def titles(self) -> ItemRow:
         if self._has_details:
             return (
                 "KEY",
@@ -134,7 +134,7 @@ def item_texts(
     prefix: bytes,
     items: Iterable[Item],
     layout: TableLayout,
-    owner: str = "",
+    owner: str | None = None,
     *,
     revision: int | None = None,
     has_details: bool = False,
@@ -152,7 +152,7 @@ def item_texts(
 
     number = f"more than {ROWS_PER_PAGE:,} keys" if is_long else counted(maker.count)
     beginning = f" beginning with '{visible(text_of(prefix))}'" if prefix else ""
-    heading = layout.head(f"{owner}{number}{beginning}")
+    heading = layout.head(f"{owner or ''}{number}{beginning}")
     if layout.is_terminal and revision is not None:
         heading += f"  (revision {revision})"
     yield f"{heading}\n"
@@ -162,7 +162,7 @@ def item_texts(
 
     if layout.is_terminal and is_long:
         yield f"{counted(maker.count)}\n"
-    if layout.is_terminal and maker.has_locks and not owner:
+    if layout.is_terminal and maker.has_locks and owner is None:
         yield _LOCKS_NOTE
 
 

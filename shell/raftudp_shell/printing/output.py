@@ -110,7 +110,7 @@ class Output:
         while the pager runs. None while paging is off.
         """
         self._results = _Stream(sys.stdout)
-        self.results_file: Callable[[], IO[str]] = lambda: self._results.file
+        self._results_file: Callable[[], IO[str]] = lambda: self._results.file
         """The function that returns the file to which results are printed. It is called each time,
         because a program can replace the `stdout` of its `Shell`.
         """
@@ -123,7 +123,7 @@ class Output:
 
     @property
     def _out(self) -> _Stream:
-        if (file := self.results_file()) is not self._results.file:
+        if (file := self._results_file()) is not self._results.file:
             self._results = _Stream(file)
         return self._results
 
@@ -134,6 +134,10 @@ class Output:
         if sys.stderr is not self._messages.file and self._waiting is None:
             self._messages = _Stream(sys.stderr)
         return self._messages
+
+    def follow_stdout(self, stdout: Callable[[], IO[str]]) -> None:
+        """From now on, print each result to the file that `stdout` returns at that time."""
+        self._results_file = stdout
 
     @contextmanager
     def with_pager(
@@ -190,7 +194,7 @@ class Output:
         """Whether results are printed at a terminal."""
         return self._out.is_terminal
 
-    def show(self, result: CommandResult | LongResult, *, place: str = "") -> None:
+    def show(self, result: CommandResult | LongResult, *, place: str | None = None) -> None:
         """Print a result. `place` is the position that an error message names, such as `line 3`."""
         if isinstance(result, LongResult):
             self._show_long(result)
@@ -273,7 +277,7 @@ class Output:
                 self._out.write(text)
             self._is_line_open = self._as_json and not text.endswith("\n")
 
-    def error(self, message: str, *, place: str = "") -> None:
+    def error(self, message: str, *, place: str | None = None) -> None:
         """Print an error on standard error."""
         self._say(message, f"{place or 'Error'}: ")
 

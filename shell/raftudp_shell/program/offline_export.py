@@ -30,12 +30,12 @@ def run_export(call: CommandCall, *, as_json: bool) -> ExitStatus:
             output.progress("reading the backup (Ctrl-C interrupts it)"),
         ):
             streams = export.Streams(
-                output.note,
-                ask,
-                input_once(),
-                output.show,
-                output.shows_routine,
-                output.awaiting_input,
+                say=output.note,
+                ask=ask,
+                read_input=input_once(),
+                show=output.show,
+                shows_routine=output.shows_routine,
+                awaiting_input=output.awaiting_input,
             )
             result = export.Export(streams, *call.values, **call.keywords).from_backup()
     except (RaftudpError, WrongUsage) as error:

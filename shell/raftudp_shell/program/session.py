@@ -122,8 +122,7 @@ def run_shell(
     if stop_on_error and not commands and sys.stdin.isatty():
         return _run_terminal_as_script(context, output, encoding)
 
-    shell = Shell.with_context(context, output)
-    shell.keep_going = keep_going
+    shell = Shell.with_context(context, output, keep_going=keep_going)
 
     if has_screen and not commands:
         with suppress(Ended):
@@ -135,8 +134,10 @@ def run_shell(
     if isinstance(sys.stdin, io.TextIOWrapper):
         sys.stdin.reconfigure(encoding="utf-8", errors="surrogateescape")
     if commands:
-        place = "command" if len(commands) > 1 else ""
-        shell.run_all(commands, place, stop_on_error=stop_on_error)
+        if len(commands) > 1:
+            shell.run_all(commands, "command", stop_on_error=stop_on_error)
+        else:  # an error need not name the only command
+            shell.run_all(commands, stop_on_error=stop_on_error)
         return shell.exit_status
 
     lines = read_lines(cast("Chunks", sys.stdin.buffer), encoding)

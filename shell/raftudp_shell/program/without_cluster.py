@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from raftudp.common.user_text import unusual_characters
 from raftudp_shell.parsing.arguments import JSON, CommandCall, WrongUsage, locate, parse
-from raftudp_shell.parsing.command_table import command_tree
+from raftudp_shell.parsing.command_table import FROM_BACKUP, command_tree
 from raftudp_shell.parsing.quoting import advice_for_spaces
 from raftudp_shell.parsing.words import words_of
 from raftudp_shell.printing.command_results import CommandResult, ExitStatus
@@ -24,7 +24,7 @@ def run_without_cluster(
     With `names_options`, help ends with a line that says where the program's options are explained.
     """
     call = call_in(words)
-    if call is not None and call.command.words == ("export",) and "from" in call.options:
+    if call is not None and FROM_BACKUP in call.given_options:
         from raftudp_shell.program.offline_export import run_export
 
         return run_export(call, as_json=as_json or call.as_json)
@@ -42,13 +42,13 @@ def _explain(words: Sequence[str], *, names_options: bool) -> ExitStatus | None:
     output = Output()
     try:
         call = parse(root, words_of(words))
-        if not isinstance(call, CommandCall) or call.command.words != ("help",):
+        if not isinstance(call, CommandCall) or not call.command.is_help:
             return None
         from raftudp_shell.running.commands.help import about
 
         output.show(about(locate(with_docstrings(root), call.values).node, output.width()))
     except WrongUsage as error:
-        advice = advice_for_spaces(root, error, None)
+        advice = advice_for_spaces(root, error, None) or ""
         output.error(f"{error}{advice}{unusual_characters(' '.join(words))}")
         return ExitStatus.WRONG_USAGE
 

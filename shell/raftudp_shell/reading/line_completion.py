@@ -4,7 +4,14 @@ from collections.abc import Callable, Iterable
 
 from raftudp.client.locks.lock_progress import LOCK_PREFIX
 from raftudp_shell.parsing import queue_words
-from raftudp_shell.parsing.arguments import LEADER, ArgumentKind, Node, WrongUsage, locate
+from raftudp_shell.parsing.arguments import (
+    LEADER,
+    ArgumentKind,
+    CommandOption,
+    Node,
+    WrongUsage,
+    locate,
+)
 from raftudp_shell.parsing.words import Word, in_double_quotes, quoted, split
 from raftudp_shell.running.commands import submit_transaction
 from raftudp_shell.running.key_files.formats import FORMATS, IMPORT_FORMATS
@@ -58,11 +65,7 @@ def next_words(
     if position.node.children:
         return [name for name in position.node.children if name.startswith(typed.lower())]
     if position.pending is not None:
-        if position.pending.value in ("FORMAT", "ID"):
-            formats = IMPORT_FORMATS if position.node.path == ("import",) else FORMATS
-            choices = formats if position.pending.value == "FORMAT" else leases()
-            return [name for name in choices if name.startswith(typed)]
-        return paths_beginning(typed) if position.pending.value == "FILE" else []
+        return _option_values(position.pending, typed, leases)
 
     found: list[str] = []
     match position.argument and position.argument.kind:
@@ -91,6 +94,23 @@ def next_words(
         options = (option.name for option in position.further_options)
         found += [name for name in options if name.startswith(typed)]
     return found
+
+
+def _option_values(option: CommandOption, typed: str, leases: NameLookup) -> list[str]:
+    """Return the values of `option` that begin with `typed`."""
+    choices: Iterable[str]
+    match option.value_kind:
+        case ArgumentKind.FILE:
+            return paths_beginning(typed)
+        case ArgumentKind.LEASE:
+            choices = leases()
+        case ArgumentKind.EXPORT_FORMAT:
+            choices = map(str, FORMATS)
+        case ArgumentKind.IMPORT_FORMAT:
+            choices = map(str, IMPORT_FORMATS)
+        case _:
+            choices = ()
+    return [choice for choice in choices if choice.startswith(typed)]
 
 
 def as_typed(text: str, raw: str) -> str:

@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from raftudp_shell.printing.screen import Screen
 
 _SHORT_FORMS = ("y", "ye")
+_REFUSALS = ("", "n", "no")
 _CONFIRMATION = Question("type yes to continue: ", "yes", *_SHORT_FORMS)
 _WHOLE_WORD = Question("type the whole word yes, or press Enter to cancel: ", "yes")
 
@@ -81,6 +82,9 @@ class CommandContext(NamedTuple):
     """
     shows_routine: bool = True
     """Whether the command may print notes that are not warnings: see `Output.shows_routine`."""
+    release_terminal: ReleaseTerminal = nullcontext
+    awaiting_input: AwaitingInput = nullcontext
+    """The function that hides the progress message while a pipe or a terminal is read."""
 
     def with_client(self, client: Client) -> CommandContext:
         """Return a copy of this context that uses `client`, with that client's settings and without
@@ -112,10 +116,6 @@ class CommandContext(NamedTuple):
             words += ["--servers", places.servers_option]
             words += [] if places.key_file is None else ["--key-file", places.key_file]
         return shlex.join(words)
-
-    release_terminal: ReleaseTerminal = nullcontext
-    awaiting_input: AwaitingInput = nullcontext
-    """The function that hides the progress message while a pipe or a terminal is read."""
 
     def to_copy(self, line: str) -> str:
         """Format the shell command `line` as a suggestion that the user can copy. If the user ran
@@ -186,7 +186,7 @@ def require_confirmation(
     answer = ask(_CONFIRMATION).strip().lower()
     if answer in _SHORT_FORMS:
         answer = ask(_WHOLE_WORD).strip().lower()
-    if answer in ("", "n", "no"):
+    if answer in _REFUSALS:
         raise NotDone("nothing was changed")
-    if answer != "yes":
+    if not _WHOLE_WORD.accepts(answer):
         raise NotDone("nothing was changed: only the answer 'yes' confirms it")

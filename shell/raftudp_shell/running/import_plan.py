@@ -86,9 +86,10 @@ class ImportPlan:
         """
         self.emptied = SomeKeys()
         """The count, with an example, of the keys whose value the import makes empty."""
-        self.added_bytes = self.freed_bytes = 0
-        """The bytes that the import adds and frees, as the leader counts them for its data limit.
-        """
+        self.added_bytes = 0
+        """The bytes that the import adds, as the leader counts them for its data limit."""
+        self.freed_bytes = 0
+        """The bytes that the import frees by shortening values."""
 
     def compare(self, *, has_system: bool, dry_run: bool, is_confirmed: bool) -> None:
         """Compare the file's keys with the cluster, and count the changes. Also record the writes

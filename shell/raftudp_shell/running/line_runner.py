@@ -5,6 +5,8 @@ A command that fails has a result too, and no traceback.
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
+from functools import partial
+from typing import IO
 
 from raftudp.client.blocking_client import Client
 from raftudp.client.inspection.json_fields import JsonObject
@@ -22,6 +24,7 @@ from raftudp_shell.parsing.arguments import (
     parse,
 )
 from raftudp_shell.parsing.command_lines import InputLine
+from raftudp_shell.parsing.command_table import EXPORT, TO_FILE
 from raftudp_shell.parsing.quoting import advice_for_spaces, check_quotes
 from raftudp_shell.parsing.words import Words
 from raftudp_shell.printing.command_results import CommandResult, ExitStatus, FailedCommand
@@ -31,8 +34,8 @@ from raftudp_shell.running.replaced_cluster import places_after_restart, replace
 from raftudp_shell.running.signals import Ended
 from raftudp_shell.running.value_files import STANDARD_INPUT, InputInterrupted
 
-type Implementation = CommandCode | Mapping[str, CommandCode]
-"""The code of a command, or that of each of its subcommands by name. The key "" stands for the
+type Implementation = CommandCode | Mapping[str | None, CommandCode]
+"""The code of a command, or that of each of its subcommands by name. The key None stands for the
 command without a subcommand.
 """
 
@@ -43,7 +46,7 @@ class Runner:
     def __init__(self, context: CommandContext, output: Output) -> None:
         self.context = context
         self.output = output
-        self.wanted_client: Callable[[], Client | None] = lambda: self.context.client
+        self._wanted_client: Callable[[], Client | None] = lambda: self.context.client
         """The function that returns the current `Shell.client`. It is called before each command,
         because a program can replace that attribute, or set it to None.
         """
@@ -70,6 +73,43 @@ class Runner:
         a recovery. None if there is none to compare with.
         """
 
+    def follow_shell(
+        self, *, client: Callable[[], Client | None], stdout: Callable[[], IO[str]]
+    ) -> None:
+        """Use the client and the output file of a `Shell`, even after a program replaces them.
+        Each function returns the shell's attribute of that name.
+        """
+        self._wanted_client = client
+        self.output.follow_stdout(stdout)
+
+    @contextmanager
+    def using(self, context: CommandContext) -> Iterator[None]:
+        """Run the commands of the `with` block in another context."""
+        before = self.context
+        self.context = context
+        try:
+            yield
+        finally:
+            self.context = before
+
+    @contextmanager
+    def asking_at(self, terminal: IO[str]) -> Iterator[None]:
+        """Let the commands of the `with` block read the answers to their questions from `terminal`.
+        A change of the client in the block lasts beyond it.
+        """
+        before = self.context.ask
+        self.context = self.context._replace(ask=partial(self.output.ask, terminal))
+        try:
+            yield
+        finally:
+            self.context = self.context._replace(ask=before)
+
+    def take_interruption(self) -> bool:
+        """Return whether the latest command was interrupted, and forget that it was."""
+        was_interrupted = self.was_interrupted
+        self.was_interrupted = False
+        return was_interrupted
+
     @contextmanager
     def reading(self, line: InputLine) -> Iterator[None]:
         """Make `line` the current input line in the `with` block, so that errors give its position,
@@ -89,7 +129,10 @@ class Runner:
         """Wrap a `do_*` method, and report the errors and interruptions that occur outside of
         `run`.
         """
-        self.was_interrupted = self.is_ended = self._has_begun = False
+        self.was_interrupted = False
+        self.is_ended = False
+        self._has_begun = False
+
         # `?stop` is a spelling of `cmd`, which the grammar lacks.
         is_glued = line.strip() == f"?{arguments}" and bool(arguments)
         self._typed = {} if is_glued else {(name, arguments): line}
@@ -128,7 +171,7 @@ class Runner:
 
     def follow_client(self) -> None:
         """Switch to the current `Shell.client` if a program has replaced that attribute."""
-        client = self.wanted_client()
+        client = self._wanted_client()
         if client is not None and client is not self.context.client:
             self.context = self.context.with_client(client)
             self._epoch = None
@@ -140,10 +183,11 @@ class Runner:
             parsed = FailedCommand("this command is not available here", ExitStatus.WRONG_USAGE)
         self._finish(parsed, {})
 
-    def end_unfinished(self, next_place: str) -> None:
+    def end_unfinished(self, next_place: str | None) -> None:
         """Report that a script was interrupted, and make its exit status a failure.
 
-        `next_place` names the first command that was not run, such as `line 3`.
+        `next_place` names the first command that was not run, such as `line 3`. It is None if the
+        commands have no names.
         """
         rest = f": nothing was run from {next_place} on" if next_place else ""
         self.output.note(f"interrupted{rest}")
@@ -177,7 +221,7 @@ class Runner:
             result = self._error(outcome, code) if isinstance(outcome, FailedCommand) else outcome
             self._record(result.status, is_unmet_condition=result.is_unmet_condition)
 
-            if isinstance(parsed, CommandCall) and parsed.command.words == ("recover",):
+            if isinstance(parsed, CommandCall) and parsed.command.reports_epoch:
                 self._note_own_recovery(result)
             self._tell_recovery()  # first, because the result may end with the next command
             self.output.show(result, place=place)
@@ -191,9 +235,9 @@ class Runner:
         """Reconnect before a command if `raftudp up` was restarted. Returns a failure if the
         command can't run: `up` has ended or runs another cluster, or the shell has no client.
         """
-        if call.command.full_words in (("help",), ("exit",)):
+        if not call.command.needs_cluster:
             return None
-        if self.wanted_client() is None:
+        if self._wanted_client() is None:
             return self._failed(call, "not done: the shell's `client` is None", ExitStatus.FAILED)
         try:
             places = places_after_restart(self.context.client, self.context.places)
@@ -246,7 +290,7 @@ class Runner:
         """Parse a line into a command, a request for help, or a usage error. Returns None for an
         empty line.
         """
-        if self.line.problem:
+        if self.line.problem is not None:
             message = f"the line was not run: {self.line.problem}"
             return FailedCommand(message, ExitStatus.WRONG_USAGE)
 
@@ -282,7 +326,7 @@ class Runner:
             advice = advice_for_spaces(root, error, None)
 
         cause = unusual_characters(text) or advice
-        return f"{error}{cause}"
+        return str(error) if cause is None else f"{error}{cause}"
 
     def _check_quotes(self, call: CommandCall, line: str | Words) -> str | None:
         if isinstance(line, str):
@@ -326,7 +370,8 @@ class Runner:
             return self._failed(call, text, ExitStatus.FAILED)
         except (KeyboardInterrupt, Ended) as interruption:
             self._note_interruption(interruption)
-            if call.command.is_endless and "count" not in call.options:
+            has_end = any(option.sets_end for option in call.given_options)
+            if call.command.is_endless and not has_end:
                 return CommandResult()  # Ctrl-C is its normal end
             return self._interrupted(call, chosen)
         except OutcomeUnknown as error:
@@ -395,15 +440,13 @@ class Runner:
 
 def prints_data(call: CommandCall) -> bool:
     """Whether a command prints data for programs even without `--json`."""
-    if call.command.full_words == ("export",):
-        return call.options.get("file", STANDARD_INPUT) == STANDARD_INPUT
-    if call.command.full_words == ("submit", "list"):
-        return not call.options.keys().isdisjoint({"keys", "values", "count"})
-    return "raw" in call.options
+    if call.command.words == EXPORT.words:
+        return call.options.get(TO_FILE.keyword, STANDARD_INPUT) == STANDARD_INPUT
+    return any(option.prints_data for option in call.given_options)
 
 
 def _code_of(command: ShellCommand, code: Implementation) -> CommandCode:
     if isinstance(code, CommandCode):
         return code
-    subcommand = " ".join(command.words[1:])
+    subcommand = command.words[1] if len(command.words) > 1 else None
     return code[subcommand]

@@ -12,6 +12,7 @@ import pytest
 
 from raftudp.core.store.keys.items import Item
 from raftudp_shell.running.key_files.file_warnings import FileWarnings
+from raftudp_shell.running.key_files.format_names import FileFormat
 from raftudp_shell.running.key_files.formats import lines_in
 
 USUAL = ("line 1\nline 2", "a\tb", r"^\d+$", r"C:\temp\new", "it's", '{"a": "b"}', " $5 #1 ", "")
@@ -51,7 +52,7 @@ READERS: dict[str, Callable[[Path], Mapping[str, str]]] = {
 def exported(values: Mapping[str, str]) -> tuple[str, list[str]]:
     warnings = FileWarnings()
     items = (Item(name.encode(), value.encode(), 1) for name, value in values.items())
-    return "".join(lines_in("env", items, warnings)), warnings.lines()
+    return "".join(lines_in(FileFormat.ENV, items, warnings)), warnings.lines()
 
 
 @pytest.mark.parametrize("reader", READERS)

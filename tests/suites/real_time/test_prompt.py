@@ -69,7 +69,8 @@ def file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 @contextmanager
 def suggesting() -> Iterator[Suggestions]:
     with connect(with_keys({b"alpha": b"1"})) as client:
-        yield Suggestions(command_tree(with_start=True), context_for(client).lookups)
+        lookups = context_for(client).lookups
+        yield Suggestions(command_tree(with_start=True), lambda: lookups)
 
 
 def saved() -> list[str]:
@@ -199,19 +200,19 @@ def test_typing_does_not_wait_for_a_completion(monkeypatch: pytest.MonkeyPatch) 
 @pytest.mark.parametrize(
     ("line", "hint"),
     [
-        ("rev", ""),
+        ("rev", None),
         ("rev ", "KEY REVISION [--keep-lease] [--permanent] [--ttl TIME]"),
-        ("revert 'a b", ""),
+        ("revert 'a b", None),
         ("revert 'a b'", " REVISION [--keep-lease] [--permanent] [--ttl TIME]"),
         ("member ", "remove|add"),
         ("leader", " [transfer]"),
         ("watch a --count ", "N"),
         ("watch a --count 3 ", "[--changes]"),
         ("put a --file ", "FILE"),
-        ("nonsense ", ""),
+        ("nonsense ", None),
     ],
 )
-def test_hints(line: str, hint: str) -> None:
+def test_hints(line: str, hint: str | None) -> None:
     """They name only what is still missing or possible."""
     with suggesting() as suggestions:
         assert suggestions.hint(line) == hint

@@ -41,7 +41,7 @@ class PromptView(NamedTuple):
 
     prompt: str
     document: Document
-    hint: str = ""
+    hint: str | None = None
     menu: CompletionState | None = None
     page: int = 0
     """The page of the completion menu to show while no entry is selected. It counts from 0, and
@@ -115,7 +115,7 @@ class PromptDisplay:
                 out += " \b"  # a terminal wraps only at the next character
 
             menu = self._menu_rows(view, min(_MENU_ROWS, terminal.size.lines - row - 2))
-            hint = _cut(view.hint, terminal.size.columns - column - 1)
+            hint = _cut(view.hint or "", terminal.size.columns - column - 1)
             out += self._styled(hint, self._help_style) + "".join(f"\n{text}" for text in menu)
             place = row, column + get_cwidth(hint)
             if menu:

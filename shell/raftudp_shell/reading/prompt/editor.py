@@ -136,7 +136,7 @@ class LineEditor:
     def _draw(self) -> None:
         view = self._view()
         if view.hint and not self._shows_hints and not view.menu:
-            self._display.draw(view._replace(hint=""))
+            self._display.draw(view._replace(hint=None))
             if self._keyboard.is_readable(HINT_DELAY_S):
                 return
             self._shows_hints = True
@@ -184,7 +184,7 @@ class LineEditor:
             self._runner.run(run())
 
     def _reset(self) -> None:
-        self._search.is_active = False
+        self._search.end()
         self._application.reset()
         self._buffer.reset()
         self._buffer.load_history_if_not_yet_loaded()
@@ -193,7 +193,7 @@ class LineEditor:
         document = self._buffer.document
         if self._search.is_active:
             return PromptView(self._search.prompt, document)
-        hint = ""
+        hint = None
         if self._suggestions and document.is_cursor_at_the_end:
             hint = self._suggestions.hint(document.text)
         return PromptView(self._prompt, document, hint, self._buffer.complete_state, self._page)

@@ -40,6 +40,10 @@ class HistorySearch:
         self._state = SearchState("", _direction(key))
         self._origin = self._buffer.working_index, self._buffer.cursor_position
 
+    def end(self) -> None:
+        """End the search. Its match stays the edited line, and `repeat` can find the next one."""
+        self.is_active = False
+
     def repeat(self, event: KeyPressEvent) -> None:
         """Go to the next match of the last search for `n`, and to the previous one for `N`."""
         self._find_next(self._state if event.data == "n" else ~self._state)
@@ -62,9 +66,9 @@ class HistorySearch:
             self._extend_match()
         elif key.key == Keys.ControlG:
             self._go_to_origin()
-            self.is_active = False
+            self.end()
         else:
-            self.is_active = False
+            self.end()
             return key.key == Keys.Enter and not self._enter_runs
         return True
 

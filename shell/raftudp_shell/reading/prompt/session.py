@@ -45,10 +45,13 @@ class TerminalSession:
         self._keyboard = Keyboard(self._terminal.descriptor)
         self._history = SharedHistory(self._output.note)
         self._loses_keys = context.processes is not None and not context.processes.has_disks
-        self._suggestions = Suggestions(
-            context.command_tree, context.lookups, choices, loses_keys=self._loses_keys
+        suggestions = Suggestions(
+            context.command_tree,
+            lambda: runner.context.lookups,
+            choices,
+            loses_keys=self._loses_keys,
         )
-        self._editor = LineEditor(self._terminal, self._keyboard, self._history, self._suggestions)
+        self._editor = LineEditor(self._terminal, self._keyboard, self._history, suggestions)
         self._is_leaving = False
         """Whether the previous prompt ended with Ctrl-C on an empty line, so that another one ends
         the shell.
@@ -63,7 +66,7 @@ class TerminalSession:
         places = context.places
         if context.processes is None:
             places = places._replace(prompt=Prompt.SHELL, programs=programs_directory())
-        self._runner.context = context._replace(
+        interactive = context._replace(
             places=places,
             ask=self._ask,
             take_screen=self._output.whole_screen,
@@ -73,6 +76,7 @@ class TerminalSession:
         before = signal.signal(signal.SIGINT, signal.default_int_handler)
         try:
             with (
+                self._runner.using(interactive),
                 suppress(Ended),
                 closing(self._editor),
                 self._terminal.taken(),
@@ -83,18 +87,15 @@ class TerminalSession:
                     self._output.note(_AFTER_LOSS)
         finally:
             signal.signal(signal.SIGINT, before)
-            self._runner.context = context
 
     def read(self, prompt: str) -> InputLine:
         """The next command. Ctrl-D ends the input, and so does Ctrl-C twice on an empty line."""
         self._runner.follow_client()
-        self._suggestions.lookups = self._runner.context.lookups
-        if self._runner.was_interrupted:
-            self._runner.was_interrupted = False
+        if self._runner.take_interruption():
             self._keyboard.discard()
 
         if cut := self._take_cut_line():
-            return script_line(cut, place="")
+            return script_line(cut)
 
         while True:
             try:
@@ -118,9 +119,7 @@ class TerminalSession:
         """Remove the next line if the terminal has cut it before the editor took over. The lines
         that wait behind it are dropped, because they may belong to its value.
         """
-        was_full = self._terminal.was_full
-        self._terminal.was_full = False
-        if not was_full:
+        if not self._terminal.take_overflow():
             return None
 
         waiting = self._keyboard.take_waiting()

@@ -1,7 +1,6 @@
 """What the prompt suggests for an unfinished command: its remaining arguments, and completions."""
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Final
 
 from prompt_toolkit.completion import Completion
@@ -29,38 +28,48 @@ parsing a very long line after each keystroke.
 """
 
 
-@dataclass
 class Suggestions:
     """Hints and completions for the prompt. Each method takes the line up to the cursor."""
 
-    root: Node
-    """The root of the tree of commands."""
-    lookups: Lookups
-    choices: WordChoices = lambda _: None
-    loses_keys: bool = False
-    """Whether the cluster's data is lost when this shell exits."""
+    def __init__(
+        self,
+        root: Node,
+        lookups: Callable[[], Lookups],
+        choices: WordChoices = lambda _: None,
+        *,
+        loses_keys: bool = False,
+    ) -> None:
+        """Create the suggestions for a tree of commands.
 
-    def hint(self, line: str) -> str:
-        """Return a hint with the subcommands, arguments and options that can still follow `line`.
-        The cluster is not queried.
+        `lookups` is called for each completion, because a program can replace the shell's client.
+        `loses_keys` says that the cluster's data is lost when this shell exits.
+        """
+        self._root = root
+        self._lookups = lookups
+        self._choices = choices
+        self._loses_keys = loses_keys
+
+    def hint(self, line: str) -> str | None:
+        """Return a hint with the subcommands, arguments and options that can still follow `line`,
+        or None if there is no hint. The cluster is not queried.
         """
         if len(line) > _HINTED_CHARACTERS_MAXIMUM:
-            return ""
+            return None
 
         words, problem = split(line)
         texts = [word.text for word in words]
         if problem or not words or (position := self._locate(texts)) is None:
-            return ""
+            return None
 
         node = position.node
         is_in_word = line.endswith(words[-1].raw)
         if is_in_word and len(texts) == len(node.path) and texts[-1].lower() != node.path[-1]:
-            return ""  # the meaning of an abbreviation changes with each letter
+            return None  # the meaning of an abbreviation changes with each letter
 
         if node.children:
             following = "|".join(node.children)
             parts = [f"[{following}]" if node.command else following]
-        elif self.loses_keys and node.commands()[0].full_words == ("exit",):
+        elif self._loses_keys and node.commands()[0].ends_shell:
             parts = ["(deletes all keys, because they are only in memory)"]
         else:
             parts = [position.pending.value or ""] if position.pending else []
@@ -69,7 +78,11 @@ class Suggestions:
             if OPTIONS_END not in texts:
                 options = position.further_options
                 parts += [f"[{one.usage}]" for one in options if parts or not one.replaces]
-        return " ".join(["", *parts] if is_in_word else parts)
+
+        if not parts:
+            return None
+        hint = " ".join(parts)
+        return f" {hint}" if is_in_word else hint
 
     def is_in_value(self, line: str) -> bool:
         """Whether the last word is a value, in which there is nothing to complete."""
@@ -84,10 +97,10 @@ class Suggestions:
         """Return the completions of the last word, with their help texts. This may wait a second
         for the cluster.
         """
-        lookups = self.lookups
+        lookups = self._lookups()
         before, word = last_word(line)
-        if (choices := self.choices(line)) is None:
-            start, texts = complete(self.root, line, lookups.names, lookups.keys, lookups.leases)
+        if (choices := self._choices(line)) is None:
+            start, texts = complete(self._root, line, lookups.names, lookups.keys, lookups.leases)
         else:
             start = word.start
             texts = [as_typed(text, word.raw) for text in choices]
@@ -97,7 +110,7 @@ class Suggestions:
             return []
         if position.argument and position.argument.kind is ArgumentKind.TOPIC:
             position = self._locate(list(position.values)) or position
-        if position.node is self.root:
+        if position.node is self._root:
             texts.sort()
 
         labels = {name: (name, _help(node)) for name, node in position.node.children.items()}
@@ -110,16 +123,19 @@ class Suggestions:
             unused = [option.name for option in COMMON_OPTIONS if option.name not in before]
             texts += [f"{name} " for name in unused if name.startswith(word.raw)]
 
-        return [
-            Completion(word.raw, start - len(line), "...", "more keys; type further letters")
-            if split(text).words[0].text == f"{word.text}…"
-            else Completion(text, start - len(line), *labels.get(text.strip(), (text.strip(), "")))
-            for text in texts
-        ]
+        offset = start - len(line)
+        found = []
+        for text in texts:
+            if split(text).words[0].text == f"{word.text}…":
+                found.append(Completion(word.raw, offset, "...", "more keys; type further letters"))
+            else:
+                label, help_text = labels.get(text.strip(), (text.strip(), ""))
+                found.append(Completion(text, offset, label, help_text))
+        return found
 
     def _locate(self, texts: list[str]) -> LinePosition | None:
         try:
-            return locate(self.root, texts, has_more_words=True)
+            return locate(self._root, texts, has_more_words=True)
         except WrongUsage:
             return None
 

@@ -38,7 +38,7 @@ class PromptTerminal:
         """Whether the terminal's echo was on when the session began. If not, as under Emacs and
         some scripts, the shell does not show typed text either.
         """
-        self.was_full = False
+        self._was_full = False
         """Whether the terminal's buffer was full when it left line mode. Only then can the next
         line have been cut, as after a paste while the program started.
         """
@@ -51,6 +51,14 @@ class PromptTerminal:
             if all(size := os.get_terminal_size(self.descriptor)):
                 return size
         return _DEFAULT_SIZE
+
+    def take_overflow(self) -> bool:
+        """Return whether the terminal may have cut the next line because its buffer was full, and
+        forget that it was.
+        """
+        was_full = self._was_full
+        self._was_full = False
+        return was_full
 
     def write(self, text: str) -> None:
         """Print a text. Raises `Ended` if the terminal is closed."""
@@ -111,7 +119,7 @@ class PromptTerminal:
         with suppress(OSError):  # the next read notices that the terminal is closed
             waiting = fcntl.ioctl(self.descriptor, termios.FIONREAD, bytes(4))
             is_full = int.from_bytes(waiting, sys.byteorder) >= TERMINAL_LINE_BYTES
-            self.was_full = is_full and bool(self._original[tty.LFLAG] & termios.ICANON)
+            self._was_full = is_full and bool(self._original[tty.LFLAG] & termios.ICANON)
 
     def _release(self) -> None:
         self._is_taken = False

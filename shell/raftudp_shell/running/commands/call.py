@@ -10,7 +10,7 @@ from raftudp_shell.running.context import CommandCode, CommandContext
 
 def call(
     context: CommandContext,
-    command: str = "",
+    command: str | None = None,
     *,
     file: str | None = None,
     exact: bool = False,
@@ -25,7 +25,7 @@ def call(
 
 def ask(
     context: CommandContext,
-    query: str = "",
+    query: str | None = None,
     *,
     file: str | None = None,
     exact: bool = False,

@@ -13,6 +13,7 @@ from raftudp_shell.printing.command_results import (
     CommandResult,
     ExitStatus,
     FailedCommand,
+    Operation,
     Unwrapped,
     submit_fields,
 )
@@ -66,7 +67,7 @@ def failed_fields(failed: FailedCommand) -> JsonObject:
 
 def _fields(key: str | None, outcome: str) -> JsonObject:
     name = None if key is None else bytes_of(key)
-    return submit_fields("expire", name, None, None, outcome)
+    return submit_fields(Operation.EXPIRE, name, None, None, outcome)
 
 
 EXPIRE = CommandCode(run, failed_fields, command_to_check)

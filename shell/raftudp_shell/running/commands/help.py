@@ -54,7 +54,8 @@ def about(node: Node, width: int) -> CommandResult:
         rows += [(option.usage, option.help) for option in commands[0].options]
 
     lines: list[str] = []
-    for paragraph in filter(None, node.docstring.split("\n\n")):
+    paragraphs = [] if node.docstring is None else node.docstring.split("\n\n")
+    for paragraph in filter(None, paragraphs):
         text = " ".join(paragraph.split())
         if text.startswith("Example: ") and node.command and node.command.example:
             text = f"Example: {node.command.example}"

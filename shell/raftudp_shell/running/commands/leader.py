@@ -61,10 +61,9 @@ def transfer(context: CommandContext, typed_name: str) -> CommandResult:
     return server_action("leader transfer", name, f"{name} is the leader, in term {current.term}")
 
 
-def failed_fields(failed: FailedCommand) -> JsonObject:
-    """Return the JSON fields for a failed `leader` or `leader transfer` command."""
-    return failed_action(failed) if failed.words[1:] else dict.fromkeys(CurrentLeader._fields)
+def _failed_leader(_failed: FailedCommand) -> JsonObject:
+    return dict.fromkeys(CurrentLeader._fields)
 
 
-LEADER = CommandCode(run, failed_fields)
-TRANSFER = CommandCode(transfer, failed_fields)
+LEADER = CommandCode(run, _failed_leader)
+TRANSFER = CommandCode(transfer, failed_action)

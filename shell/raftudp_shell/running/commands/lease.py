@@ -37,6 +37,8 @@ LAST_ATTEMPT_S: Final = 1.0
 """Timeout of the one extra renewal that `lease keep-alive` tries after it has missed the lease's
 deadline. The lease may still exist then, because a change of leader extends it.
 """
+_NO_TIMES: Final = {"ttl_s": None, "left_s": None}
+"""The JSON fields for the times of a lease, after an error."""
 
 
 def run(context: CommandContext) -> CommandResult:
@@ -58,7 +60,7 @@ def grant(context: CommandContext, duration: str, *, raw: bool = False) -> Comma
     except ValueError as error:
         raise WrongUsage(str(error)) from None
     lease = context.client.grant_lease(ttl_s)
-    return _done("grant", lease, lease_text(lease.id) if raw else None)
+    return _done(context, lease, lease_text(lease.id) if raw else None)
 
 
 def run_program(context: CommandContext, *command: str, ttl: str | None = None) -> CommandResult:
@@ -75,7 +77,7 @@ def run_program(context: CommandContext, *command: str, ttl: str | None = None) 
 def renew(context: CommandContext, lease: str) -> CommandResult:
     """Run `lease renew ID`, which restarts the lease's timer."""
     with naming_lease(context, lease):
-        return _done("renew", context.client.renew_lease(typed_lease(lease)))
+        return _done(context, context.client.renew_lease(typed_lease(lease)))
 
 
 def keep_alive(context: CommandContext, lease: str) -> CommandResult:
@@ -89,7 +91,9 @@ def keep_alive(context: CommandContext, lease: str) -> CommandResult:
     with naming_lease(context, lease), ExitStack() as block:
         kept = block.enter_context(client.keep_lease_alive(typed_lease(lease)))
         text = f"keeping the lease {lease_text(kept.id)} alive, until Ctrl-C"
-        context.show(_done("keep-alive", LeaseInfo(kept.id, kept.ttl, kept.ttl, (), 0), text))
+        renewed = LeaseInfo(kept.id, kept.ttl, left_s=kept.ttl, keys=(), revision=0)
+        context.show(_done(context, renewed, text))
+
         while True:
             is_lost = kept.lost.wait(PARENT_CHECK_S)
             if parent and parent != os.getppid():
@@ -118,9 +122,9 @@ def _warn_of_ended_parent(lease: int) -> None:
         os.write(2, text.encode())
 
 
-def _done(verb: str, lease: LeaseInfo, text: str | None = None) -> CommandResult:
+def _done(context: CommandContext, lease: LeaseInfo, text: str | None = None) -> CommandResult:
     usual = f"done: the lease {lease_text(lease.id)} ends in {time_left_text(lease.ttl)}"
-    fields = {"operation": f"lease {verb}", **lease_fields(lease), "outcome": DONE}
+    fields = {"operation": " ".join(context.words), **lease_fields(lease), "outcome": DONE}
     return CommandResult(text or f"{usual}, unless it is renewed", [fields])
 
 
@@ -160,26 +164,51 @@ def show(context: CommandContext, lease: str) -> CommandResult:
     return CommandResult()
 
 
-def command_to_check(call: CommandCall) -> str:
-    """Return the command with which the user can check whether an interrupted change was made."""
-    return "lease list" if call.command.words[1] == "grant" else f"lease show {call.values[0]}"
+def _check_grant(_call: CommandCall) -> str:
+    """Return the command that shows whether an interrupted `lease grant` has created a lease."""
+    return "lease list"
 
 
-def failed_fields(failed: FailedCommand) -> JsonObject:
-    """Return the JSON fields for a failed `lease` command."""
-    verb = failed.words[1] if failed.words[1:] else "list"
-    lease = {"lease": None if verb in ("grant", "list") else failed.argument(0)}
-    times = dict.fromkeys(("ttl_s", "left_s"))
-    if verb in ("list", "show"):
-        return lease if verb == "list" else {**lease, **times, "keys": None}
-    others = {"revision": None} if verb == "revoke" else times
-    return {"operation": f"lease {verb}", **lease, **others, "outcome": failed.outcome}
+def _check_revoke(call: CommandCall) -> str:
+    """Return the command that shows whether an interrupted `lease revoke` has ended the lease."""
+    return f"lease show {call.values[0]}"
 
 
-LIST = CommandCode(run, failed_fields)
-SHOW = CommandCode(show, failed_fields)
-GRANT = CommandCode(grant, failed_fields, command_to_check)
-RENEW = CommandCode(renew, failed_fields)
-KEEP_ALIVE = CommandCode(keep_alive, failed_fields)
-REVOKE = CommandCode(revoke, failed_fields, command_to_check)
-RUN_PROGRAM = CommandCode(run_program, failed_fields)
+def _failed_list(_failed: FailedCommand) -> JsonObject:
+    return {"lease": None}
+
+
+def _failed_show(failed: FailedCommand) -> JsonObject:
+    return {"lease": failed.argument(0), **_NO_TIMES, "keys": None}
+
+
+def _failed_grant(failed: FailedCommand) -> JsonObject:
+    return {"operation": "lease grant", "lease": None, **_NO_TIMES, "outcome": failed.outcome}
+
+
+def _failed_revoke(failed: FailedCommand) -> JsonObject:
+    return {
+        "operation": "lease revoke",
+        "lease": failed.argument(0),
+        "revision": None,
+        "outcome": failed.outcome,
+    }
+
+
+def _failed_renewal(failed: FailedCommand) -> JsonObject:
+    """Return the JSON fields for a failed `lease renew`, `lease keep-alive` or `lease run`."""
+    return {
+        "operation": " ".join(failed.words),
+        "lease": failed.argument(0),
+        **_NO_TIMES,
+        "outcome": failed.outcome,
+    }
+
+
+LIST = CommandCode(run, _failed_list)
+SHOW = CommandCode(show, _failed_show)
+GRANT = CommandCode(grant, _failed_grant, _check_grant)
+RENEW = CommandCode(renew, _failed_renewal)
+KEEP_ALIVE = CommandCode(keep_alive, _failed_renewal)
+REVOKE = CommandCode(revoke, _failed_revoke, _check_revoke)
+RUN_PROGRAM = CommandCode(run_program, _failed_renewal)

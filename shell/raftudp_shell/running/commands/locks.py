@@ -17,7 +17,7 @@ from raftudp_shell.printing.command_results import (
     TableLayout,
     Unwrapped,
 )
-from raftudp_shell.printing.item_table import table_texts
+from raftudp_shell.printing.item_table import ItemRow, table_texts
 from raftudp_shell.printing.long_results import KeyPages, json_lines
 from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.lifetimes import time_left_text
@@ -42,7 +42,7 @@ class _HeldLock(NamedTuple):
         return {**lock_fields(self.name, self.holder), "left_s": left_s}
 
     @property
-    def row(self) -> tuple[str, str, str]:
+    def row(self) -> ItemRow:
         left = "-" if self.left_s is None else time_left_text(self.left_s)
         numbers = f"{self.holder.token}  {left:>{len(_ENDS_IN)}}"
         return visible(text_of(self.name)), visible(self.holder.owner), numbers
@@ -85,7 +85,8 @@ def unlock(context: CommandContext, name: str, *, yes: bool = False) -> CommandR
     to_see = f"To see the locks, run: {context.to_copy('locks')}"
     if item is None or holder is None:
         text = f"nobody holds the lock {name}. {to_see}"
-        return CommandResult(Unwrapped(text), [_unlock_fields(bytes_of(name), None, False, DONE)])
+        fields = _unlock_fields(bytes_of(name), None, DONE, found=False)
+        return CommandResult(Unwrapped(text), [fields])
 
     if not yes:
         (lock,) = _with_times(context, iter([(item.key, holder)]))
@@ -98,7 +99,8 @@ def unlock(context: CommandContext, name: str, *, yes: bool = False) -> CommandR
         )
 
     text = f"done: the lock {name} of {holder.owner} is released"
-    return CommandResult(Unwrapped(text), [_unlock_fields(bytes_of(name), holder, True, DONE)])
+    fields = _unlock_fields(bytes_of(name), holder, DONE, found=True)
+    return CommandResult(Unwrapped(text), [fields])
 
 
 def _warning(lock: _HeldLock) -> str:
@@ -112,7 +114,7 @@ def _warning(lock: _HeldLock) -> str:
 
 
 def _unlock_fields(
-    name: bytes | None, holder: Holder | None, found: bool | None, outcome: str
+    name: bytes | None, holder: Holder | None, outcome: str, *, found: bool | None
 ) -> JsonObject:
     return {
         "operation": "unlock",
@@ -129,13 +131,14 @@ def command_to_check(_call: CommandCall) -> str:
     return "locks"
 
 
-def failed_fields(failed: FailedCommand) -> JsonObject:
-    """Return the JSON fields for a failed `locks` or `unlock` command."""
-    if failed.words == ("unlock",):
-        name = bytes_of(failed.values[0]) if failed.values else None
-        return _unlock_fields(name, None, None, failed.outcome)
+def _failed_locks(_failed: FailedCommand) -> JsonObject:
     return dict.fromkeys(("name", "owner", "token", "left_s"))
 
 
-LOCKS = CommandCode(run, failed_fields)
-UNLOCK = CommandCode(unlock, failed_fields, command_to_check)
+def _failed_unlock(failed: FailedCommand) -> JsonObject:
+    name = bytes_of(failed.values[0]) if failed.values else None
+    return _unlock_fields(name, None, failed.outcome, found=None)
+
+
+LOCKS = CommandCode(run, _failed_locks)
+UNLOCK = CommandCode(unlock, _failed_unlock, command_to_check)

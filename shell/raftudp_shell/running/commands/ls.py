@@ -15,6 +15,7 @@ from raftudp_shell.printing.command_results import (
     CommandResult,
     FailedCommand,
     LongResult,
+    Operation,
     submit_fields,
 )
 from raftudp_shell.printing.long_results import (
@@ -54,7 +55,7 @@ def run(
 
     items = KeyPages(context.client, start, at)
     star = star_hint(context, start, "list", "ls")
-    fields = submit_fields("list", start, None, items.revision, DONE)
+    fields = submit_fields(Operation.LIST, start, None, items.revision, DONE)
     outcome = {"outcome": fields.pop("outcome")}
 
     if keys or values:
@@ -94,7 +95,7 @@ def _count(context: CommandContext, prefix: bytes, at: int | None) -> CommandRes
     call = counting.count(state, prefix, None, revision=revision, omits_own=omits)
     number = blocking(call)
 
-    fields = submit_fields("list", prefix, None, revision, DONE)
+    fields = submit_fields(Operation.LIST, prefix, None, revision, DONE)
     outcome = fields.pop("outcome")
     star = star_hint(context, prefix, "list", "ls")
     note = revision_note(revision) if context.shows_routine else None
@@ -105,7 +106,7 @@ def _count(context: CommandContext, prefix: bytes, at: int | None) -> CommandRes
 def failed_fields(failed: FailedCommand) -> JsonObject:
     """Return the JSON fields for a failed `ls` command."""
     prefix = bytes_of(failed.argument(0) or "")
-    return {**submit_fields("list", prefix, None, None, failed.outcome), "items": None}
+    return {**submit_fields(Operation.LIST, prefix, None, None, failed.outcome), "items": None}
 
 
 LIST = CommandCode(run, failed_fields)

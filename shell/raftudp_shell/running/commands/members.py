@@ -296,13 +296,10 @@ def _fields(member: MemberEntry) -> JsonObject:
     }
 
 
-def failed_fields(failed: FailedCommand) -> JsonObject:
-    """Return the JSON fields for a failed `members` or `member` command."""
-    if failed.words == ("members",):
-        return dict.fromkeys(("name", "incarnation", "voter", "address"))
-    return failed_action(failed)
+def _failed_members(_failed: FailedCommand) -> JsonObject:
+    return dict.fromkeys(("name", "incarnation", "voter", "address"))
 
 
-MEMBERS = CommandCode(run, failed_fields)
-ADD = CommandCode(add, failed_fields)
-REMOVE = CommandCode(remove, failed_fields)
+MEMBERS = CommandCode(run, _failed_members)
+ADD = CommandCode(add, failed_action)
+REMOVE = CommandCode(remove, failed_action)

@@ -82,19 +82,23 @@ def recover(
     recovered = context.processes.recover(name, confirm, context.say, gone=lost)
     for notice in recovered.notices:
         context.say(notice)
-    return server_action("recover", name, f"{recovered.text}{_after_recovery(context, name)}")
+
+    text = recovered.text
+    if (next_step := _after_recovery(context, name)) is not None:
+        text += f".\n{next_step}"
+    return server_action("recover", name, text)
 
 
-def _after_recovery(context: CommandContext, survivor: str) -> str:
-    """Return advice on how to start the servers that are still stopped after a recovery, or an
-    empty string if all run.
+def _after_recovery(context: CommandContext, survivor: str) -> str | None:
+    """Return advice on how to start the servers that are still stopped after a recovery, or None if
+    all run.
     """
     stopped = stopped_servers(context)
     if not stopped:
-        return ""
+        return None
     is_alone = len(stopped) == len(context.servers.known()) - 1
     case = advice.RECOVERED_ALONE_HERE if is_alone else advice.START_OTHERS
-    return f".\n{case.found(servers=stopped, survivor=survivor)}"
+    return str(case.found(servers=stopped, survivor=survivor))
 
 
 def init(context: CommandContext, *, yes: bool = False) -> CommandResult:
@@ -116,11 +120,10 @@ def init(context: CommandContext, *, yes: bool = False) -> CommandResult:
     return CommandResult(created.text, [dict(zip(_INIT, values, strict=True))])
 
 
-def failed_fields(failed: FailedCommand) -> JsonObject:
-    """Return the JSON fields for a failed `forget`, `recover` or `init` command."""
-    return dict.fromkeys(_INIT) if failed.words == ("init",) else failed_action(failed)
+def _failed_init(_failed: FailedCommand) -> JsonObject:
+    return dict.fromkeys(_INIT)
 
 
-FORGET = CommandCode(forget, failed_fields)
-RECOVER = CommandCode(recover, failed_fields)
-INIT = CommandCode(init, failed_fields)
+FORGET = CommandCode(forget, failed_action)
+RECOVER = CommandCode(recover, failed_action)
+INIT = CommandCode(init, _failed_init)

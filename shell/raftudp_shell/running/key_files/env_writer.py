@@ -54,7 +54,7 @@ def line_of(key: bytes, value: bytes, warnings: FileWarnings, *, is_stripped: bo
         advice = _OTHER_NAMES if is_stripped else _STRIP_PREFIX
         warnings.add(f"{_NO_NAME} {advice}", name)
     written, problem = _written(text_of(value))
-    if problem:
+    if problem is not None:
         warnings.add(problem, name)
     comment = _AFTER_BACKSLASH if value.endswith(b"\\") else ""
     return f"{_written_name(name)}={written}\n{comment}"
@@ -66,12 +66,12 @@ def _written_name(name: str) -> str:
     return _written(name)[0] if name.isprintable() else _escaped(name)
 
 
-def _written(text: str) -> tuple[str, str]:
+def _written(text: str) -> tuple[str, str | None]:
     """Return the text as it is written in a `.env` file, and a warning if some programs misread
-    that form, or else ''.
+    that form, or else None.
     """
     if _PLAIN.fullmatch(text):
-        return text, ""
+        return text, None
     if _NOT_TEXT.search(text):
         return _escaped(text), _ESCAPED_BYTES
 
@@ -82,11 +82,11 @@ def _written(text: str) -> tuple[str, str]:
         elif "${" in text:
             problem = _VARIABLE
         else:
-            problem = ""
+            problem = None
         return f"'{text}'", problem
 
     inner, escapes = _SPECIAL.subn(r"\\\g<0>", text)
-    return f'"{inner}"', _ESCAPED_CHARACTERS if escapes else ""
+    return f'"{inner}"', _ESCAPED_CHARACTERS if escapes else None
 
 
 def _escaped(text: str) -> str:

@@ -4,11 +4,12 @@ import re
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from raftudp_shell.running.key_files.format_names import FileFormat
 from raftudp_shell.running.key_files.json_tokens import (
     Number,
     elements,
     field_names,
-    has_document,
+    find_document,
     next_character,
     read_value,
 )
@@ -38,18 +39,20 @@ class _Beginning(NamedTuple):
     """Whether a second document was seen."""
 
 
-def detect_format(text: str) -> str:
-    """The name of the format. Raises ValueError if the text could have either of two."""
+def detect_format(text: str) -> FileFormat:
+    """Return the format of a file that begins with `text`. Raises ValueError if the text could have
+    either of two.
+    """
     first, has_more = _beginning_of(text)
     listed = first if isinstance(first, list) else [first]
     match listed[0] if listed else None:
         case {"key": str(), "flags": Number(), "value": _} | {"Key": str(), "Flags": Number()}:
-            return "consul"
+            return FileFormat.CONSUL
         # In a single object, a text as "flags" is one of three keys of the format json.
         case {"key": _, "flags": _, "value": _} if listed is first or has_more:
-            return "consul"
+            return FileFormat.CONSUL
         case {"key": str(), "create_revision": _, "mod_revision": _}:
-            return "etcd"
+            return FileFormat.ETCD
         case _:
             pass
 
@@ -61,20 +64,20 @@ def detect_format(text: str) -> str:
                 " missing. If they are, add --format consul. If they are text, add --format jsonl"
             )
         case list():
-            return "consul"
+            return FileFormat.CONSUL
         case {"header": dict(), "kvs": list()} | {"header": {"cluster_id": _, "revision": _}}:
-            return "etcd"
+            return FileFormat.ETCD
         case {"key": _, "value": _, **others} if _is_only_mark(others) and ESCAPED_KEY not in text:
-            return "jsonl"
+            return FileFormat.JSON_LINES
         case {"key": _, "value": _} if "\n" not in text.strip():
-            return "jsonl"
+            return FileFormat.JSON_LINES
         case _:
-            return "jsonl" if has_more else "json"
+            return FileFormat.JSON_LINES if has_more else FileFormat.JSON
 
 
 def _beginning_of(text: str) -> _Beginning:
     window = TextWindow.of_whole(text)
-    if has_document(window) and next_character(window) == "[":
+    if find_document(window) and next_character(window) == "[":
         return _beginning_of_list(window)
     return _beginning_of_object(window)
 
@@ -87,22 +90,22 @@ def _beginning_of_list(window: TextWindow) -> _Beginning:
 
 
 def _beginning_of_object(window: TextWindow) -> _Beginning:
-    fields: dict[str, object] = {}
+    fields: dict[str | None, object] = {}  # None stands for all unknown names
     with suppress(ValueError):  # as for a list
         for number, field in enumerate(field_names(window)):
             if number == MEMBERS_READ_AHEAD and not _FORMAT_FIELD.search(window.text):
                 return _Beginning({})
             if field == "kvs" and next_character(window) == "[":
                 fields[field] = []
-                if isinstance(fields.get("header"), dict) or _is_long_list(window):
+                if isinstance(fields.get("header"), dict) or _read_past_long_list(window):
                     return _Beginning({"header": {}, "kvs": []})
             else:
-                fields[field if field in KNOWN_FIELDS else ""] = read_value(window)
-        return _Beginning(fields, has_more=has_document(window))
+                fields[field if field in KNOWN_FIELDS else None] = read_value(window)
+        return _Beginning(fields, has_more=find_document(window))
     return _Beginning(fields)
 
 
-def _is_long_list(window: TextWindow) -> bool:
+def _read_past_long_list(window: TextWindow) -> bool:
     """Read past the JSON list at the current position, and return whether it exceeds the size limit
     for one imported entry.
 

@@ -7,9 +7,8 @@ from binascii import a2b_base64
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass, field
 from itertools import islice
-from typing import Any, Final
+from typing import Any, Final, assert_never
 
 from raftudp.client.inspection.json_fields import bytes_from_json
 from raftudp_shell.parsing.texts import bytes_of, text_of
@@ -19,6 +18,7 @@ from raftudp_shell.running.key_files.file_warnings import (
     reason_of,
     shown_name,
 )
+from raftudp_shell.running.key_files.format_names import FileFormat
 from raftudp_shell.running.key_files.json_detection import (
     EXPIRES,
     KNOWN_FIELDS,
@@ -57,35 +57,55 @@ _LEASE: Final = "the key has a lease in etcd. Here it never expires."
 
 def read_json(
     window: TextWindow,
-    name: str | None,
+    file_format: FileFormat | None,
     add: Callable[[bytes, bytes], None],
     on_expiring: Callable[[bytes], None],
     warnings: FileWarnings,
 ) -> KeyFile:
-    """Parse a file in the JSON format `name`, and call `add` with each key and value. If `name` is
+    """Parse a file in a JSON format, and call `add` with each key and value. If `file_format` is
     None, the format is detected from the beginning of the file. `on_expiring` is called with each
     key that is marked with `EXPIRES`.
 
     Raises ValueError, usually with the line number, if the file is invalid.
     """
     try:
-        reader = _READERS[name or detect_format(window.text)]
-        return reader(window, warnings, on_expiring, is_guessed=name is None).read(add)
+        reader = _reader_for(window, file_format, on_expiring, warnings)
+        return reader.read(add)
     except RecursionError:
         raise ValueError("the JSON is nested too deeply") from None
 
 
-@dataclass
+def _reader_for(
+    window: TextWindow,
+    file_format: FileFormat | None,
+    on_expiring: Callable[[bytes], None],
+    warnings: FileWarnings,
+) -> _Reader:
+    is_guessed = file_format is None
+    chosen = file_format or detect_format(window.text)
+    match chosen:
+        case FileFormat.JSON_LINES:
+            return _JsonLinesReader(window, warnings, on_expiring)
+        case FileFormat.JSON:
+            return _JsonReader(window, warnings, is_guessed=is_guessed)
+        case FileFormat.CONSUL:
+            return _ConsulReader(window, warnings)
+        case FileFormat.ETCD:
+            return _EtcdReader(window, warnings, is_guessed=is_guessed)
+        case FileFormat.ENV | FileFormat.PROPERTIES:
+            raise AssertionError(f"the format {chosen} is not JSON")
+        case _:
+            assert_never(chosen)
+
+
 class _Reader(ABC):
     """Reads one file. By default, each of its JSON documents is an entry or a list of entries."""
 
-    window: TextWindow
-    warnings: FileWarnings
-    on_expiring: Callable[[bytes], None]
-    is_guessed: bool
-    """Whether the format was detected, and not given by the user."""
-    count: int = 0
-    """The number of entries that have been added."""
+    def __init__(self, window: TextWindow, warnings: FileWarnings) -> None:
+        self._window = window
+        self._warnings = warnings
+        self._count = 0
+        """The number of entries that have been added."""
 
     def read(self, add: Callable[[bytes, bytes], None]) -> KeyFile:
         entries = self._entries()
@@ -98,16 +118,16 @@ class _Reader(ABC):
                 deque(islice(entries, MEMBERS_READ_AHEAD), maxlen=0)
                 raise ValueError(f"{self._place(line, entry)}: {reason_of(error)}") from None
 
-            self.count += 1
+            self._count += 1
             self._note_fields(key, entry)
         return self._result()
 
     def _entries(self) -> _Entries:
-        for first in documents(self.window):
+        for first in documents(self._window):
             if first == "[":
-                yield from _listed_entries(self.window)
+                yield from _listed_entries(self._window)
             else:
-                yield self.window.line(), read_value(self.window)
+                yield self._window.line(), read_value(self._window)
 
     @abstractmethod
     def _pair(self, entry: Any) -> tuple[bytes, bytes]:
@@ -119,7 +139,7 @@ class _Reader(ABC):
         """Handle what an added entry says besides its key and value."""
 
     def _result(self) -> KeyFile:
-        return KeyFile(self.warnings.lines())
+        return KeyFile(self._warnings.lines())
 
     def _place(self, line: int, entry: Any) -> str:
         key = self._key_text(entry)
@@ -137,10 +157,15 @@ class _Reader(ABC):
 class _JsonReader(_Reader):
     """Reads `{"NAME": "VALUE", ...}`. An entry is the name of a field with its value."""
 
+    def __init__(self, window: TextWindow, warnings: FileWarnings, *, is_guessed: bool) -> None:
+        """`is_guessed` says that the format was detected, and not given by the user."""
+        super().__init__(window, warnings)
+        self._is_guessed = is_guessed
+
     def _entries(self) -> _Entries:
-        window = self.window
+        window = self._window
         for number, first in enumerate(documents(window)):
-            if number and self.is_guessed and _ENTRY_START.match(window.text, window.position):
+            if number and self._is_guessed and _ENTRY_START.match(window.text, window.position):
                 raise ValueError(
                     f"line {window.line()}: more JSON follows after the end of the object. Remove"
                     " it, or add --format json to import the fields of all objects"
@@ -160,12 +185,17 @@ class _JsonReader(_Reader):
         return entry[0]
 
 
-@dataclass
 class _JsonLinesReader(_Reader):
     """Reads `{"key": "NAME", "value": "VALUE"}` on each line."""
 
-    seen_fields: dict[str, None] = field(default_factory=dict)
-    """An ordered set of the field names of the entries that have more than a key and a value."""
+    def __init__(
+        self, window: TextWindow, warnings: FileWarnings, on_expiring: Callable[[bytes], None]
+    ) -> None:
+        super().__init__(window, warnings)
+        self._on_expiring = on_expiring
+        self._seen_fields: dict[str, None] = {}
+        """An ordered set of the field names of the entries that have more than a key and a value.
+        """
 
     def _pair(self, entry: Any) -> tuple[bytes, bytes]:
         if not isinstance(entry, dict) or "key" not in entry or "value" not in entry:
@@ -176,16 +206,16 @@ class _JsonLinesReader(_Reader):
 
     def _note_fields(self, key: bytes, entry: Any) -> None:
         if entry.get(EXPIRES) is True:
-            self.on_expiring(key)
+            self._on_expiring(key)
             del entry[EXPIRES]
         if len(entry) > len(_ENTRY_FIELDS):
-            self.seen_fields.update(dict.fromkeys(entry))
+            self._seen_fields.update(dict.fromkeys(entry))
 
     def _result(self) -> KeyFile:
-        for name in self.seen_fields:
+        for name in self._seen_fields:
             if name not in _ENTRY_FIELDS:
-                self.warnings.add(_OTHER_FIELDS + (_AS_KEYS if self.count == 1 else ""), name)
-        return KeyFile(self.warnings.lines())
+                self._warnings.add(_OTHER_FIELDS + (_AS_KEYS if self._count == 1 else ""), name)
+        return KeyFile(self._warnings.lines())
 
 
 class _ConsulReader(_Reader):
@@ -193,15 +223,17 @@ class _ConsulReader(_Reader):
     it. In Consul's HTTP API, the field names begin with a capital.
     """
 
+    _FORMAT: Final = FileFormat.CONSUL
+
     def _pair(self, entry: Any) -> tuple[bytes, bytes]:
         for key, value in (("key", "value"), ("Key", "Value")):
             if isinstance(entry, dict) and isinstance(entry.get(key), str) and value in entry:
-                return bytes_of(entry[key]), _from_base64(entry[value] or "", "value", "consul")
+                return bytes_of(entry[key]), _from_base64(entry[value] or "", "value", self._FORMAT)
         raise ValueError(_NO_ENTRY)
 
     def _note_fields(self, _key: bytes, entry: Any) -> None:
         if entry.get("flags", "0") != "0" or entry.get("Flags", "0") != "0":
-            self.warnings.add(_FLAGS, self._key_text(entry))
+            self._warnings.add(_FLAGS, self._key_text(entry))
 
 
 class _EtcdReader(_Reader):
@@ -209,32 +241,38 @@ class _EtcdReader(_Reader):
     entries. Revisions are dropped without a warning.
     """
 
-    has_values = False
+    _FORMAT: Final = FileFormat.ETCD
+
+    def __init__(self, window: TextWindow, warnings: FileWarnings, *, is_guessed: bool) -> None:
+        """`is_guessed` says that the format was detected, and not given by the user."""
+        super().__init__(window, warnings)
+        self._is_guessed = is_guessed
+        self._has_values = False
 
     def _entries(self) -> _Entries:
-        window = self.window
+        window = self._window
         for number, first in enumerate(documents(window)):
             if first == "[":
                 yield from _listed_entries(window)
             elif first == "{" and not _ETCD_ENTRY.match(window.text, window.position):
-                yield from self._object_entries(needs_header=self.is_guessed and not number)
+                yield from self._object_entries(needs_header=self._is_guessed and not number)
             else:
                 yield window.line(), read_value(window)
 
     def _object_entries(self, *, needs_header: bool) -> _Entries:
         """Read an object that is either a whole response with a `kvs` list, or a single entry."""
-        line = self.window.line()
+        line = self._window.line()
         has_list = False
-        fields: dict[str, object] = {}
-        for name in field_names(self.window):
-            if name == "kvs" and next_character(self.window) == "[":
+        fields: dict[str | None, object] = {}  # None stands for all unknown names
+        for name in field_names(self._window):
+            if name == "kvs" and next_character(self._window) == "[":
                 has_list = True
-                yield from _listed_entries(self.window)
+                yield from _listed_entries(self._window)
             else:
-                fields[name if name in KNOWN_FIELDS else ""] = read_value(self.window)
+                fields[name if name in KNOWN_FIELDS else None] = read_value(self._window)
 
         if fields.get("more"):
-            self.warnings.add(_INCOMPLETE)
+            self._warnings.add(_INCOMPLETE)
         if has_list and needs_header and "header" not in fields:
             raise ValueError(
                 'the list "kvs" is too long for one value, and the "header" of etcd is missing. If'
@@ -246,16 +284,20 @@ class _EtcdReader(_Reader):
     def _pair(self, entry: Any) -> tuple[bytes, bytes]:
         if not isinstance(entry, dict) or "key" not in entry:
             raise ValueError(_NO_ENTRY)
+
+        key = _from_base64(entry["key"], "key", self._FORMAT)
         value = entry.get("value", "")  # etcd leaves out an empty value
-        return _from_base64(entry["key"], "key", "etcd"), _from_base64(value, "value", "etcd")
+        return key, _from_base64(value, "value", self._FORMAT)
 
     def _note_fields(self, key: bytes, entry: Any) -> None:
-        self.has_values = self.has_values or "value" in entry
+        self._has_values = self._has_values or "value" in entry
         if entry.get("lease", "0") != "0":
-            self.warnings.add(_LEASE, text_of(key))
+            self._warnings.add(_LEASE, text_of(key))
 
     def _result(self) -> KeyFile:
-        return KeyFile(self.warnings.lines(), lacks_values=self.count > 0 and not self.has_values)
+        return KeyFile(
+            self._warnings.lines(), lacks_values=self._count > 0 and not self._has_values
+        )
 
     def _key_text(self, entry: Any) -> str | None:
         key = super()._key_text(entry)
@@ -265,25 +307,17 @@ class _EtcdReader(_Reader):
         return key
 
 
-_READERS: Final[dict[str, type[_Reader]]] = {
-    "jsonl": _JsonLinesReader,
-    "json": _JsonReader,
-    "consul": _ConsulReader,
-    "etcd": _EtcdReader,
-}
-
-
 def _listed_entries(window: TextWindow) -> _Entries:
     return ((window.line(), read_value(window)) for _ in elements(window))
 
 
-def _from_base64(text: Any, part: str, name: str) -> bytes:
+def _from_base64(text: Any, part: str, file_format: FileFormat) -> bytes:
     try:
         return a2b_base64(text, strict_mode=True)
     except ValueError, TypeError:
         raise ValueError(
-            f"the {part} is not base64, as the format {name} requires. If the entries are text,"
-            " add --format jsonl"
+            f"the {part} is not base64, as the format {file_format} requires. If the entries are"
+            " text, add --format jsonl"
         ) from None
 
 

@@ -33,7 +33,7 @@ class Number(str):
 _DECODER: Final = json.JSONDecoder(parse_int=Number, parse_float=Number)
 
 
-def has_document(window: TextWindow) -> bool:
+def find_document(window: TextWindow) -> bool:
     """Advance to the next top-level JSON value. Returns False at the end of the file."""
     return bool(next_character(window, _BETWEEN_DOCUMENTS))
 
@@ -47,20 +47,19 @@ def documents(window: TextWindow) -> Iterator[str]:
         yield first
         if window.text.startswith("\n{", window.position):
             first = "{"
-            window.position += 1
-            window.fill()
+            window.skip_and_fill(window.position + 1)
         elif (first := next_character(window, _BETWEEN_DOCUMENTS)) not in '{["-0123456789tfn':
             raise _not_json(window, f"unexpected {first!r} after the end of the data")
 
 
 def next_character(window: TextWindow, space: re.Pattern[str] = _SPACE) -> str:
     """Go to the next token, and return its first character; '' at the end of the file."""
+    window.fill()
     while True:
-        window.fill()
         found = space.match(window.text, window.position)
         if found is None or found.end() == window.position:
             return window.text[window.position : window.position + 1]
-        window.position = found.end()
+        window.skip_and_fill(found.end())
 
 
 def read_value(window: TextWindow) -> Any:
@@ -68,12 +67,14 @@ def read_value(window: TextWindow) -> Any:
     the line number if it is invalid, and RecursionError if it is nested too deeply.
     """
     try:
-        value, window.position = _DECODER.raw_decode(window.text, window.position)
+        value, end = _DECODER.raw_decode(window.text, window.position)
     except json.JSONDecodeError as error:
         is_cut = error.pos + _TOKEN_CHARACTERS >= len(window.text) or "Unterminated" in error.msg
         if is_cut and not window.has_end:
             raise window.too_long() from None
         raise _decoding_error(window, error) from None
+
+    window.skip_to(end)
     return value
 
 
@@ -81,17 +82,17 @@ def elements(window: TextWindow, closing: str = "]") -> Iterator[None]:
     """Advance to each element of the list at the window's position, and yield there. The caller
     must read the element before it continues.
     """
-    window.position += 1
+    window.skip_to(window.position + 1)
     has_more = next_character(window) != closing
     while has_more:
         yield
         if comma := _COMMA.match(window.text, window.position):
-            window.position = comma.end()
+            end = comma.end()
             del comma  # a match keeps the whole text in memory
-            window.fill()
+            window.skip_and_fill(end)
         elif has_more := next_character(window) != closing:
             _skip_comma(window, closing)
-    window.position += 1
+    window.skip_to(window.position + 1)
 
 
 def field_names(window: TextWindow) -> Iterator[str]:
@@ -101,9 +102,9 @@ def field_names(window: TextWindow) -> Iterator[str]:
     for _ in elements(window, "}"):
         if plain := _PLAIN_NAME.match(window.text, window.position):
             name = plain[1]
-            window.position = plain.end()
+            end = plain.end()
             del plain  # a match keeps the whole text in memory
-            window.fill()
+            window.skip_and_fill(end)
         elif window.text.startswith('"', window.position):
             name = read_value(window)
             _skip(window, ":")
@@ -115,7 +116,7 @@ def field_names(window: TextWindow) -> Iterator[str]:
 def _skip(window: TextWindow, delimiter: str) -> None:
     if next_character(window) != delimiter:
         raise _not_json(window, f"Expecting '{delimiter}' delimiter")
-    window.position += 1
+    window.skip_to(window.position + 1)
     next_character(window)
 
 
@@ -128,7 +129,7 @@ def _skip_comma(window: TextWindow, closing: str) -> None:
 
 def _decoding_error(window: TextWindow, error: json.JSONDecodeError) -> ValueError:
     """The error for invalid JSON."""
-    window.position = error.pos
+    window.skip_to(error.pos)
     if "trailing comma" in error.msg:
         return _last_comma(window, "}" if "object" in error.msg else "]")
     return _not_json(window, error.msg)

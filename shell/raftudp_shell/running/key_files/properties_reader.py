@@ -46,8 +46,7 @@ class _Lines:
 
     def end_entry(self) -> None:
         """Move the window past the lines that were read."""
-        self._window.position = self._end
-        self._window.fill()
+        self._window.skip_and_fill(self._end)
         self._end = self._window.position
 
 

@@ -6,14 +6,15 @@ from raftudp.limits import IMPORT_ENTRY_CHARACTERS_MAXIMUM
 
 
 class TextWindow:
-    """The part of a long text that is being read. Readers match in `text`, and move `position`
-    forward. Lines end with LF.
+    """The part of a long text that is being read. Readers match in `text` at `position`, and
+    call a method to move past what they have read. Lines end with LF.
     """
 
     def __init__(self, pieces: Iterable[str]) -> None:
         self._pieces = iter(pieces)
         self.text = ""
         self.position = 0
+        """The index of the next character of `text` to read."""
         self.has_end = False
         """Whether `text` reaches to the end of the file."""
         self._line = 1
@@ -46,6 +47,24 @@ class TextWindow:
         the end of the file.
         """
         return self.position < self._filled_until
+
+    def skip_to(self, index: int) -> None:
+        """Move past the text before `index`. Nothing is read, so indexes of `text` stay valid."""
+        self.position = index
+
+    def skip_and_fill(self, index: int) -> None:
+        """Move past the text before `index`, and `fill` the window for the entry that follows."""
+        self.position = index
+        if index >= self._filled_until:
+            self.fill()
+
+    def end_entry(self, end: int) -> None:
+        """Move past an entry that ends at the index `end`. Raises ValueError if the entry reaches
+        the end of the window, so that its rest may be missing.
+        """
+        if end == len(self.text) and not self.has_end:
+            raise self.too_long()
+        self.position = end
 
     def fill(self) -> None:
         """Read more text unless `is_filled` is true. Reading drops the text before `position`, and
