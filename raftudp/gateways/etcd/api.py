@@ -1,7 +1,7 @@
 """Handles the token, errors, metrics and log lines of each call, and routes etcd's JSON API."""
 
 import asyncio
-from collections.abc import MutableMapping
+from collections.abc import Callable, MutableMapping
 from contextlib import closing, nullcontext
 from functools import partial
 from typing import Any, Final
@@ -15,7 +15,7 @@ from starlette.types import Receive, Scope, Send
 from raftudp.errors import ClientError
 from raftudp.gateways.etcd.calls.batches import Batches
 from raftudp.gateways.etcd.calls.call_limits import CallLimits
-from raftudp.gateways.etcd.calls.methods import BY_JSON_PATH, Method, grpc_method, unimplemented
+from raftudp.gateways.etcd.calls.methods import BY_JSON_PATH, Method, unimplemented
 from raftudp.gateways.etcd.calls.stream_limits import StreamLimits
 from raftudp.gateways.etcd.calls.submissions import Submissions
 from raftudp.gateways.etcd.calls.unary_call import UnaryCall, UnaryCallInTask, only_request
@@ -74,29 +74,35 @@ class EtcdApi(Application):
         path = scope["path"]
         return path.endswith("/lease/keepalive") or path in CHECK_PATHS or super().is_urgent(scope)
 
-    def begin_grpc(self, call: GrpcCall) -> None:
-        """Start to answer a call. Raises EtcdError."""
-        method = grpc_method(call.headers[b":path"])
-        call.route = method.path
-        call.request_class = method.request
+    def begin_grpc(self, call: GrpcCall, method: Method) -> Callable[[], None] | None:
+        """Start to answer a call. Returns the function that cancels a unary call, or None for a
+        call that runs in its own task. Raises EtcdError.
+        """
         caller = EtcdCaller(self.gateway, self.shared, call.origin)
         caller.require_certificate()
         if method.needs_arrivals:
             call.note_arrivals(StreamArrivals(self.shared.writes.part_of(caller.share)))
         if method.is_lasting:
             call.run_lasting(partial(self._answer_lasting, method, caller))
-            return
+            return None
+
         unary = UnaryCall(
-            method, caller, call, self.limits, self._submissions, earlier_calls=call.earlier_calls
+            method,
+            caller,
+            call,
+            self.limits,
+            self._submissions,
+            earlier_calls=call.earlier_calls,
+            leave_batch=self._batches.remove,
         )
-        call.cancel = unary.cancel
         self._batches.add(unary)
+        return unary.cancel
 
     def end_grpc(self, call: GrpcCall, error: Exception | None) -> EtcdError | None:
         """Count a finished call in the metrics. Returns the error to send, or None on success."""
         if isinstance(error, ClientDisconnect):
             return EtcdError(*failures.TIMED_OUT)
-        state = {"route": call.route, "token_name": call.token_name or None}
+        state = {"route": call.route, "token_name": call.token_name}
         failure = None if error is None else self._failure(error, state, call.origin.address)
         self.count(state, "POST", failure.counted_status if failure else 200, call.began_s)
         return failure
@@ -107,12 +113,12 @@ class EtcdApi(Application):
         method = BY_JSON_PATH[scope["path"]]
         stream = scope[CONNECTION] if isinstance(scope[CONNECTION], Http2Request) else None
         origin = CallOrigin(
-            address_of(request),
-            public_url(request),
-            header(request, b"grpc-metadata-token") or header(request, b"authorization"),
-            scope[CONNECTION].certificate_name,
-            header(request, b"grpc-metadata-hasleader") == "true",
-            scope[CONNECTION],
+            address=address_of(request),
+            url=public_url(request),
+            token=header(request, b"grpc-metadata-token") or header(request, b"authorization"),
+            certificate_name=scope[CONNECTION].certificate_name,
+            requires_leader=header(request, b"grpc-metadata-hasleader") == "true",
+            connection=scope[CONNECTION],
             is_grpc=False,
             large_calls=stream.large_calls if stream else None,
             is_http2=stream is not None,
@@ -121,7 +127,7 @@ class EtcdApi(Application):
         call = JsonCall(request, send, method.request, is_stream=method.stream is not None)
         scope["state"]["route"] = method.path
         if not method.is_lasting:  # nobody would read the answer
-            origin.connection.task_to_cancel = asyncio.current_task()
+            origin.connection.cancel_task_at_end()
         elif stream is not None:
             stream.keep()
 
@@ -143,13 +149,22 @@ class EtcdApi(Application):
         caller = EtcdCaller(self.gateway, self.shared, origin)
         caller.require_certificate()
         if method.needs_arrivals:
-            call.arrivals = StreamArrivals(self.shared.writes.part_of(caller.share))
-        if method.is_lasting:
-            with closing(call.arrivals) if call.arrivals else nullcontext():
+            with closing(StreamArrivals(self.shared.writes.part_of(caller.share))) as arrivals:
+                call.note_arrivals(arrivals)
                 await self._answer_lasting(method, caller, call)
             return
+        if method.is_lasting:
+            await self._answer_lasting(method, caller, call)
+            return
+
         unary = UnaryCallInTask(
-            method, caller, call, self.limits, self._submissions, earlier_calls=earlier_calls
+            method,
+            caller,
+            call,
+            self.limits,
+            self._submissions,
+            earlier_calls=earlier_calls,
+            leave_batch=self._batches.remove,
         )
         self._batches.add(unary)
         await unary.follow()
@@ -170,7 +185,7 @@ class EtcdApi(Application):
         origin = caller.origin
         if method.needs_token:
             caller.accept(await caller.identify())
-            call.token_name = caller.token.name
+            call.note_caller(caller.token.name)
 
         name = call.token_name or origin.address
         with self._streams.use(method, name, takes_connection=not origin.is_http2):
@@ -205,10 +220,11 @@ class EtcdApi(Application):
 
         if failure.is_worth_logging:
             reason = str(error.__cause__ or error)
-            refusal = HttpError(failure.http_status, reason)
+            log_fields: dict[str, object] = {}
             for source in (error.__cause__, error):
                 if isinstance(source, HttpError):
-                    refusal.log_fields |= source.log_fields
+                    log_fields |= source.log_fields
+            refusal = HttpError(failure.http_status, reason, log_fields=log_fields)
             self.log_refusal(state, address, refusal)
         return failure
 
@@ -224,7 +240,7 @@ class EtcdApi(Application):
 
     async def _wait_for_cluster(self) -> None:
         """Enable etcd's API in the cluster, and retry until that succeeds. Logs each new error."""
-        told = ""
+        told: str | None = None
         while True:
             try:
                 await self._space.enable()

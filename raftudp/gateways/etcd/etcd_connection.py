@@ -103,8 +103,8 @@ class _EtcdConnection(Connection):
 
     def _log_stall(self) -> None:
         text = f"the caller has read nothing of an answer for {HTTP_TRANSFER_TIMEOUT_S} s"
-        address = (self.common_scope["client"] or ("",))[0]
-        self._api.log_refusal({"route": "other", "token_name": None}, address, HttpError(408, text))
+        state = {"route": "other", "token_name": None}
+        self._api.log_refusal(state, self.peer_host, HttpError(408, text))
 
     def _new_call(self, stream: Stream) -> StreamCall:
         assert self._http2 is not None, "it has called this method"
@@ -118,21 +118,21 @@ class _EtcdConnection(Connection):
     def _origin_of(self, head: Head, http2: Http2Socket) -> CallOrigin:
         headers = head.by_name
         scope = self.common_scope
-        address: str = (scope["client"] or ("",))[0]
+        address = self.peer_host
         if trusted := self._api.gateway.settings.trusted_proxies:
             address = caller_address(Request({**scope, "headers": head.fields}), trusted)
 
         host = headers.get(b":authority") or headers.get(b"host", b"")
-        token = headers.get(b"token") or headers.get(b"authorization") or b""
+        token = headers.get(b"token") or headers.get(b"authorization")
         return CallOrigin(
-            address,
-            _url(scope["scheme"], host, scope["server"]),
-            token.decode("latin-1"),
-            self.certificate_name,
-            headers.get(b"hasleader") == b"true",
-            self,
-            True,
-            http2.large_calls,
+            address=address,
+            url=_url(scope["scheme"], host, scope["server"]),
+            token=token.decode("latin-1") if token else None,
+            certificate_name=self.certificate_name,
+            requires_leader=headers.get(b"hasleader") == b"true",
+            connection=self,
+            is_grpc=True,
+            large_calls=http2.large_calls,
         )
 
     @property

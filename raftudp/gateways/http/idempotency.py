@@ -13,14 +13,14 @@ import json
 import secrets
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Any, Final, NamedTuple, NoReturn
 
 from starlette.responses import Response
 
 from raftudp.client.async_client import AsyncClient
 from raftudp.errors import ClientError, OutcomeUnknown, StoreFull
-from raftudp.gateways.shared.responses import MAY_STILL_CHANGE, TEMPORARY, UNKNOWN, HttpError
+from raftudp.gateways.shared.audit_words import Outcome
+from raftudp.gateways.shared.responses import MAY_STILL_CHANGE, TEMPORARY, HttpError
 from raftudp.limits import HTTP_REQUEST_RECORD_S, REQUEST_RECORD_PREFIX
 
 POLL_S: Final = 0.1
@@ -75,19 +75,24 @@ def raise_for_all_attempts(error: HttpError) -> NoReturn:
         504,
         "it is not known whether a request with this Idempotency-Key was executed. Send it again"
         f" with the same key. This attempt failed: {error}",
-        outcome=UNKNOWN,
+        outcome=Outcome.UNKNOWN,
+        log_fields=error.log_fields,
     )
-    unknown.log_fields = error.log_fields
     raise unknown from error.__cause__ or error
 
 
-@dataclass(eq=False)
 class RequestRecords:
     """The records of all requests that have an `Idempotency-Key`."""
 
-    client: AsyncClient
-    timeout_s: float
-    start_task: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]]
+    def __init__(
+        self,
+        client: AsyncClient,
+        timeout_s: float,
+        start_task: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]],
+    ) -> None:
+        self._client = client
+        self._timeout_s = timeout_s
+        self._start_task = start_task
 
     async def begin(self, attempt: RequestArrival) -> Response | None:
         """Create the request's idempotency record, or return the response of an earlier attempt.
@@ -96,7 +101,7 @@ class RequestRecords:
         request, and call `finish` or `withdraw`. Raises HttpError or StoreFull.
         """
         try:
-            async with asyncio.timeout(self.timeout_s * 2):
+            async with asyncio.timeout(self._timeout_s * 2):
                 while not await self._claim(attempt):
                     if answer := await self._wait_for_answer(attempt):
                         return answer
@@ -109,17 +114,19 @@ class RequestRecords:
                 "it is not known whether a request with this Idempotency-Key was executed: the"
                 " cluster does not answer, or another attempt has not ended. Send it again with the"
                 f" same key. If this answer stays, {MAY_STILL_CHANGE}",
-                outcome=UNKNOWN,
+                outcome=Outcome.UNKNOWN,
             ) from (error if isinstance(error, ClientError) else None)
         return None
 
     async def _claim(self, attempt: RequestArrival) -> bool:
         key, _, claim = attempt
         try:
-            swapped = await self.client.compare_and_set(key, None, claim, ttl=HTTP_REQUEST_RECORD_S)
+            swapped = await self._client.compare_and_set(
+                key, None, claim, ttl=HTTP_REQUEST_RECORD_S
+            )
         except OutcomeUnknown, asyncio.CancelledError:
             # A leftover claim would block all retries.
-            self.start_task(self._replace(attempt, None))
+            self._start_task(self._replace(attempt, None))
             raise
         return bool(swapped)
 
@@ -127,7 +134,7 @@ class RequestRecords:
         """Wait for the response that another attempt stores in the idempotency record. Returns None
         if the record is gone. Raises HttpError if it belongs to a different request.
         """
-        while item := await self.client.get(attempt.key):
+        while item := await self._client.get(attempt.key):
             record = json.loads(item.value)
             if record["request"] != attempt.request:
                 raise HttpError(
@@ -153,22 +160,22 @@ class RequestRecords:
             },
             "body": base64.b64encode(answer.body).decode(),
         }
-        replacing = self.start_task(self._replace(attempt, json.dumps(record)))
+        replacing = self._start_task(self._replace(attempt, json.dumps(record)))
         await asyncio.wait([replacing], timeout=SETTLE_S)
 
     async def withdraw(self, attempt: RequestArrival) -> None:
         """Delete the attempt's idempotency record, so that the next attempt executes the request.
         Call this only if the attempt has changed nothing, and never will.
         """
-        await asyncio.wait([self.start_task(self._replace(attempt, None))], timeout=SETTLE_S)
+        await asyncio.wait([self._start_task(self._replace(attempt, None))], timeout=SETTLE_S)
 
     async def _replace(self, attempt: RequestArrival, record: str | None) -> None:
         key, _, claim = attempt
         with suppress(ClientError):  # the claim then stays, which is safe
             if record is None:
-                await self.client.delete(key, expected=claim, timeout=BACKGROUND_S)
+                await self._client.delete(key, expected=claim, timeout=BACKGROUND_S)
             else:
-                await self.client.compare_and_set(
+                await self._client.compare_and_set(
                     key, claim, record, ttl=HTTP_REQUEST_RECORD_S, timeout=BACKGROUND_S
                 )
 

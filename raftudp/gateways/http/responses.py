@@ -20,10 +20,10 @@ from raftudp.errors import (
     RestoreInProgress,
     StoreFull,
 )
+from raftudp.gateways.shared.audit_words import Outcome
 from raftudp.gateways.shared.responses import (
     MAY_STILL_CHANGE,
     TEMPORARY,
-    UNKNOWN,
     BytesResponse,
     Headers,
     HttpError,
@@ -41,7 +41,7 @@ def http_error(error: ClientError, *, with_reason: bool) -> HttpError:  # noqa: 
     addresses, so they are passed on only if `with_reason` is set. The message about a running
     restore is always passed on.
     """
-    reason = str(error) if with_reason or isinstance(error, RestoreInProgress) else ""
+    reason = str(error) if with_reason or isinstance(error, RestoreInProgress) else None
     match error:
         case NotRenewable():
             return _not_renewable(error)
@@ -69,7 +69,7 @@ def http_error(error: ClientError, *, with_reason: bool) -> HttpError:  # noqa: 
             return HttpError(507, reason or "the store is full: delete keys that are not needed")
         case OutcomeUnknown():
             text = reason or MAY_STILL_CHANGE
-            return HttpError(504, text, outcome=UNKNOWN, request_id=error.request_id)
+            return HttpError(504, text, outcome=Outcome.UNKNOWN, request_id=error.request_id)
         case _:
             return HttpError(
                 503,

@@ -109,17 +109,19 @@ class SignIn:
         key = _key_of(code)
         issued = self._issued.pop(key, None)
         signed = issued.signed if issued and issued.signed else await self._take_stored(key)
+        if signed is None:
+            raise HttpError(401, _CODE_INVALID)
         return await self._verify(signed, key.decode(), _CODE_INVALID)
 
-    async def _take_stored(self, key: bytes) -> str:
-        """Delete a sign-in code from the store, and return its signed text, or '' if the code is
+    async def _take_stored(self, key: bytes) -> str | None:
+        """Delete a sign-in code from the store, and return its signed text, or None if the code is
         absent.
         """
-        # Of several requests with one code, only one deletes its key. The others get ''.
+        # Of several requests with one code, only one deletes its key. The others get None.
         try:
             item = await self._client.get(key, timeout=STORE_TIMEOUT_S)
             if item is None or not await self._client.delete(key):
-                return ""
+                return None
         except ClientError as error:
             raise HttpError(
                 503,

@@ -7,9 +7,10 @@ import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
+from enum import StrEnum, auto
 from functools import partial
 from itertools import takewhile
-from typing import Final, Literal
+from typing import Final
 from weakref import WeakValueDictionary
 
 from raftudp.client.async_client import AsyncClient
@@ -54,17 +55,26 @@ event also keeps proxies from closing the stream.
 """
 STARTS_MAXIMUM: Final = 4
 """Maximum number of new watchers that read their initial keys and values at the same time."""
-INCOMPLETE: Final = "incomplete"
-"""The event ID of a stream while its initial keys and values are being sent. A watcher that
-reconnects with this ID gets the event `lost`.
-"""
+
+
+class StartWord(StrEnum):
+    """The words that a caller may send in place of the position after which a watch starts."""
+
+    NOW = auto()
+    """The watch starts at the current revision, without the current keys and values."""
+    INCOMPLETE = auto()
+    """The event ID of a stream while its initial keys and values are being sent. A watcher that
+    reconnects with this ID gets the event `lost`.
+    """
+
+
 LOST: Final = encode_event(
     "lost",
     {"error": "changes were lost: discard your copy. The current contents follow"},
-    INCOMPLETE,
+    StartWord.INCOMPLETE,
 )
 
-type Start = Position | Literal["now", "incomplete"] | None
+type Start = Position | StartWord | None
 type SendEvents = Callable[[bytes], Awaitable[None]]
 
 
@@ -204,7 +214,11 @@ class SharedWatches:
         return sum(feed.reader_count > 0 for feed in self._feeds.values())
 
     async def stream(
-        self, keys: KeySet, position: Position | None, send: SendEvents, token_name: str = ""
+        self,
+        keys: KeySet,
+        position: Position | None,
+        send: SendEvents,
+        token_name: str,
     ) -> None:
         """Send the changes of `keys` after `position` as events, until cancelled or an error
         occurs. If `position` is None, or changes are lost, the current keys and values are sent
@@ -237,7 +251,9 @@ class SharedWatches:
     async def _send_contents(self, keys: KeySet, send: SendEvents, token_name: str) -> Position:
         async with self._starts:
             encoded, position = await self._encode_contents(keys)
-        with self._contents.use(len(encoded) if len(encoded) > HTTP_SMALL_BYTES else 0, token_name):
+
+        counted_bytes = len(encoded) if len(encoded) > HTTP_SMALL_BYTES else 0
+        with self._contents.use(counted_bytes, token_name):
             await send(encoded)
         return position
 
@@ -250,7 +266,8 @@ class SharedWatches:
             await share.take(work)
             for change in piece:
                 fields = change_fields(as_change(change, more=len(events) + 1 < count))
-                events.append(encode_event(None, fields, None if events else INCOMPLETE))
+                event_id = None if events else StartWord.INCOMPLETE
+                events.append(encode_event(None, fields, event_id))
         return b"".join((*events, position_event("ready", position))), position
 
     async def _read_contents(self, keys: KeySet) -> tuple[dict[bytes, KeyChange], Position]:

@@ -83,7 +83,7 @@ async def _follow_restores(gateway: Gateway, since: int) -> int:
     if since:
         if not await gateway.keyspace.was_replaced(since):
             return since
-        gateway.authenticator.limited.is_loaded = False
+        gateway.authenticator.limited.load_again()
         gateway.authenticator.users.compare_again()
     return await gateway.keyspace.revision()
 

@@ -3,6 +3,7 @@
 from typing import Final
 
 from raftudp.common.clock import boot_us
+from raftudp.gateways.shared.access.rights import KeyRight, Right
 from raftudp.gateways.shared.authentication import ValidToken
 from raftudp.gateways.shared.gateway_log import GatewayLog
 from raftudp.gateways.shared.responses import HttpError
@@ -71,11 +72,13 @@ class AccessLog:
             self._log.warning("old_token_used", message=message, token_name=name, address=address)
 
 
-def denial_fields(right: str, key: bytes | None, end: bytes = b"") -> dict[str, object]:
+def denial_fields(
+    right: Right | KeyRight, key: bytes | None, end: bytes = b""
+) -> dict[str, object]:
     """The log fields for a right that a caller lacks for `key`, or for the range up to `end`."""
     # Rights may be checked before the length. A range can begin or end just after the longest key.
     length = KEY_BYTES_MAXIMUM + 1
-    fields: dict[str, object] = {"right": right, "key": None}
+    fields: dict[str, object] = {"right": right.value, "key": None}
     if key is not None:
         fields["key"] = key_text(key[:length])
     if end:

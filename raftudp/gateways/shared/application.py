@@ -14,10 +14,11 @@ from starlette.responses import Response
 from starlette.routing import Route
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from raftudp.gateways.shared.audit_words import Outcome
 from raftudp.gateways.shared.foreign_pages import read_own_names, refuse_foreign_pages
 from raftudp.gateways.shared.gateway import Gateway
 from raftudp.gateways.shared.probes import Gauges, Probes
-from raftudp.gateways.shared.responses import UNKNOWN, BytesResponse, HttpError, JsonEncoder
+from raftudp.gateways.shared.responses import BytesResponse, HttpError, JsonEncoder
 from raftudp.gateways.shared.routes import Endpoint, RouteTable
 
 DEFAULT_HEADERS: Final = {
@@ -119,7 +120,7 @@ class Application:
         message = "A request failed because of a bug."
         self.gateway.log.error("http_failed", message=message, exc_info=error)
         text = "the request failed because of a bug in raftudp: report it with the gateway's log"
-        return HttpError(500, text, outcome=UNKNOWN).response(self.encode_json)
+        return HttpError(500, text, outcome=Outcome.UNKNOWN).response(self.encode_json)
 
     def count(
         self, state: Mapping[str, Any], method: str, status_code: int, began_s: float

@@ -5,6 +5,7 @@ import warnings
 from collections.abc import Iterable
 from contextlib import suppress
 from datetime import timedelta
+from enum import StrEnum, auto
 from functools import lru_cache
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -27,6 +28,13 @@ from raftudp.gateways.shared.tls_refusals import TlsReason, TlsRefusal
 WARNING_TIME_MAXIMUM: Final = timedelta(days=30)
 _PAIR_ADVICE: Final = "give a certificate and its key in PEM format, without a password"
 _AUTHORITIES_ADVICE: Final = "give the certificates of authorities in PEM format"
+
+
+class CertificateFile(StrEnum):
+    """The files whose certificates can expire. The value is a field of the log, and a label."""
+
+    CERTIFICATE = auto()
+    AUTHORITY = auto()
 
 
 class Expiry(NamedTuple):
@@ -69,7 +77,7 @@ class Certificate:
 
         self._revoked: Revoked = {}
         self._parsed_authorities: list[x509.Certificate] = []
-        self.expiries: dict[str, Expiry] = {}
+        self.expiries: dict[CertificateFile, Expiry] = {}
         """The earliest expiry in the gateway's certificate chain (key `certificate`), and among the
         authorities for client certificates (key `authority`).
         """
@@ -79,7 +87,8 @@ class Certificate:
         raises ConfigurationError, the previous context stays in use.
         """
         context = self._new_context()
-        found = {"certificate": _expiries(self._load_pair(context), self._certificate_file)}
+        own = _expiries(self._load_pair(context), self._certificate_file)
+        found = {CertificateFile.CERTIFICATE: own}
 
         if (path := self._settings.tls_client_ca_file) is not None:
             try:
@@ -89,7 +98,8 @@ class Certificate:
                 raise refusal(what, error, _AUTHORITIES_ADVICE) from None
             # A renewed authority replaces the one with the same name.
             expiries = _expiries(context.authorities, path)
-            found["authority"] = list({each.subject: each for each in expiries}.values())
+            by_subject = {each.subject: each for each in expiries}
+            found[CertificateFile.AUTHORITY] = list(by_subject.values())
 
         self._parsed_authorities = _parsed(context.authorities)
         self.context = context

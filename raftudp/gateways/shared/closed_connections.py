@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Iterator
-from typing import Literal, TypeAlias, get_args
+from enum import StrEnum, auto
 
 from prometheus_client import Metric
 from prometheus_client.core import CounterMetricFamily
@@ -10,7 +10,15 @@ from prometheus_client.registry import Collector
 
 from raftudp.gateways.shared.gateway_log import GatewayLog
 
-CloseReason: TypeAlias = Literal["protocol", "flood", "stalled", "memory", "connections"]
+
+class CloseReason(StrEnum):
+    """Why the gateway has closed a connection. The value is a field of the log, and a label."""
+
+    PROTOCOL = auto()
+    FLOOD = auto()
+    STALLED = auto()
+    MEMORY = auto()
+    CONNECTIONS = auto()
 
 
 class ClosedConnections(Collector):
@@ -20,7 +28,7 @@ class ClosedConnections(Collector):
 
     def __init__(self, log: GatewayLog) -> None:
         self._log = log
-        self._counts: dict[CloseReason, int] = dict.fromkeys(get_args(CloseReason), 0)
+        self._counts: dict[CloseReason, int] = dict.fromkeys(CloseReason, 0)
         self._next_line_s: dict[CloseReason, float] = {}
 
     def report(self, reason: CloseReason, address: str, error: str) -> None:
@@ -33,7 +41,11 @@ class ClosedConnections(Collector):
             self._next_line_s[reason] = now_s + 1
             message = "The gateway has closed a connection."
             self._log.warning(
-                "connection_closed", message=message, reason=reason, address=address, error=error
+                "connection_closed",
+                message=message,
+                reason=reason.value,
+                address=address,
+                error=error,
             )
 
     def collect(self) -> Iterator[Metric]:
@@ -44,5 +56,5 @@ class ClosedConnections(Collector):
             labels=("reason",),
         )
         for reason, count in self._counts.items():
-            family.add_metric((reason,), count)
+            family.add_metric((reason.value,), count)
         yield family

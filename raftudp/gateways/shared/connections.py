@@ -9,6 +9,7 @@ import socket
 import ssl
 import struct
 import time
+from collections.abc import Coroutine
 from contextlib import suppress
 from email.utils import formatdate
 from functools import lru_cache
@@ -74,6 +75,12 @@ class Connections:
         """The protocol for a new connection."""
         return Connection(self)
 
+    def start_request(self, work: Coroutine[Any, Any, None]) -> None:
+        """Run a request in a task, which `close` cancels if it does not end in time."""
+        task = asyncio.create_task(work)
+        self.tasks.add(task)
+        task.add_done_callback(self.tasks.discard)
+
     async def close(self, timeout_s: float) -> None:
         """Give the running requests `timeout_s` to end. Then close all connections."""
         self.is_closing = True
@@ -115,7 +122,7 @@ class Connections:
         idle = [each for each in self.open if each.is_idle and each is not new]
         if idle:
             text = f"it was idle, and the gateway has {HTTP_CONNECTIONS_MAXIMUM:,} connections"
-            min(idle, key=lambda each: each.idle_since_s).abort("connections", text)
+            min(idle, key=lambda each: each.idle_since_s).abort(CloseReason.CONNECTIONS, text)
         return bool(idle)
 
     def limit_unread_answers(self) -> None:
@@ -124,7 +131,8 @@ class Connections:
         size = 0
         for each in sorted(waiting, key=lambda each: each.last_read_s, reverse=True):
             if size >= HTTP_BUFFER_BYTES_MAXIMUM:
-                each.abort("memory", "unread answers take too much memory, and this one is oldest")
+                text = "unread answers take too much memory, and this one is oldest"
+                each.abort(CloseReason.MEMORY, text)
             size += each.unread_bytes
 
 
@@ -167,7 +175,7 @@ class Connection(asyncio.Protocol):
         """The running request while its body is still arriving, otherwise None."""
         self._is_reading = True
         self._hang_up = select.poll()
-        self.task_to_cancel: asyncio.Task[Any] | None = None
+        self._task_to_cancel: asyncio.Task[Any] | None = None
         """The task that is cancelled if the connection ends."""
 
         self.writable = asyncio.Event()
@@ -220,8 +228,8 @@ class Connection(asyncio.Protocol):
             self._timer.cancel()
         self._stop_accepting()
         self.closed.set_result(None)
-        if self.task_to_cancel is not None:
-            self.task_to_cancel.cancel()
+        if self._task_to_cancel is not None:
+            self._task_to_cancel.cancel()
         self.writable.set()
         if self._running is not None:
             self._running.wake()
@@ -235,7 +243,7 @@ class Connection(asyncio.Protocol):
             return
         self._discarded_bytes += len(data)
         if self._discarded_bytes > HTTP_DISCARDED_BYTES_MAXIMUM:
-            self.abort("flood", "the caller goes on sending a request that was refused")
+            self.abort(CloseReason.FLOOD, "the caller goes on sending a request that was refused")
 
     def pause_writing(self) -> None:
         """Pause answers, because the write buffer is full. Starts the timeout that closes the
@@ -350,8 +358,7 @@ class Connection(asyncio.Protocol):
         exchange = _Exchange(self, scope, keep_alive=parser.should_keep_alive())
         self._running = exchange
         self._receiving = exchange
-        exchange.task = self._loop.create_task(self._run(exchange))
-        self._connections.tasks.add(exchange.task)
+        self._connections.start_request(self._run(exchange))
 
     def on_body(self, part: bytes) -> None:
         """Pass a part of the body to the request."""
@@ -359,16 +366,12 @@ class Connection(asyncio.Protocol):
         self._framing_bytes = 0
         if self._body_bytes_left:
             self._body_bytes_left -= len(part)
-        self._receiving.body += part
+        self._receiving.add_body(part)
 
     def on_message_complete(self) -> None:
-        """Mark the request's body as complete. A small body that the application has not begun to
-        read is also put into the ASGI scope.
-        """
-        if (exchange := self._receiving) is not None:
-            exchange.has_whole_body = True
-            if not exchange.is_body_begun and len(exchange.body) <= HTTP_SMALL_BYTES:
-                exchange.scope[BODY] = bytes(exchange.body)
+        """Mark the request's body as complete."""
+        if self._receiving is not None:
+            self._receiving.end_body()
             self._receiving = None
             self._framing_bytes = 0
 
@@ -441,6 +444,14 @@ class Connection(asyncio.Protocol):
 
     # -- the start and the end of requests --------------------------------------------------------
 
+    def cancel_task_at_end(self) -> None:
+        """Cancel the current task if the connection ends, until `spare_task` is called."""
+        self._task_to_cancel = asyncio.current_task()
+
+    def spare_task(self) -> None:
+        """Undo `cancel_task_at_end`."""
+        self._task_to_cancel = None
+
     async def _run(self, exchange: _Exchange) -> None:
         try:
             if not self.writable.is_set():
@@ -454,11 +465,10 @@ class Connection(asyncio.Protocol):
                 return
 
             if scope["method"] == "GET":  # nobody would read the answer
-                self.task_to_cancel = exchange.task
+                self.cancel_task_at_end()
             await application(scope, exchange.receive, exchange.send, exchange.send_whole)
         finally:
-            self.task_to_cancel = None
-            self._connections.tasks.discard(exchange.task)
+            self.spare_task()
             if not self.closed.done():
                 self._end(exchange)
 
@@ -479,13 +489,14 @@ class Connection(asyncio.Protocol):
         """Reject the current request with `error`, and accept no further request on this
         connection.
         """
-        self.report_end("connections" if error.status == 429 else "protocol", str(error))
+        reason = CloseReason.CONNECTIONS if error.status == 429 else CloseReason.PROTOCOL
+        self.report_end(reason, str(error))
+
         parser = self._parser
         receiving = self._receiving
         self._stop_accepting()
         if receiving is not None:  # its body is not valid
-            receiving.error = error
-            receiving.wake()
+            receiving.fail(error)
             return
 
         response = error.response(self._connections.application.encode_json)
@@ -577,9 +588,11 @@ class Connection(asyncio.Protocol):
         has_expired = may_expire and now_s - self.idle_since_s >= self._idle_timeout_s
         silent_s = now_s - self.last_read_s
         if not self.writable.is_set() and silent_s >= HTTP_TRANSFER_TIMEOUT_S:
-            self.abort("stalled", f"the caller has read nothing for {HTTP_TRANSFER_TIMEOUT_S} s")
+            self.abort(
+                CloseReason.STALLED, f"the caller has read nothing for {HTTP_TRANSFER_TIMEOUT_S} s"
+            )
         elif has_expired and self._has_partial_head:
-            self.abort("stalled", "the head of a request has not arrived in time")
+            self.abort(CloseReason.STALLED, "the head of a request has not arrived in time")
         elif has_expired:
             self.transport.abort()
         else:
@@ -589,8 +602,6 @@ class Connection(asyncio.Protocol):
 class _Exchange:
     """One request and its answer. `receive` and `send` are those of ASGI."""
 
-    task: asyncio.Task[None]
-
     def __init__(self, connection: Connection, scope: Scope, *, keep_alive: bool) -> None:
         self._connection = connection
         self.scope = scope
@@ -599,11 +610,11 @@ class _Exchange:
         self.body = bytearray()
         """The part of the body that has arrived, and that the application has not read."""
         self.has_whole_body = False
-        self.error: HttpError | None = None
+        self._error: HttpError | None = None
         """The error that `receive` raises if the rest of the body is invalid, otherwise None."""
         self.is_answered = False
         self._was_asked_for_body = False
-        self.is_body_begun = False
+        self._is_body_begun = False
         """Whether the application has read a part of the body."""
         self._is_body_read = False
 
@@ -611,6 +622,23 @@ class _Exchange:
         self._start: Message | None = None
         """Status and headers, until they are sent together with the first part of the body."""
         self._is_chunked = False
+
+    def add_body(self, part: bytes) -> None:
+        """Keep a part of the body until the application reads it."""
+        self.body += part
+
+    def end_body(self) -> None:
+        """Mark the body as complete. A small body that the application has not begun to read is
+        also put into the ASGI scope.
+        """
+        self.has_whole_body = True
+        if not self._is_body_begun and len(self.body) <= HTTP_SMALL_BYTES:
+            self.scope[BODY] = bytes(self.body)
+
+    def fail(self, error: HttpError) -> None:
+        """Make `receive` raise `error`, because the rest of the body is invalid."""
+        self._error = error
+        self.wake()
 
     def wake(self) -> None:
         """Wake a waiting `receive` call, so that it checks for more of the body, an error or the
@@ -625,13 +653,13 @@ class _Exchange:
         """
         connection = self._connection
         while not (connection.closed.done() or self.is_answered):
-            if self.error is not None:
-                raise self.error
+            if self._error is not None:
+                raise self._error
 
             if self.body or (self.has_whole_body and not self._is_body_read):
                 part = bytes(self.body)
                 self._is_body_read = self.has_whole_body
-                self.is_body_begun = True
+                self._is_body_begun = True
                 self.body.clear()
                 connection.control_reading()
                 return {"type": "http.request", "body": part, "more_body": not self.has_whole_body}

@@ -7,6 +7,7 @@ from select import PIPE_BUF
 from typing import Final
 
 from raftudp.client.inspection.json_fields import lease_text
+from raftudp.gateways.shared.audit_words import Operation, Outcome
 from raftudp.gateways.shared.log_backlog import LogBacklog
 from raftudp.limits import KIB
 from raftudp.server.runtime.log.key_fields import (
@@ -119,7 +120,7 @@ class GatewayLog:
         self._audit_lines.release()
 
     def audit(
-        self, token_name: str, address: str, operation: str, outcome: str, **fields: object
+        self, token_name: str, address: str, operation: str, outcome: Outcome, **fields: object
     ) -> None:
         """Write an audit line. `fields` must not contain values or secrets."""
         self._audit_log.info(
@@ -127,14 +128,14 @@ class GatewayLog:
             message=f"{operation} by {token_name}: {outcome}.",
             token_name=token_name,
             address=address,
-            operation=operation,
-            outcome=outcome,
+            operation=str(operation),  # the text format would show an enum's `repr`
+            outcome=str(outcome),
             **fields,
         )
 
     def audit_change(
         self,
-        change: tuple[str, str, str, str],
+        change: tuple[str, str, Operation, Outcome],
         keys: Sequence[bytes],
         size_bytes: int,
         leases: Sequence[int] = (),

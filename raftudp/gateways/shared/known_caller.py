@@ -1,13 +1,13 @@
 """Represents an authenticated caller: rechecks its token, and writes audit lines for its writes."""
 
 import asyncio
-from dataclasses import dataclass
 from typing import Final, Never, Self
 
 from starlette.requests import ClientDisconnect
 
 from raftudp.common.clock import boot_us
 from raftudp.errors import ClientError, OutcomeUnknown
+from raftudp.gateways.shared.audit_words import Operation, Outcome
 from raftudp.gateways.shared.authentication import (
     CHECK_AGE_US_MAXIMUM,
     CHECK_INTERVAL_S,
@@ -16,7 +16,7 @@ from raftudp.gateways.shared.authentication import (
 from raftudp.gateways.shared.connections import Connection
 from raftudp.gateways.shared.gateway import Gateway
 from raftudp.gateways.shared.gateway_log import STALLED
-from raftudp.gateways.shared.responses import DONE, NOT_DONE, UNKNOWN, HttpError, LogStalled
+from raftudp.gateways.shared.responses import HttpError, LogStalled
 from raftudp.gateways.shared.turns import MESSAGE_WORK
 
 WRITERS_MAXIMUM: Final = 4_096
@@ -29,10 +29,17 @@ class KnownCaller:
     """The caller of one request. This class checks no rights. Methods raise HttpError."""
 
     def __init__(
-        self, gateway: Gateway, identity: ValidToken, address: str, connection: Connection
+        self,
+        gateway: Gateway,
+        identity: ValidToken,
+        address: str,
+        connection: Connection,
+        *,
+        finishes_changes: bool = False,
     ) -> None:
         """Create the caller for an `identity` that was checked just now. No write of this caller
-        begins after `connection` has ended.
+        begins after `connection` has ended. A write that has begun by then is cancelled with its
+        task, unless `finishes_changes` is set.
         """
         self._gateway = gateway
         self.identity = identity
@@ -43,11 +50,17 @@ class KnownCaller:
         self._log_deadline_s: float | None = None
         self.may_have_changed = False
         """Whether a write of this request has succeeded, or has ended with an unknown outcome."""
-        self.finishes_changes = False
-        """Whether a write that has begun continues when the caller's connection closes. If False,
-        the request's task is cancelled then.
-        """
+        self._finishes_changes = finishes_changes
         gateway.access_log.note_use(identity, address)
+
+    def finish_changes_after_disconnect(self) -> None:
+        """Let each later write that has begun continue when the caller's connection closes."""
+        self._finishes_changes = True
+
+    async def renew_identity(self) -> None:
+        """Check the caller's token now, and adopt any rights that it has gained."""
+        self.identity = await self._gateway.authenticator.confirm(self.identity)
+        self._gateway.access_log.note_use(self.identity, self.address)
 
     async def wait_for_end(self) -> Never:
         """Check periodically whether the request's token has become invalid or the gateway is
@@ -90,7 +103,7 @@ class KnownCaller:
         await self.confirm()  # the token may have ended meanwhile
         return clock() - began_s
 
-    def audit(self, operation: str, outcome: str = DONE, **fields: object) -> None:
+    def audit(self, operation: str, outcome: Outcome = Outcome.DONE, **fields: object) -> None:
         """Write an audit line for an operation of this caller. `fields` must not contain values or
         secrets.
         """
@@ -98,7 +111,7 @@ class KnownCaller:
 
     def audited(
         self,
-        operation: str,
+        operation: Operation,
         *keys: bytes,
         size_bytes: int = 0,
         leases: tuple[int, ...] = (),
@@ -111,7 +124,17 @@ class KnownCaller:
 
         It first calls `wait_for_log`, unless `has_waited` says that this was just done.
         """
-        return AuditedWrite(self, operation, keys, size_bytes, leases, ttl_s, has_waited=has_waited)
+        return AuditedWrite(
+            self,
+            self._connection,
+            operation,
+            keys=keys,
+            size_bytes=size_bytes,
+            leases=leases,
+            ttl_s=ttl_s,
+            has_waited=has_waited,
+            finishes=self._finishes_changes,
+        )
 
     def note_executed(
         self, keys: tuple[bytes, ...], size_bytes: int, leases: tuple[int, ...]
@@ -123,7 +146,7 @@ class KnownCaller:
 
     def audit_change(
         self,
-        operation: str,
+        operation: Operation,
         keys: tuple[bytes, ...],
         size_bytes: int,
         leases: tuple[int, ...],
@@ -140,16 +163,16 @@ class KnownCaller:
         self._executed = None
 
         if executed is None:
-            outcome = DONE if error is None else _outcome_after(error)
+            outcome = Outcome.DONE if error is None else _outcome_after(error)
         elif executed[0]:
-            outcome = DONE
+            outcome = Outcome.DONE
             keys, size_bytes, leases = executed
         else:
-            outcome = NOT_DONE
+            outcome = Outcome.NOT_DONE
 
-        if outcome != NOT_DONE:
+        if outcome is not Outcome.NOT_DONE:
             self.may_have_changed = True
-        if outcome == DONE:
+        if outcome is Outcome.DONE:
             written = gateway.written_bytes
             if name not in written and len(written) >= WRITERS_MAXIMUM:
                 for dropped, _ in written.most_common()[WRITERS_MAXIMUM // 2 :]:
@@ -160,46 +183,80 @@ class KnownCaller:
         gateway.log.audit_change(change, keys, size_bytes, leases, ttl_s)
 
 
-@dataclass(slots=True, eq=False)
 class AuditedWrite:
     """The context manager of `KnownCaller.audited`. It writes an audit line when it exits."""
 
-    caller: KnownCaller
-    operation: str
-    keys: tuple[bytes, ...]
-    size_bytes: int
-    leases: tuple[int, ...]
-    """The leases for the audit line. A grant sets this when it learns the ID."""
-    ttl_s: float | None
-    has_waited: bool
+    __slots__ = (
+        "_caller",
+        "_connection",
+        "_finishes",
+        "_has_waited",
+        "_keys",
+        "_leases",
+        "_operation",
+        "_size_bytes",
+        "_ttl_s",
+    )
+
+    def __init__(
+        self,
+        caller: KnownCaller,
+        connection: Connection,
+        operation: Operation,
+        *,
+        keys: tuple[bytes, ...],
+        size_bytes: int,
+        leases: tuple[int, ...],
+        ttl_s: float | None,
+        has_waited: bool,
+        finishes: bool,
+    ) -> None:
+        """With `finishes`, a write that has begun continues when `connection` closes."""
+        self._caller = caller
+        self._connection = connection
+        self._operation = operation
+        self._keys = keys
+        self._size_bytes = size_bytes
+        self._leases = leases
+        self._ttl_s = ttl_s
+        self._has_waited = has_waited
+        self._finishes = finishes
+
+    def note_granted(self, lease: int) -> None:
+        """Name the lease in the audit line of a grant, which learns the ID only from its result."""
+        self._leases = (lease,)
 
     async def __aenter__(self) -> Self:
         """Wait for the audit log if necessary, before the write begins. Raises ClientDisconnect if
         the caller has gone.
         """
-        caller = self.caller
-        if not self.has_waited:
-            await caller.wait_for_log(is_urgent=self.operation == "renew")
+        if not self._has_waited:
+            await self._caller.wait_for_log(is_urgent=self._operation is Operation.RENEW)
+
         # A caller that has gone may have repeated its request elsewhere, and made later changes. So
         # its change does not begin, and one that has begun is not sent to the cluster again.
-        if not caller._connection.is_connected():
+        if not self._connection.is_connected():
             await self.__aexit__(None, ClientDisconnect(), None)
             raise ClientDisconnect
-        if not caller.finishes_changes:
-            caller._connection.task_to_cancel = asyncio.current_task()
+        if not self._finishes:
+            self._connection.cancel_task_at_end()
         return self
 
     async def __aexit__(
         self, _kind: object, error: BaseException | None, _traceback: object
     ) -> None:
-        self.caller._connection.task_to_cancel = None
-        self.caller.audit_change(
-            self.operation, self.keys, self.size_bytes, self.leases, error, ttl_s=self.ttl_s
+        self._connection.spare_task()
+        self._caller.audit_change(
+            self._operation, self._keys, self._size_bytes, self._leases, error, ttl_s=self._ttl_s
         )
 
 
-def _outcome_after(error: BaseException) -> str:
+def _outcome_after(error: BaseException) -> Outcome:
     if isinstance(error, HttpError):
-        return UNKNOWN if error.is_unknown else NOT_DONE
+        return Outcome.UNKNOWN if error.is_unknown else Outcome.NOT_DONE
     is_refusal = isinstance(error, ClientError | ClientDisconnect)
-    return NOT_DONE if is_refusal and not isinstance(error, OutcomeUnknown) else UNKNOWN
+    return (
+        Outcome.NOT_DONE
+        if is_refusal and not isinstance(error, OutcomeUnknown)
+        else Outcome.UNKNOWN
+    )

@@ -33,6 +33,10 @@ class LimitedNames:
             self._marks.update(item.key for item in await self._client.list(USER_MARK_PREFIX))
             self.is_loaded = True
 
+    def load_again(self) -> None:
+        """Make the next `load` read from the cluster, because a backup was restored."""
+        self.is_loaded = False
+
     def add_users(self, names: Iterable[str]) -> None:
         """Record that these names, which the users file declares, have been users."""
         for name in names:

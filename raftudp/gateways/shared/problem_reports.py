@@ -12,7 +12,7 @@ from typing import Final
 from raftudp.diagnosis.certificate_reports import CertificateReport, RefusedFile
 from raftudp.diagnosis.cluster_rules.with_leader import expiring_certificate
 from raftudp.errors import ClientError
-from raftudp.gateways.shared.certificate import Expiry
+from raftudp.gateways.shared.certificate import CertificateFile, Expiry
 from raftudp.gateways.shared.gateway import MONITOR_INTERVAL_S, Gateway
 from raftudp.limits import CERTIFICATE_REPORT_PREFIX, CERTIFICATE_REPORT_S
 
@@ -32,7 +32,7 @@ class ProblemReports:
         self._name = name
         self._gateway = gateway
         self._prefix = CERTIFICATE_REPORT_PREFIX + f"{name}/".encode()
-        self._expiring: dict[str, CertificateReport] = {}
+        self._expiring: dict[CertificateFile, CertificateReport] = {}
         self._written: dict[bytes, bytes | None] | None = None
         """The encoded reports that this gateway has in the store, by key, or None before they were
         listed. A value of None makes the next update rewrite or delete that key.
@@ -53,7 +53,7 @@ class ProblemReports:
                 with suppress(ClientError):
                     await self._write({})
 
-    async def update(self, expiries: Mapping[str, Expiry], now_s: float) -> None:
+    async def update(self, expiries: Mapping[CertificateFile, Expiry], now_s: float) -> None:
         """Log expiring certificates, and store reports of them and of refused files in the cluster.
         Unchanged warnings and reports are repeated only at intervals.
         """
@@ -73,28 +73,28 @@ class ProblemReports:
             self._renewed_s = now_s
             self._written = dict.fromkeys(self._written)
 
-        values = {file: report.encode() for file, report in self._expiring.items()}
+        values = {file.value: report.encode() for file, report in self._expiring.items()}
         for files in self._gateway.watched:
-            if files.error:
+            if files.error is not None:
                 report = RefusedFile(files.name, files.error[:ERROR_LENGTH_MAXIMUM], self._name)
                 values[f"refused/{files.name}"] = report.encode()
         with suppress(ClientError):  # the next update tries again
             await self._write({self._prefix + name.encode(): one for name, one in values.items()})
 
-    def _report(self, file: str, expiry: Expiry, now_s: float) -> CertificateReport:
+    def _report(self, file: CertificateFile, expiry: Expiry, now_s: float) -> CertificateReport:
         return CertificateReport(
-            f"{datetime.fromtimestamp(expiry.expires_s, UTC):%Y-%m-%dT%H:%M:%SZ}",
-            now_s > expiry.expires_s,
-            file == "authority",
-            expiry.subject,
-            str(expiry.path),
-            self._name,
+            expires=f"{datetime.fromtimestamp(expiry.expires_s, UTC):%Y-%m-%dT%H:%M:%SZ}",
+            has_expired=now_s > expiry.expires_s,
+            is_authority=file is CertificateFile.AUTHORITY,
+            subject=expiry.subject,
+            path=str(expiry.path),
+            server=self._name,
         )
 
     def _write_log(self) -> None:
         for file, report in self._expiring.items():
             message = expiring_certificate([report]).text
-            fields = {"file": file, "path": report.path, "expires_at": report.expires}
+            fields = {"file": file.value, "path": report.path, "expires_at": report.expires}
             if report.has_expired:
                 self._gateway.log.error("certificate_expired", message=message, **fields)
             else:

@@ -50,7 +50,7 @@ def public_url(request: Request) -> str:
     """The URL under which the caller reaches the gateway, without a slash at the end."""
     scheme = "https" if is_https(request) else "http"
     host = _forwarded(request, b"x-forwarded-host", _HOST) or _first(request, b"host")
-    if not _HOST.fullmatch(host):
+    if host is None or not _HOST.fullmatch(host):
         host = str(HostPort(*request.scope["server"]))
     port = _forwarded(request, b"x-forwarded-port", _PORT)
     has_port = host.rpartition(":")[2].isdecimal() and ":" in host
@@ -61,26 +61,31 @@ def public_url(request: Request) -> str:
 
 def public_path(request: Request) -> str:
     """The path below which a proxy serves this gateway, such as `/store`; otherwise empty."""
-    return _forwarded(request, b"x-forwarded-prefix", _PATH).rstrip("/")
+    prefix = _forwarded(request, b"x-forwarded-prefix", _PATH)
+    return "" if prefix is None else prefix.rstrip("/")
 
 
 def is_https(request: Request) -> bool:
     """Whether the caller uses HTTPS, which may end at a proxy."""
-    origin = _first(request, b"origin").partition(":")[0]
-    return (
-        origin or _forwarded(request, b"x-forwarded-proto", _SCHEME) or request.scope["scheme"]
-    ) == "https"
+    origin = _first(request, b"origin")
+    scheme = None if origin is None else origin.partition(":")[0]
+    if not scheme:
+        scheme = _forwarded(request, b"x-forwarded-proto", _SCHEME) or request.scope["scheme"]
+    return scheme == "https"
 
 
-def _forwarded(request: Request, name: bytes, valid: re.Pattern[str]) -> str:
-    """The first value of an `X-Forwarded-*` header; empty if it is missing or not valid."""
-    value = _first(request, name).partition(",")[0].strip()
-    return value if value and valid.fullmatch(value) else ""
+def _forwarded(request: Request, name: bytes, valid: re.Pattern[str]) -> str | None:
+    """The first value of an `X-Forwarded-*` header; None if it is missing or not valid."""
+    values = _first(request, name)
+    if values is None:
+        return None
+    value = values.partition(",")[0].strip()
+    return value if value and valid.fullmatch(value) else None
 
 
-def _first(request: Request, name: bytes) -> str:
-    """The first header with this name; empty if there is none."""
+def _first(request: Request, name: bytes) -> str | None:
+    """The first header with this name; None if there is none."""
     if name not in request.scope["state"]["headers"]:
-        return ""
+        return None
     value: bytes = next(value for each, value in request.scope["headers"] if each == name)
     return value.decode("latin-1")

@@ -32,10 +32,10 @@ class Quota:
         self._what = what
         self._per_token = per_token
         self.used = 0
-        self._by_token: Counter[str] = Counter()
+        self._by_token: Counter[str | None] = Counter()
 
     @contextmanager
-    def use(self, amount: int = 1, token_name: str = "") -> Iterator[None]:
+    def use(self, amount: int, token_name: str | None) -> Iterator[None]:
         """Count `amount` as used by a token during a `with` block. Raises HttpError as
         `take` does.
         """
@@ -45,14 +45,14 @@ class Quota:
         finally:
             self.give_back(amount, token_name)
 
-    def take(self, amount: int, token_name: str) -> None:
+    def take(self, amount: int, token_name: str | None) -> None:
         """Count `amount` as used by a token. Raises HttpError if nothing is left. The last request
         may exceed the maximum, so that a large one is possible at all.
         """
         if not amount:
             return
 
-        own_maximum = self._per_token.of(token_name)
+        own_maximum = None if token_name is None else self._per_token.of(token_name)
         if own_maximum is None:
             own_maximum = self._token_maximum
         if own_maximum is not None and self._by_token[token_name] >= own_maximum:
@@ -74,7 +74,7 @@ class Quota:
         self.used += amount
         self._by_token[token_name] += amount
 
-    def give_back(self, amount: int, token_name: str) -> None:
+    def give_back(self, amount: int, token_name: str | None) -> None:
         """Undo `take`."""
         self.used -= amount
         self._by_token[token_name] -= amount
@@ -119,9 +119,9 @@ class Memory:
         """Number of calls that wait for memory, including those in the per-connection pools."""
         return len(self._waiting) + sum([part.waiting_count for part in self._parts.values()])
 
-    def by_token(self) -> Counter[str]:
+    def by_token(self) -> Counter[str | None]:
         """The reserved bytes, by token name."""
-        used: Counter[str] = Counter()
+        used: Counter[str | None] = Counter()
         for holder in self._holders:
             used[holder.token_name] += holder.size
         return used
@@ -209,7 +209,7 @@ class Reservation:
     if it is cancelled.
     """
 
-    def __init__(self, memory: Memory, token_name: str = "") -> None:
+    def __init__(self, memory: Memory, token_name: str | None = None) -> None:
         self.whole = memory.whole if isinstance(memory, _Part) else memory
         self._claim = _Claim(self.whole, token_name)
         self._of_part = None if memory is self.whole else _Claim(memory, token_name)
@@ -249,7 +249,7 @@ class Reservation:
 class _Claim:
     """The bytes that a `Reservation` holds in a single pool: the gateway's or its connection's."""
 
-    def __init__(self, memory: Memory, token_name: str) -> None:
+    def __init__(self, memory: Memory, token_name: str | None) -> None:
         self._memory = memory
         self.token_name = token_name
         self.size = 0

@@ -101,7 +101,7 @@ async def _wait_for_memory(request: Request, size_bytes: int) -> None:
     state = request.scope["state"]
     memory = gateway_of(request).body_memory
     part = memory.part_of(request.scope["client"])
-    reservation = state["body_memory"] = Reservation(part, state["token_name"] or "")
+    reservation = state["body_memory"] = Reservation(part, state["token_name"])
 
     try:
         async with StallTimer(HTTP_TRANSFER_TIMEOUT_S):

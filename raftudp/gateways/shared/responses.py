@@ -1,20 +1,18 @@
 """Answers in JSON, and the error with which a request ends."""
 
 import json
-from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
+from operator import itemgetter
 from typing import Final
 
 from starlette.responses import Response
 
 from raftudp.errors import RaftudpError
+from raftudp.gateways.shared.audit_words import Outcome
 
 type Headers = Iterable[tuple[bytes, bytes]]
 type JsonEncoder = Callable[[object], str]
 JSON: Final = b"application/json"
-DONE: Final = "done"
-NOT_DONE: Final = "not done"
-UNKNOWN: Final = "unknown"
 MAY_STILL_CHANGE: Final = (
     "the change may have been made or may still be, so an old value does not prove that it failed."
     " See raftudp/docs/guides/python/timeouts.md"
@@ -26,23 +24,31 @@ TEMPORARY: Final = frozenset({429, 503})
 class HttpError(RaftudpError):
     """Ends a request with this status. `fields` are added to the JSON object of the answer."""
 
-    def __init__(self, status: int, message: str, **fields: object) -> None:
+    def __init__(
+        self,
+        status: int,
+        message: str,
+        *,
+        log_fields: Mapping[str, object] | None = None,
+        **fields: object,
+    ) -> None:
         super().__init__(message)
         self.status = status
-        self.fields = {"error": message, "outcome": NOT_DONE, **fields}
-        self.log_fields: dict[str, object] = {}
+        self.fields = {"error": message, "outcome": Outcome.NOT_DONE, **fields}
+        self.log_fields: Mapping[str, object] = log_fields or {}
         """Additional fields for the gateway's log. The caller must not learn them."""
 
     @property
     def is_unknown(self) -> bool:
         """Whether the request may have been executed."""
-        return self.fields["outcome"] == UNKNOWN
+        return self.fields["outcome"] == Outcome.UNKNOWN
 
-    def naming_top_token(self, use: Counter[str]) -> HttpError:
+    def naming_top_token(self, use: Mapping[str, int] | Mapping[str | None, int]) -> HttpError:
         """Add the token that uses most of an exhausted resource to the log fields, and return this
         error. `use` has the amounts by token name.
         """
-        for name, amount in use.most_common(1):
+        if use:
+            name, amount = max(use.items(), key=itemgetter(1))
             self.log_fields = {"top_token_name": name, "top_token_use": amount} if name else {}
         return self
 

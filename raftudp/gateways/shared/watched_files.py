@@ -45,8 +45,8 @@ class WatchedFiles:
         self._log = log
 
         self._seen = self._used = self._digests()
-        self.error = ""
-        """The error message from the latest attempt to reload the files. Empty if that succeeded,
+        self.error: str | None = None
+        """The error message from the latest attempt to reload the files. None if that succeeded,
         or if there was none.
         """
         self._invalid: list[bytes | None] | None = None
@@ -95,7 +95,7 @@ class WatchedFiles:
             for line in numbered(split_lists({"files": list(map(str, self._paths))})):
                 self._log.info(f"{self.name}_changed", message=f"The new {what} is used.", **line)
         self._used = self._seen
-        self.error = ""
+        self.error = None
         return True
 
     def _load_again(self) -> None:

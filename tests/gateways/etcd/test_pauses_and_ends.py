@@ -12,6 +12,7 @@ from raftudp.core.store.keys.commands import Txn
 from raftudp.errors import NoAnswer
 from raftudp.gateways.etcd.transport.http2.floods import Credit
 from raftudp.gateways.etcd.transport.http2.frames import ProtocolViolation
+from raftudp.gateways.etcd.transport.http2.sender import Sender
 from raftudp.gateways.shared import connections
 from raftudp.limits import HTTP_IDLE_TIMEOUT_S, MIB
 from tests.gateways.etcd import raw_http2 as raw
@@ -39,7 +40,7 @@ def test_calls_that_were_cancelled_during_a_pause(world: GatewayWorld, client: R
 
 def test_a_steady_flood_of_resets_is_no_pause() -> None:
     """If many connections flood, the gateway reads only some thousand per second from each."""
-    credit = Credit()
+    credit = Credit(Sender({}))
     credit.begin(0)
     with pytest.raises(ProtocolViolation):  # noqa: PT012  # any round may raise it
         for number in range(5_000):

@@ -9,6 +9,7 @@ import pytest
 from prometheus_client import CollectorRegistry, Counter, Histogram, generate_latest
 
 from raftudp.gateways.shared.access_log import denial_fields
+from raftudp.gateways.shared.audit_words import Operation, Outcome
 from raftudp.gateways.shared.gateway_log import GatewayLog
 from raftudp.gateways.shared.probes import Answers
 from raftudp.server.runtime.log.key_fields import key_text
@@ -21,7 +22,7 @@ def test_the_audit_line_of_a_change(tmp_path: Path) -> None:
     address = '::1", "a": "\n'
     with (tmp_path / "log").open("w") as file:
         log = GatewayLog("json", "info", file.fileno())
-        log.audit_change(("app", address, "put", "not done"), KEYS, 7)
+        log.audit_change(("app", address, Operation.PUT, Outcome.NOT_DONE), KEYS, 7)
 
     line = json.loads((tmp_path / "log").read_text())
     assert list(line.items())[1:] == [
@@ -59,7 +60,7 @@ def test_many_keys_are_spread_over_whole_lines(tmp_path: Path, filler: bytes, co
     keys = [b"%d" % number + filler * 25 for number in range(count)]
     with (tmp_path / "log").open("w") as file:
         log = GatewayLog("json", "info", file.fileno())
-        log.audit_change(("app", "::1", "transaction", "done"), keys, 7)
+        log.audit_change(("app", "::1", Operation.TRANSACTION, Outcome.DONE), keys, 7)
 
     texts = (tmp_path / "log").read_bytes().splitlines()
     lines = list(map(json.loads, texts))

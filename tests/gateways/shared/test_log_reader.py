@@ -15,6 +15,7 @@ from raftudp.core.store.commands import Delete
 from raftudp.core.store.keys.commands import GrantLease
 from raftudp.gateways.shared import known_caller, log_backlog
 from raftudp.gateways.shared.access.tokens import record_key
+from raftudp.gateways.shared.audit_words import Operation, Outcome
 from raftudp.gateways.shared.gateway_log import STALLED, GatewayLog
 from raftudp.gateways.shared.log_backlog import LogBacklog
 from raftudp.limits import MIB
@@ -240,7 +241,7 @@ def test_lines_that_a_large_backlog_drops_are_counted(world: GatewayWorld, reade
     reader.pause()
     for _ in range(100):
         world.log.info("chatter", message="x" * 3_000)
-    world.log.audit("app", "::1", "put", "done")
+    world.log.audit("app", "::1", Operation.PUT, Outcome.DONE)
 
     reader.catch_up()
 

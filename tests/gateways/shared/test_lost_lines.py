@@ -10,6 +10,7 @@ from unittest.mock import Mock
 import pytest
 import structlog
 
+from raftudp.gateways.shared.audit_words import Operation, Outcome
 from raftudp.gateways.shared.gateway_log import GatewayLog
 from raftudp.server.runtime.file_worker import FileWorker
 from raftudp.server.runtime.log.loggers import configure_logging, new_logger
@@ -28,7 +29,9 @@ def full_disk(size_bytes: int) -> Iterator[None]:
 
 def gateway(descriptor: int) -> Callable[[str], None]:
     log = GatewayLog("json", "info", descriptor)
-    return lambda key: log.audit_change(("app", "::1", "put", "done"), [key.encode()], 1)
+    return lambda key: log.audit_change(
+        ("app", "::1", Operation.PUT, Outcome.DONE), [key.encode()], 1
+    )
 
 
 def replica(descriptor: int) -> Callable[[str], None]:

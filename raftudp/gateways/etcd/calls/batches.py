@@ -23,6 +23,8 @@ class Batches:
         self._submissions = submissions
         self._loop = asyncio.get_running_loop()
         self._open: dict[_Key, _Batch] = {}
+        self._batch_of: dict[UnaryCall, _Batch] = {}
+        """The calls that have neither begun nor ended."""
 
     def add(self, call: UnaryCall) -> None:
         """Add a call to its batch, which begins after this event-loop iteration."""
@@ -31,7 +33,11 @@ class Batches:
         if (batch := self._open.get(key)) is None:
             batch = self._open[key] = _Batch(self._loop.create_task(self._run(key)))
         batch.calls[call] = None
-        call.leave_batch = batch.remove
+        self._batch_of[call] = batch
+
+    def remove(self, call: UnaryCall) -> None:
+        """Remove a call that has ended before its batch has begun."""
+        self._batch_of.pop(call).remove(call)
 
     async def _run(self, key: _Key) -> None:
         batch = self._open.pop(key)
@@ -50,8 +56,9 @@ class Batches:
         self._submissions.begin_batch()
         accepted = None
         for call in calls:
+            self._batch_of.pop(call, None)
             if token is not None:
-                call.stream.token_name = token.name
+                call.stream.note_caller(token.name)
                 if accepted is not None and accepted.origin == call.caller.origin:
                     call.caller.accept_like(accepted)
                 else:

@@ -2,6 +2,7 @@
 waits for locks have limits of their own.
 """
 
+import asyncio
 from typing import Final
 
 from raftudp.client.slots import Slots
@@ -64,6 +65,31 @@ class CallLimits:
             raise HttpError(429, f"{text}: read the answers to earlier calls first")
         self.open_calls += 1
 
+    def close(self, work: int) -> None:
+        """Undo `open` for a call that has ended, and remove its `work` from the gateway's load."""
+        self.open_calls -= 1
+        self.work -= work
+
+    def take_turn(self, share: Share, work: int) -> asyncio.Future[None] | None:
+        """Ask the scheduler for `work` units from a connection's `share`, and add them to the
+        gateway's load. Returns a future to await if the call must wait, and otherwise None.
+
+        A waiting call joins the scheduler's queue here, not later in its task. Otherwise a busy
+        connection could use up another iteration's budget before that task starts.
+        """
+        self.work += work
+        if self.work <= WORK_WITHOUT_TURNS or share.turns.take_now(work):
+            return None
+        return share.queue(work)
+
+    def add_work(self, work: int) -> None:
+        """Add `work` to the gateway's load, without asking the scheduler."""
+        self.work += work
+
+    def remove_work(self, work: int) -> None:
+        """Remove `work` from the gateway's load, for a call that stays open but no longer runs."""
+        self.work -= work
+
     def take_slot_now(self, caller: EtcdCaller, earlier_calls: int) -> bool:
         """Try to admit a call without waiting, and return whether it may run. If its connection was
         running at least `FEW_CALLS` calls, it must get one of the gateway's slots for running
@@ -72,12 +98,14 @@ class CallLimits:
         if earlier_calls >= FEW_CALLS:
             if not self._slots.acquire_now():
                 return False
-            caller.slots = self._slots
+            caller.hold_slot(self._slots)
         return True
 
-    async def wait_for_slot(self, caller: EtcdCaller, request_bytes: int, token_name: str) -> None:
+    async def wait_for_slot(
+        self, caller: EtcdCaller, request_bytes: int, token_name: str | None
+    ) -> None:
         """Wait until a call may run."""
         # Go's client does not repeat a call after `too many requests`. So it waits, if it can.
         with self._waiting.use(CALL_BYTES + request_bytes, token_name):
             await self._slots.acquire()
-        caller.slots = self._slots
+        caller.hold_slot(self._slots)

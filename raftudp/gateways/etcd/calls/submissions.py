@@ -6,6 +6,7 @@ from typing import Protocol
 
 from starlette.requests import ClientDisconnect
 
+from raftudp.client.async_state import AsyncState
 from raftudp.client.client_base import state_of
 from raftudp.client.requests import ClientOperation
 from raftudp.client.results import Value
@@ -24,26 +25,43 @@ class Waiter(Protocol):
 class SharedRequest:
     """One request to the cluster, and the calls that wait for it. Equal reads share a request."""
 
-    __slots__ = ("_owner", "cancel", "waiters")
+    __slots__ = ("_cancel", "_owner", "_waiters")
 
-    def __init__(self, owner: Submissions) -> None:
+    def __init__(self, owner: Submissions, first: Waiter) -> None:
         self._owner = owner
-        self.waiters: dict[Waiter, None] = {}
-        self.cancel: Callable[[], None] | None = None
+        self._waiters: dict[Waiter, None] = {first: None}
+        self._cancel: Callable[[], None] | None = None
 
-    def receive(self, outcome: Value | Exception) -> None:
+    def add(self, waiter: Waiter) -> None:
+        """Let one more call wait for this request, which is not submitted yet."""
+        self._waiters[waiter] = None
+
+    def begin(self, state: AsyncState, operation: ClientOperation) -> None:
+        """Pass the request to the cluster's client, unless no call waits for it any more."""
+        if self._waiters:
+            try:
+                self._cancel = state.begin_for(operation, state.timeout_s, self._receive)
+            except Exception as error:
+                self.complete(error)
+
+    def complete(self, outcome: Value | Exception) -> None:
+        """Give the request's result or error to its waiting calls."""
+        for waiter in self._waiters:
+            waiter.complete(outcome)
+
+    def _receive(self, outcome: Value | Exception) -> None:
         """Queue the finished request's result or error for delivery to its waiting calls."""
-        self.cancel = None
+        self._cancel = None
         self._owner.note_end(self, outcome)
 
     def remove(self, waiter: Waiter) -> None:
         """Remove a cancelled call from the waiters. If no waiter is left, cancel the request, so
         that it is not sent again.
         """
-        del self.waiters[waiter]
-        if not self.waiters and self.cancel is not None:
-            self.cancel()
-            self.cancel = None
+        del self._waiters[waiter]
+        if not self._waiters and self._cancel is not None:
+            self._cancel()
+            self._cancel = None
 
 
 class Submissions:
@@ -67,13 +85,14 @@ class Submissions:
         iteration.
         """
         if plan.change is not None:
-            submission = SharedRequest(self)
+            submission = SharedRequest(self, waiter)
             self._writes.append((plan.operation, submission, connection))
         elif plan.operation in self._reads:
             submission = self._reads[plan.operation]
+            submission.add(waiter)
         else:
-            submission = self._reads[plan.operation] = SharedRequest(self)
-        submission.waiters[waiter] = None
+            submission = self._reads[plan.operation] = SharedRequest(self, waiter)
+
         if not self._will_submit:
             self._will_submit = True
             self._loop.call_soon(self.submit)
@@ -98,23 +117,15 @@ class Submissions:
         self._will_submit = False
 
         for operation, submission in reads.items():
-            self._begin(operation, submission)
+            submission.begin(self._state, operation)
 
         connected = None
         for operation, submission, connection in writes:
             if connection is connected or connection.is_connected():
                 connected = connection
-                self._begin(operation, submission)
+                submission.begin(self._state, operation)
             else:
-                _complete(submission, ClientDisconnect())
-
-    def _begin(self, operation: ClientOperation, submission: SharedRequest) -> None:
-        if submission.waiters:
-            try:
-                state = self._state
-                submission.cancel = state.begin_for(operation, state.timeout_s, submission.receive)
-            except Exception as error:
-                _complete(submission, error)
+                submission.complete(ClientDisconnect())
 
     def note_end(self, submission: SharedRequest, outcome: Value | Exception) -> None:
         """Record that a request has ended. Its calls are answered after this event-loop
@@ -132,11 +143,6 @@ class Submissions:
         self._log.hold_changes()
         try:
             for submission, outcome in ended:
-                _complete(submission, outcome)
+                submission.complete(outcome)
         finally:
             self._log.write_changes()
-
-
-def _complete(submission: SharedRequest, outcome: Value | Exception) -> None:
-    for waiter in submission.waiters:
-        waiter.complete(outcome)

@@ -50,11 +50,12 @@ class UnaryCall:
         submissions: Submissions,
         *,
         earlier_calls: int,
+        leave_batch: Callable[[UnaryCall], None],
     ) -> None:
         self.method = method
         self.caller = caller
         self.stream = stream
-        self.leave_batch: Callable[[UnaryCall], None] | None = None
+        self._leave_batch: Callable[[UnaryCall], None] | None = leave_batch
         """A callback that removes the call from the batch of calls that share one token check. None
         once the call has begun.
         """
@@ -81,7 +82,7 @@ class UnaryCall:
 
     def begin(self) -> None:
         """Begin the call, whose token was checked just now."""
-        self.leave_batch = None
+        self._leave_batch = None
         try:
             self._limits.open(self._earlier_calls)
             self._is_open = True
@@ -96,7 +97,8 @@ class UnaryCall:
                 self._wait(partial(self._wait_for_slot, request))
                 return
 
-            turn = self._take_turn(self._work_of(request))
+            self._work = self._work_of(request)
+            turn = self._limits.take_turn(self.caller.share, self._work)
             if turn is None:
                 self._plan(request)
             else:
@@ -112,26 +114,15 @@ class UnaryCall:
             await self._limits.wait_for_slot(
                 self.caller, request.ByteSize(), self.stream.token_name
             )
-        await self._plan_later(request, self._take_turn(self._work_of(request)))
+        self._work = self._work_of(request)
+        turn = self._limits.take_turn(self.caller.share, self._work)
+        await self._plan_later(request, turn)
 
     def _work_of(self, request: Proto) -> int:
         method = self.method
         if method.plan is None or not self.caller.origin.is_grpc:
             return CALL_WORK
         return SMALL_CALL_WORK if method.work_of is None else method.work_of(request)
-
-    def _take_turn(self, more_work: int) -> asyncio.Future[None] | None:
-        """Ask the scheduler for `more_work` units of work, and add them to the gateway's load.
-        Returns a future to await if the call must wait, and otherwise None.
-
-        A waiting call joins the scheduler's queue here, not later in its task. Otherwise a busy
-        connection could use up another iteration's budget before that task starts.
-        """
-        self._work += more_work
-        self._limits.work += more_work
-        if self._limits.work <= WORK_WITHOUT_TURNS or self.caller.share.turns.take_now(more_work):
-            return None
-        return self.caller.share.queue(more_work)
 
     async def _plan_later(self, request: Proto, turn: asyncio.Future[None] | None) -> None:
         if turn is not None:
@@ -173,7 +164,8 @@ class UnaryCall:
         # Such a call costs `CALL_WORK`. It needs a turn for what its first turn did not cover.
         more_work = CALL_WORK - self._work
         if more_work:
-            turn = self._take_turn(more_work)
+            self._work = CALL_WORK
+            turn = self._limits.take_turn(self.caller.share, more_work)
             if turn is not None:
                 await turn
         if self.method.needs_token:
@@ -205,8 +197,8 @@ class UnaryCall:
 
     async def _answer_later(self, later: Later) -> None:
         # The call now costs `CALL_WORK` too, but only its response is left. So it doesn't use
-        # `_take_turn`, which admits requests: `_answer` takes a turn for the whole amount.
-        self._limits.work += CALL_WORK - self._work
+        # `take_turn`, which admits requests: `_answer` takes a turn for the whole amount.
+        self._limits.add_work(CALL_WORK - self._work)
         self._work = CALL_WORK
         self._answer(await later())
 
@@ -256,8 +248,8 @@ class UnaryCall:
         self._next_wait = None
         self._task = None
 
-        if self.leave_batch is not None:
-            self.leave_batch(self)
+        if self._leave_batch is not None:
+            self._leave_batch(self)
         if self._submitted is not None:
             self._submitted[0].remove(self)
         if self._writes is not None:
@@ -265,14 +257,15 @@ class UnaryCall:
         if self._change is not None:
             self.caller.known.audit_change(*self._change, error)
 
-        self._stop_running()
         if self._is_open:
-            self._limits.open_calls -= 1
+            self._limits.close(self._work)
+        self._work = 0
+        self.caller.release_slot()
         self.caller.release_memory()
         self.stream.end(ClientDisconnect() if isinstance(error, asyncio.CancelledError) else error)
 
     def _stop_running(self) -> None:
-        self._limits.work -= self._work
+        self._limits.remove_work(self._work)
         self._work = 0
         self.caller.release_slot()
 

@@ -17,6 +17,7 @@ from raftudp.gateways.etcd.protocol import failures
 from raftudp.gateways.etcd.protocol.failures import Code, EtcdError
 from raftudp.gateways.etcd.protocol.key_ranges import covers
 from raftudp.gateways.etcd.protocol.messages import Proto, pb
+from raftudp.gateways.shared.access.rights import KeyRight
 from raftudp.gateways.shared.access_log import denial_fields
 from raftudp.gateways.shared.authentication import CallerNames, ValidToken
 from raftudp.gateways.shared.connections import Connection
@@ -25,7 +26,6 @@ from raftudp.gateways.shared.known_caller import KnownCaller
 from raftudp.gateways.shared.quota import Memory, Reservation
 from raftudp.gateways.shared.responses import HttpError
 from raftudp.gateways.shared.tls_refusals import WITHOUT_CERTIFICATE
-from raftudp.gateways.shared.turns import Share
 from raftudp.limits import ETCD_UNCOUNTED_BYTES, HTTP_SMALL_BYTES
 
 MEMBER_ID: Final = 1
@@ -75,7 +75,9 @@ class EtcdCaller:
         self.space = gateway.keyspace
         self.shared = shared
         self.origin = origin
-        self.slots: Slots | None = None
+        self.share = origin.connection.share
+        """The connection's share of the event loop."""
+        self._slots: Slots | None = None
         """The gateway's limiter of running calls, kept so that this call can release its slot
         there. None while the call holds no slot.
         """
@@ -94,11 +96,6 @@ class EtcdCaller:
     def token(self) -> ValidToken:
         """The caller's checked identity and rights. Available only after `accept`."""
         return self.known.identity
-
-    @property
-    def share(self) -> Share:
-        """The connection's share of the event loop."""
-        return self.origin.connection.share
 
     @property
     def reservation(self) -> Reservation:
@@ -144,12 +141,16 @@ class EtcdCaller:
         if self._reservation is not None:
             self._reservation.release()
 
+    def hold_slot(self, slots: Slots) -> None:
+        """Take over a slot that was acquired from `slots` for this call, until `release_slot`."""
+        self._slots = slots
+
     def release_slot(self) -> None:
         """Release the call's slot in the gateway's limit on running calls, if it holds a slot."""
         # A call that waits for its own connection must not keep out the calls of others.
-        if self.slots is not None:
-            self.slots.release()
-            self.slots = None
+        if self._slots is not None:
+            self._slots.release()
+            self._slots = None
 
     def large_call(self) -> AbstractAsyncContextManager[object]:
         """Return a context manager that limits how many calls of this connection read or write many
@@ -218,8 +219,13 @@ class EtcdCaller:
     def accept(self, token: ValidToken) -> None:
         """Set the caller's identity to `token`, which must have been checked just now."""
         origin = self.origin
-        self._known = KnownCaller(self.gateway, token, origin.address, origin.connection)
-        self._known.finishes_changes = origin.is_grpc  # such a connection cancels its calls itself
+        self._known = KnownCaller(
+            self.gateway,
+            token,
+            origin.address,
+            origin.connection,
+            finishes_changes=origin.is_grpc,  # such a connection cancels its calls itself
+        )
 
     def accept_like(self, other: EtcdCaller) -> None:
         """Reuse the authentication of `other`, a call of the same origin that was just accepted."""
@@ -229,8 +235,7 @@ class EtcdCaller:
         """Check the caller's token again, and adopt any rights that it has gained. Raises HttpError
         if the token is no longer valid, has lost rights or can't be checked.
         """
-        self.known.identity = await self.gateway.authenticator.confirm(self.token)
-        self.gateway.access_log.note_use(self.token, self.origin.address)
+        await self.known.renew_identity()
 
     async def take_new_rights(self) -> None:
         """If the caller is a user of the users file, update its rights with `confirm`."""
@@ -253,26 +258,25 @@ class EtcdCaller:
     def may_read(self, key: bytes, end: bytes) -> None:
         """Refuse the call unless the token may read the whole range."""
         if not covers(self.known.identity.rights.read, key, end):
-            raise EtcdError(*failures.DENIED) from self._denial("read", key, end)
+            raise EtcdError(*failures.DENIED) from self._denial(KeyRight.READ, key, end)
 
     def may_write(self, key: bytes, end: bytes) -> None:
         """Refuse the call unless the token may write the whole range."""
         if not covers(self.known.identity.rights.write, key, end):
-            raise EtcdError(*failures.DENIED) from self._denial("write", key, end)
+            raise EtcdError(*failures.DENIED) from self._denial(KeyRight.WRITE, key, end)
 
     def may_watch(self, key: bytes, end: bytes) -> None:
         """Like `may_read`, but also log the refusal, because it does not end the call."""
         if not covers(self.token.rights.read, key, end):
-            denial = self._denial("read", key, end)
+            denial = self._denial(KeyRight.READ, key, end)
             address = self.origin.address
             self.gateway.access_log.refusal(_WATCH_ROUTE, self.token.name, address, denial)
             raise EtcdError(*failures.DENIED)
 
-    def _denial(self, right: str, key: bytes | None, end: bytes = b"") -> HttpError:
+    def _denial(self, right: KeyRight, key: bytes | None, end: bytes = b"") -> HttpError:
         """The cause of a `permission denied`, for the log. etcd's own error has no details."""
-        denial = HttpError(403, f"{self.token.name!r} does not have the right '{right}'")
-        denial.log_fields = denial_fields(right, key, end)
-        return denial
+        text = f"{self.token.name!r} does not have the right '{right}'"
+        return HttpError(403, text, log_fields=denial_fields(right, key, end))
 
     def lease_prefixes(self) -> Prefixes | None:
         """Return the key prefixes that the token may write, or None if it may write all keys.
@@ -282,7 +286,7 @@ class EtcdCaller:
         """
         prefixes = self.token.rights.write.prefixes
         if not prefixes:
-            raise EtcdError(*failures.DENIED) from self._denial("write", None)
+            raise EtcdError(*failures.DENIED) from self._denial(KeyRight.WRITE, None)
         return None if b"" in prefixes else prefixes
 
     def response(self, kind: Proto, revision: int) -> Proto:

@@ -32,8 +32,6 @@ class OpenStream:
         self.token: Final = token
         self.address: Final = address
         self.requires_leader: Final = requires_leader
-        self.on_new_cluster: Callable[[], None] | None = None
-        """An optional callback for when the cluster was replaced by one with a different ID."""
         self._tasks: set[asyncio.Task[None]] = set()
         self._ended: asyncio.Future[BaseException | None] = asyncio.Future()
 
@@ -80,13 +78,17 @@ class OpenStreams:
         self._gateway = gateway
         self.latest: Final = LatestRevision(gateway, self._tell_of_new_cluster)
         self._by_token: dict[ValidToken, set[OpenStream]] = {}
+        self._on_new_cluster: dict[OpenStream, Callable[[], None]] = {}
         self._impatient: set[asyncio.Timeout] = set()
         """The timeouts that end the running blocks of `while_leader_is_reached`."""
         gateway.start_task(self._end_at_stop())
 
-    async def serve(self, stream: OpenStream) -> None:
+    async def serve(
+        self, stream: OpenStream, on_new_cluster: Callable[[], None] | None = None
+    ) -> None:
         """Include a stream in the periodic checks of tokens and the leader, and wait until it ends.
-        Raises the error that ended the stream, if any.
+        Raises the error that ended the stream, if any. `on_new_cluster` is called if the cluster is
+        replaced meanwhile by one with a different ID.
         """
         token = stream.token
         if (streams := self._by_token.get(token)) is None:
@@ -94,11 +96,15 @@ class OpenStreams:
             self._gateway.start_task(self._check_token(token, streams))
         if self._gateway.stopping.is_set():
             stream.end(EtcdError(*failures.STOPPED))
+
         streams.add(stream)
+        if on_new_cluster is not None:
+            self._on_new_cluster[stream] = on_new_cluster
         try:
             await stream.wait()
         finally:
             streams.remove(stream)
+            self._on_new_cluster.pop(stream, None)
 
     def _all(self) -> list[OpenStream]:
         return [stream for streams in self._by_token.values() for stream in streams]
@@ -194,9 +200,8 @@ class OpenStreams:
         return True
 
     def _tell_of_new_cluster(self) -> None:
-        for stream in self._all():
-            if stream.on_new_cluster is not None:
-                stream.on_new_cluster()
+        for callback in self._on_new_cluster.values():
+            callback()
 
 
 def is_unchecked(error: HttpError) -> bool:

@@ -41,10 +41,14 @@ class Arrival:
 class MessageStream(Protocol):
     """The messages of one call, in both directions."""
 
-    token_name: str
-    """The name of the caller's token or user, for log lines and per-token accounting. Empty before
-    the token check, and if the call needs no token.
-    """
+    @property
+    def token_name(self) -> str | None:
+        """The name of the caller's token or user, for log lines and per-token accounting. None
+        before the token check, and if the call needs no token.
+        """
+
+    def note_caller(self, token_name: str) -> None:
+        """Record that the caller has passed the token check, so that it may send large requests."""
 
     async def receive(self) -> list[Proto]:
         """Wait for requests. The list is empty when the caller has sent its last one."""

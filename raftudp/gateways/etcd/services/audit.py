@@ -5,10 +5,11 @@ from collections.abc import Iterable
 from raftudp.core.store.keys.commands import Compare, DeleteRange, PutKey, Step, Txn
 from raftudp.gateways.etcd.context.etcd_caller import EtcdCaller
 from raftudp.gateways.etcd.services.plans import AuditedChange
+from raftudp.gateways.shared.audit_words import Operation
 from raftudp.limits import KEY_BYTES_MAXIMUM
 
 
-def change_of(operation: str, parts: Iterable[Compare | Step]) -> AuditedChange | None:
+def change_of(operation: Operation, parts: Iterable[Compare | Step]) -> AuditedChange | None:
     """Describe the writes among `parts` for the audit log; None if there are none. A range is named
     by its start and its end.
     """
@@ -34,6 +35,10 @@ def note_outcomes(caller: EtcdCaller, txn: Txn, outcomes: Iterable[bool]) -> Non
     of `txn` that were executed.
     """
     remaining = iter(outcomes)
-    executed = change_of("", txn.steps(lambda _: next(remaining)))
-    _, keys, size_bytes, leases = executed or ("", (), 0, ())
+    executed = change_of(Operation.TRANSACTION, txn.steps(lambda _: next(remaining)))
+    if executed is None:
+        caller.known.note_executed((), 0, ())
+        return
+
+    _, keys, size_bytes, leases = executed
     caller.known.note_executed(keys, size_bytes, leases)

@@ -5,6 +5,7 @@ from raftudp.gateways.etcd.protocol import failures
 from raftudp.gateways.etcd.protocol.failures import EtcdError
 from raftudp.gateways.etcd.protocol.messages import Proto, pb
 from raftudp.gateways.shared.access.tokens import ADMINISTRATOR, name_in
+from raftudp.gateways.shared.audit_words import Operation
 from raftudp.gateways.shared.responses import HttpError
 
 
@@ -44,7 +45,7 @@ async def _log_in(caller: EtcdCaller, request: Proto) -> Proto:
 
     caller.accept(identity)
     await caller.known.wait_for_log(is_urgent=True)
-    caller.known.audit("sign-in")
+    caller.known.audit(Operation.SIGN_IN)
 
     response = caller.response(pb.AuthenticateResponse, 0)
     response.token = authenticator.login_of(identity) if is_user else password

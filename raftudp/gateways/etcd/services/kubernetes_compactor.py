@@ -11,6 +11,7 @@ from typing import Final
 
 from raftudp.core.store.keys.commands import Compare, GetRange, PutKey, Relation, Target, Txn
 from raftudp.gateways.etcd.context.etcd_caller import EtcdCaller
+from raftudp.gateways.shared.audit_words import Operation
 
 KEY: Final = b"compact_rev_key"
 CREATE_IF_ABSENT: Final = Txn(
@@ -38,4 +39,4 @@ async def create_key_if_absent(caller: EtcdCaller) -> None:
     """Create `compact_rev_key` if it is absent, and write an audit line only in that case."""
     await caller.known.wait_for_log()
     if (await caller.space.txn(CREATE_IF_ABSENT)).outcomes[0]:
-        caller.known.audit_change("put", (KEY,), len(KEY) + 1, (), None)
+        caller.known.audit_change(Operation.PUT, (KEY,), len(KEY) + 1, (), None)

@@ -45,6 +45,7 @@ from raftudp.gateways.etcd.services.range_service import (
     read_many,
 )
 from raftudp.gateways.etcd.services.small_answers import small_response
+from raftudp.gateways.shared.audit_words import Operation
 from raftudp.gateways.shared.turns import CALL_WORK, SMALL_CALL_WORK
 from raftudp.limits import (
     ETCD_UNCOUNTED_BYTES,
@@ -110,7 +111,7 @@ def put(caller: EtcdCaller, request: Proto) -> Plan:
     key = key_of(request)
     value = request.value
     lease = request.lease
-    change = "put", (key,), len(key) + len(value), (lease,)
+    change = Operation.PUT, (key,), len(key) + len(value), (lease,)
     has_options = lease or request.prev_kv or request.ignore_value or request.ignore_lease
     if has_options or not USER_KEYS.shows(key):
         steps = _put(request)
@@ -130,7 +131,8 @@ def delete_range(caller: EtcdCaller, request: Proto) -> Plan:
     range of keys.
     """
     steps = _delete(request)
-    change = change_of("delete-range" if request.range_end else "delete", steps)
+    operation = Operation.DELETE_RANGE if request.range_end else Operation.DELETE
+    change = change_of(operation, steps)
     return _plan(caller, Txn((), steps), request, _permit(caller, steps), change)
 
 
@@ -162,7 +164,7 @@ def _checked(
     """
     txn = _transaction(request, earlier)
     parts = list(txn.parts())
-    change = change_of("transaction", parts)
+    change = change_of(Operation.TRANSACTION, parts)
     if change is not None and len(change[1]) > 1:
         _refuse_duplicates([txn])
     return txn, _permit(caller, parts), change
@@ -235,7 +237,7 @@ async def compact(caller: EtcdCaller, request: Proto) -> Proto:
     token must be able to write all keys.
     """
     caller.may_write(b"", NO_END)
-    async with caller.known.audited("compact"):
+    async with caller.known.audited(Operation.COMPACT):
         revision = await caller.space.compact(max(request.revision, 0))
     return caller.response(pb.CompactionResponse, revision)
 

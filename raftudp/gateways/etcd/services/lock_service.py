@@ -24,8 +24,8 @@ from raftudp.gateways.etcd.protocol.messages import Proto, pb
 from raftudp.gateways.etcd.protocol.streams import MessageStream
 from raftudp.gateways.etcd.services.audit import note_outcomes
 from raftudp.gateways.etcd.services.plans import Later
+from raftudp.gateways.shared.audit_words import Operation, Outcome
 from raftudp.gateways.shared.change_feed import Reading
-from raftudp.gateways.shared.responses import DONE
 from raftudp.gateways.shared.turns import CALL_WORK, work_of
 from raftudp.limits import KEY_BYTES_MAXIMUM
 
@@ -57,7 +57,7 @@ async def lock(caller: EtcdCaller, request: Proto) -> Later:
     """Lock.Lock: add the caller's key to the lock's queue. Returns a coroutine function that waits
     until the caller holds the lock.
     """
-    entering = await _join(caller, "lock", request.name, request.lease, b"")
+    entering = await _join(caller, Operation.LOCK, request.name, request.lease, b"")
     return Later(_wait_for_lock, caller, request.name, entering)
 
 
@@ -72,7 +72,7 @@ async def unlock(caller: EtcdCaller, request: Proto) -> Proto:
     """Lock.Unlock: release a lock by deleting its holder's key."""
     _check_key(caller, request.key)
     space = caller.shared.writes.keyspace_of(caller.share)
-    async with caller.known.audited("release", request.key):
+    async with caller.known.audited(Operation.RELEASE, request.key):
         deleted = await space.delete(DeleteRange(request.key))
     return caller.response(pb.UnlockResponse, deleted.revision)
 
@@ -81,7 +81,7 @@ async def campaign(caller: EtcdCaller, request: Proto) -> Later:
     """Election.Campaign: add the caller's key to the election's queue. Returns a coroutine function
     that waits until the caller is the leader.
     """
-    entering = await _join(caller, "campaign", request.name, request.lease, request.value)
+    entering = await _join(caller, Operation.CAMPAIGN, request.name, request.lease, request.value)
     return Later(_wait_to_lead, caller, request.name, entering)
 
 
@@ -102,7 +102,7 @@ async def proclaim(caller: EtcdCaller, request: Proto) -> Proto:
     leader = request.leader
     put = PutKey(leader.key, request.value, leader.lease or await _grant(caller, new_lease_id()))
     await caller.known.wait_for_log()
-    result = await _write(caller, "proclaim", put, Txn((is_leader,), (put,)))
+    result = await _write(caller, Operation.PROCLAIM, put, Txn((is_leader,), (put,)))
     if not result.outcomes[0]:
         raise EtcdError(*failures.NOT_ELECTED)
     return caller.response(pb.ProclaimResponse, result.revision)
@@ -114,7 +114,7 @@ async def resign(caller: EtcdCaller, request: Proto) -> Proto:
     txn = Txn((is_leader,), (DeleteRange(is_leader.key),))
     space = caller.shared.writes.keyspace_of(caller.share)
     leases = (request.leader.lease,)
-    async with caller.known.audited("resign", is_leader.key, leases=leases):
+    async with caller.known.audited(Operation.RESIGN, is_leader.key, leases=leases):
         result = await space.txn(txn)
         deleted = (is_leader.key,) if result.outcomes[0] else ()
         caller.known.note_executed(deleted, 0, leases)
@@ -198,7 +198,7 @@ async def _send_leader(
 
 
 async def _join(
-    caller: EtcdCaller, operation: str, name: bytes, lease: int, value: bytes
+    caller: EtcdCaller, operation: Operation, name: bytes, lease: int, value: bytes
 ) -> asyncio.Task[_Entry]:
     """Write the caller's key into the queue of the lock or election `name`. Returns the finished
     task of that write, which holds its result or error.
@@ -207,7 +207,9 @@ async def _join(
     chosen = lease or new_lease_id()
     put = PutKey(b"%s%x" % (prefix, chosen), value, chosen)
     _check_key(caller, put.key)
-    caller.known.finishes_changes = True  # only the write's result tells which key to delete
+
+    # Only the write's result tells which key to delete.
+    caller.known.finish_changes_after_disconnect()
     if not lease:
         await _grant(caller, chosen)
     await caller.known.wait_for_log()  # not in the task, so that a cancelled call writes no key
@@ -252,7 +254,7 @@ async def _leave_on_error(
         raise
 
 
-async def _enter(caller: EtcdCaller, operation: str, prefix: bytes, put: PutKey) -> _Entry:
+async def _enter(caller: EtcdCaller, operation: Operation, prefix: bytes, put: PutKey) -> _Entry:
     """Write the caller's key into the queue of a lock or an election.
 
     An existing key keeps its position in the queue. It is rewritten anyway, because the cleanup of
@@ -297,7 +299,7 @@ async def _leave(caller: EtcdCaller, prefix: bytes, entering: asyncio.Task[_Entr
             await asyncio.sleep(RETRY_S)
         else:
             if result.steps:
-                change = (caller.token.name, caller.origin.address, "delete", DONE)
+                change = (caller.token.name, caller.origin.address, Operation.DELETE, Outcome.DONE)
                 gateway.log.audit_change(change, [key], 0, [entry.item.lease])
             return
 
@@ -309,12 +311,9 @@ async def _as_stream(caller: EtcdCaller, work: Coroutine[Any, Any, None]) -> Non
     running = OpenStream(
         caller.token, caller.origin.address, requires_leader=caller.origin.requires_leader
     )
-    running.on_new_cluster = partial(running.end, EtcdError(*failures.STOPPED))
     running.start(work, is_last=True)
-    try:
-        await caller.shared.streams.serve(running)
-    finally:
-        running.on_new_cluster = None
+    stop = partial(running.end, EtcdError(*failures.STOPPED))
+    await caller.shared.streams.serve(running, on_new_cluster=stop)
 
 
 # -- keys -----------------------------------------------------------------------------------------
@@ -349,11 +348,11 @@ def _leader_test(caller: EtcdCaller, request: Proto) -> Compare:
 
 
 async def _grant(caller: EtcdCaller, lease: int) -> int:
-    async with caller.known.audited("grant", leases=(lease,)):
+    async with caller.known.audited(Operation.GRANT, leases=(lease,)):
         return (await caller.space.grant(DEFAULT_TTL_S, lease)).id
 
 
-async def _write(caller: EtcdCaller, operation: str, put: PutKey, txn: Txn) -> TxnResult:
+async def _write(caller: EtcdCaller, operation: Operation, put: PutKey, txn: Txn) -> TxnResult:
     """Execute and audit `txn`, whose only write is `put`. Await `caller.known.wait_for_log` first,
     because this function does not wait for a backlog of the audit log.
     """

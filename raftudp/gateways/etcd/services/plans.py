@@ -9,9 +9,10 @@ from functools import partial
 from raftudp.client.requests import ClientOperation
 from raftudp.client.results import Value
 from raftudp.gateways.etcd.protocol.messages import Proto
+from raftudp.gateways.shared.audit_words import Operation
 
-type AuditedChange = tuple[str, tuple[bytes, ...], int, tuple[int, ...]]
-"""A write as the audit log records it: the operation's name, its keys, the size in bytes of the
+type AuditedChange = tuple[Operation, tuple[bytes, ...], int, tuple[int, ...]]
+"""A write as the audit log records it: the operation, its keys, the size in bytes of the
 keys and values that it puts, and the lease of each key (0 for none).
 """
 

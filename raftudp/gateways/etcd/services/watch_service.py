@@ -62,7 +62,7 @@ class _Watch(FeedReader):
     the replicas while it is behind that feed.
     """
 
-    __slots__ = ("_watches", "form", "id", "is_new", "wants_progress", "was_quiet")
+    __slots__ = ("_was_quiet", "_watches", "form", "id", "is_new", "wants_progress")
 
     may_change_numbers = False  # lets a watch that starts far in the future wait in the feed
 
@@ -79,7 +79,21 @@ class _Watch(FeedReader):
         do so first, because only the replicas know whether that revision is compacted.
         """
         self.wants_progress: bool = request.progress_notify
-        self.was_quiet = True
+        self._was_quiet = True
+
+    def note_read(self) -> None:
+        """Record that a replica has answered a read for this watch."""
+        self.is_new = False
+
+    def note_events_sent(self) -> None:
+        """Record that the watch has had events in the present interval of progress reports."""
+        self._was_quiet = False
+
+    def end_progress_interval(self) -> bool:
+        """Begin the next interval of progress reports. Returns whether the last had no events."""
+        was_quiet = self._was_quiet
+        self._was_quiet = True
+        return was_quiet
 
     def has_room_for(self, batch: Batch) -> bool:
         outbox = self._watches.outbox
@@ -135,6 +149,14 @@ class _Outbox:
         self._is_sending = False
         self._posted = asyncio.Event()
         self._sent = asyncio.Event()
+
+    def grow_for_watch(self) -> None:
+        """Raise the limit on unsent responses, because the stream has one more watch."""
+        self.room_bytes += UNSENT_BYTES_PER_WATCH
+
+    def shrink_for_watch(self) -> None:
+        """Undo `grow_for_watch`, because a watch has ended."""
+        self.room_bytes -= UNSENT_BYTES_PER_WATCH
 
     def post(self, response: Proto) -> None:
         """Queue a response that has no events."""
@@ -231,7 +253,7 @@ class _Outbox:
                 response.fragment = events is not fragments[-1]
                 responses.append(with_events(response, events, running.form))
                 event_bytes += events.size_bytes
-                running.was_quiet = False
+                running.note_events_sent()
 
         if event_bytes:
             await caller.confirm_with_patience()
@@ -272,13 +294,11 @@ class _Watches:
 
     async def run(self) -> None:
         """Serve the stream until the caller ends it, or until nothing more can happen on it."""
-        self._open.on_new_cluster = self._cancel_all
         self._open.start(self.outbox.send_all())
         self._open.start(self._receive_all())
         try:
-            await self.caller.shared.streams.serve(self._open)
+            await self.caller.shared.streams.serve(self._open, on_new_cluster=self._cancel_all)
         finally:
-            self._open.on_new_cluster = None
             for watch_id in list(self._running):
                 self._stop(watch_id)
             self.outbox.close()
@@ -360,7 +380,7 @@ class _Watches:
         key_range = (request.key or b"\0", request.range_end)
         watch_id = request.watch_id
 
-        if (reason := self._refusal(request, *key_range)) is not None:
+        if (reason := self._admit(request, *key_range)) is not None:
             response.watch_id = NO_WATCH
             response.canceled = True
             response.cancel_reason = reason
@@ -373,7 +393,7 @@ class _Watches:
             self._next_id += 1
 
         new = self._running[watch_id] = _Watch(self, watch_id, key_range, request, current)
-        self.outbox.room_bytes += UNSENT_BYTES_PER_WATCH
+        self.outbox.grow_for_watch()
         if new.is_new or not new.join(current):
             self.catch_up(new)
 
@@ -384,8 +404,8 @@ class _Watches:
         response.watch_id = watch_id
         return response
 
-    def _refusal(self, request: Proto, key: bytes, end: bytes) -> str | None:
-        """The reason to refuse a watch. If there is none, count the watch in the quota."""
+    def _admit(self, request: Proto, key: bytes, end: bytes) -> str | None:
+        """Count a new watch in the quota and return None, or return the reason to refuse it."""
         if request.start_revision < 0:
             return failures.COMPACTED[1]
 
@@ -424,7 +444,7 @@ class _Watches:
         stopped = self._running.pop(watch_id)
         stopped.stop()
         self._behind.pop(stopped, None)
-        self.outbox.room_bytes -= UNSENT_BYTES_PER_WATCH
+        self.outbox.shrink_for_watch()
         self.caller.shared.watch_quota.give_back(1, self.caller.token.name)
 
     # -- watches that are behind ------------------------------------------------------------------
@@ -483,7 +503,7 @@ class _Watches:
         except ClientError:
             return RETRY_S  # a watch outlasts the failures of the cluster
 
-        behind.is_new = False
+        behind.note_read()
         if batch.changes and self._reader_count > 1 and not self.outbox.has_room_for(batch):
             return None
         if batch.changes and not (has_room or self.outbox.of_connection.has_room(batch.reading)):
@@ -522,6 +542,6 @@ class _Watches:
                 await self.caller.share.take(work)
                 await self.outbox.wait_for_room()
                 for each in piece:
-                    if each.was_quiet and each.is_current:
+                    was_quiet = each.end_progress_interval()
+                    if was_quiet and each.is_current:
                         self.outbox.post(_response(self.caller, each.id, self.feed.revision))
-                    each.was_quiet = True

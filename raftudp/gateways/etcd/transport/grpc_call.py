@@ -12,6 +12,7 @@ from urllib.parse import quote
 from google.protobuf.message import DecodeError
 from starlette.requests import ClientDisconnect
 
+from raftudp.gateways.etcd.calls.methods import Method, grpc_method
 from raftudp.gateways.etcd.context.connection_writes import StreamArrivals
 from raftudp.gateways.etcd.context.etcd_caller import CallOrigin
 from raftudp.gateways.etcd.protocol.failures import Code, EtcdError
@@ -61,9 +62,9 @@ def is_grpc(headers: dict[bytes, bytes]) -> bool:
 class GrpcApi(Protocol):
     """The interface through which a `GrpcCall` is answered and counted."""
 
-    def begin_grpc(self, call: GrpcCall) -> None:
-        """Start to answer a call. The implementation must call `call.run_lasting` or set
-        `call.cancel`. Raises EtcdError.
+    def begin_grpc(self, call: GrpcCall, method: Method) -> Callable[[], None] | None:
+        """Start to answer a call. The implementation either returns the function that cancels the
+        call, or calls `call.run_lasting` and returns None. Raises EtcdError.
         """
 
     def end_grpc(self, call: GrpcCall, error: Exception | None) -> EtcdError | None:
@@ -86,10 +87,10 @@ class GrpcCall(StreamCall):
         self.route = "other"
         self.began_s = time.monotonic()
         self.headers = stream.head.by_name
-        self.request_class: Proto = None
+        self._request_class: Proto = None
         self.is_stream = False
-        self.token_name = ""
-        self.cancel: Callable[[], None] | None = None
+        self.token_name: str | None = None
+        self._cancel: Callable[[], None] | None = None
         """The callback that cancels a unary call, which then calls `end`. None for a call that runs
         through `run_lasting`, and after the call has ended.
         """
@@ -120,10 +121,18 @@ class GrpcCall(StreamCall):
         if self._stream.is_closed:
             self._leave()
             return
+
         try:
-            self._api.begin_grpc(self)
+            method = grpc_method(headers[b":path"])
+            self.route = method.path
+            self._request_class = method.request
+            self._cancel = self._api.begin_grpc(self, method)
         except EtcdError as error:
             self.end(error)
+
+    def note_caller(self, token_name: str) -> None:
+        """Record that the caller has passed the token check, so that it may send large requests."""
+        self.token_name = token_name
 
     def run_lasting(self, work: Callable[[GrpcCall], Awaitable[None]]) -> None:
         """Answer a call that may stay open for ever, in a task."""
@@ -140,7 +149,8 @@ class GrpcCall(StreamCall):
         """Run the coroutine that was given to `run_lasting`."""
         assert self._lasting_work is not None, "other calls don't start this task"
         try:
-            self._require_time()
+            if self._timer is not None:
+                self._require_time()
             await self._lasting_work(self)
         except Exception as error:
             self.end(error)
@@ -160,14 +170,14 @@ class GrpcCall(StreamCall):
         """Cancel the call, because its stream was reset, its caller has gone or its deadline has
         passed.
         """
-        if self.cancel is not None:
-            self.cancel()
+        if self._cancel is not None:
+            self._cancel()
         elif self.task is not None:
             self.task.cancel()
             self._leave()
 
     def _leave(self) -> None:
-        self.cancel = None  # without this cycle, the call is freed at once
+        self._cancel = None  # without this cycle, the call is freed at once
         if self._reservation is not None:
             self._release()
         if self._timer is not None:
@@ -195,9 +205,9 @@ class GrpcCall(StreamCall):
         return loop.call_later(left_s + TIMER_ERROR_S, self._expire)
 
     def _require_time(self) -> None:
-        """Raise an error if the call's deadline has passed."""
+        """Raise an error if the deadline of a call that has one has passed."""
         # After a long iteration, the work of a call could begin before its timer runs.
-        if self._timer is not None and self._socket.loop.time() > self._deadline_s + TIMER_ERROR_S:
+        if self._socket.loop.time() > self._deadline_s + TIMER_ERROR_S:
             self._finish(EtcdError(*TOO_LATE))
             raise ClientDisconnect
 
@@ -225,7 +235,9 @@ class GrpcCall(StreamCall):
         """Return the call's only request if it is small, not compressed and complete. Otherwise
         return None.
         """
-        self._require_time()
+        if self._timer is not None:
+            self._require_time()
+
         received = self._stream.received
         length = len(received) - _PREFIX.size
         if not (self._stream.has_all and 0 <= length <= ETCD_HEAD_BYTES_MAXIMUM):
@@ -238,7 +250,7 @@ class GrpcCall(StreamCall):
 
     def _decode(self, data: bytes) -> Proto:
         try:
-            return self.request_class.FromString(data)
+            return self._request_class.FromString(data)
         except DecodeError:
             raise EtcdError(Code.INTERNAL, "grpc: error unmarshalling request") from None
 
@@ -298,12 +310,12 @@ class GrpcCall(StreamCall):
     def _acknowledge(self, buffer_bytes: int = DEFAULT_WINDOW_BYTES) -> None:
         """Reopen the stream's flow-control window, but only for an authenticated caller."""
         # Requests without a token are small. Together they stay within the connection's window.
-        if self.token_name:
+        if self.token_name is not None:
             super()._acknowledge(buffer_bytes)
 
     @property
     def _bytes_maximum(self) -> int:
-        if not self.token_name:
+        if self.token_name is None:
             return ETCD_HEAD_BYTES_MAXIMUM
         is_transaction = self.headers[b":path"] == _TXN_PATH
         return COMMAND_BYTES_MAXIMUM if is_transaction else ETCD_MESSAGE_BYTES_MAXIMUM

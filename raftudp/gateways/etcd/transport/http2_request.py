@@ -41,7 +41,7 @@ class Http2Request(StreamCall):
         self.share = connection.share
         self.urgent_share = connection.urgent_share
         self.closed: asyncio.Future[None] = socket.loop.create_future()
-        self.task_to_cancel: asyncio.Task[Any] | None = None
+        self._task_to_cancel: asyncio.Task[Any] | None = None
         self._is_body_read = False
         self._may_continue = stream.head.by_name.get(b"expect", b"").lower() == b"100-continue"
 
@@ -53,13 +53,21 @@ class Http2Request(StreamCall):
         """Whether the caller still waits."""
         return not self.closed.done() and self._connection.is_connected()
 
+    def cancel_task_at_end(self) -> None:
+        """Cancel the current task if the caller goes, until `spare_task` is called."""
+        self._task_to_cancel = asyncio.current_task()
+
+    def spare_task(self) -> None:
+        """Undo `cancel_task_at_end`."""
+        self._task_to_cancel = None
+
     def abandon(self) -> None:
         # To the application, this looks like a closed connection.
         if not self.closed.done():
             self.closed.set_result(None)
         self.wake()
-        if self.task_to_cancel is not None:
-            self.task_to_cancel.cancel()
+        if self._task_to_cancel is not None:
+            self._task_to_cancel.cancel()
 
     async def answer(self) -> None:
         """Pass the request to the ASGI application once the scheduler allows it, unless the caller
@@ -70,7 +78,7 @@ class Http2Request(StreamCall):
         await share.take(CALL_WORK)
         if not self.closed.done():
             if scope["method"] == "GET":  # nobody would read the answer
-                self.task_to_cancel = self.task
+                self.cancel_task_at_end()
             await self._application(scope, self._receive, self._send)
 
     def _scope(self) -> Scope:

@@ -11,6 +11,7 @@ from raftudp.gateways.etcd.transport.http2.connection import Http2Connection
 from raftudp.gateways.etcd.transport.http2.frames import DEFAULT_WINDOW_BYTES, Reason
 from raftudp.gateways.etcd.transport.http2.sender import OUTPUT_BYTES
 from raftudp.gateways.etcd.transport.http2.stream import Stream
+from raftudp.gateways.shared.closed_connections import CloseReason
 from raftudp.gateways.shared.connections import Connection
 from raftudp.gateways.shared.stall_timer import StallTimer
 from raftudp.gateways.shared.turns import CALL_WORK, work_of
@@ -87,9 +88,10 @@ class StreamCall(ABC):
             self._socket.remove(self._stream)
 
     def keep(self) -> None:
-        """Mark the call as one that may stay open for ever. See `Http2Socket.keep`."""
+        """Mark the call as one that may stay open for ever. See `Http2Socket.add_lasting_call`."""
         if not self.is_lasting and self._stream in self._socket.calls:
-            self._socket.keep(self)
+            self.is_lasting = True
+            self._socket.add_lasting_call()
 
     def abandon(self) -> None:
         """Cancel the call's task, because its stream was reset or its caller has gone."""
@@ -306,13 +308,12 @@ class Http2Socket:
 
     # -- calls ------------------------------------------------------------------------------------
 
-    def keep(self, call: StreamCall) -> None:
-        """Mark a call as long-lived, and raise the connection's HTTP/2 stream limit if needed.
+    def add_lasting_call(self) -> None:
+        """Count a call as long-lived, and raise the connection's HTTP/2 stream limit if needed.
 
         Long-lived calls are limited per gateway and not per connection, because Java's client opens
         a separate call for each watch.
         """
-        call.is_lasting = True
         self.lasting_calls += 1
         if self.http2.streams_maximum - self.lasting_calls < ETCD_CALLS_MAXIMUM // 2:
             self.http2.allow_streams(self.lasting_calls + ETCD_CALLS_MAXIMUM)
@@ -427,7 +428,7 @@ class Http2Socket:
         reason, text = self.http2.closed_for
         if reason is not Reason.NO_ERROR:
             self._connection.report_end(
-                "flood" if reason is Reason.ENHANCE_YOUR_CALM else "protocol",
+                CloseReason.FLOOD if reason is Reason.ENHANCE_YOUR_CALM else CloseReason.PROTOCOL,
                 f"HTTP/2 {reason.name}: {text}",
             )
 

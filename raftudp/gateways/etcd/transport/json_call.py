@@ -57,7 +57,7 @@ class JsonCall:
 
     def __init__(self, request: Request, send: Send, kind: Proto, *, is_stream: bool) -> None:
         self.has_sent = False
-        self.arrivals: StreamArrivals | None = None
+        self._arrivals: StreamArrivals | None = None
         """The arrivals of a stream of watches. A request counts as arrived when it is parsed."""
         self._request_count = 0
         self._request = request
@@ -71,14 +71,19 @@ class JsonCall:
         self._has_all = False
 
     @property
-    def token_name(self) -> str:
+    def token_name(self) -> str | None:
         """The name of the caller's token."""
         # The name is kept in the request's state, where the log and the body's memory need it.
-        return self._request.scope["state"]["token_name"] or ""
+        name: str | None = self._request.scope["state"]["token_name"]
+        return name
 
-    @token_name.setter
-    def token_name(self, name: str) -> None:
-        self._request.scope["state"]["token_name"] = name
+    def note_caller(self, token_name: str) -> None:
+        """Record that the caller has passed the token check, so that it may send large requests."""
+        self._request.scope["state"]["token_name"] = token_name
+
+    def note_arrivals(self, arrivals: StreamArrivals) -> None:
+        """Tell `arrivals` of each request when it is parsed. Call this before `receive`."""
+        self._arrivals = arrivals
 
     async def run(self, work: Coroutine[Any, Any, None], *, is_lasting: bool) -> None:
         """Run the coroutine `work` until the call's deadline at the latest. A long-lived call also
@@ -126,11 +131,11 @@ class JsonCall:
         try:
             if self._is_stream:
                 requests = await self._next_requests()
-                if self.arrivals is not None:
+                if self._arrivals is not None:
                     for _ in requests:
                         self._request_count += 1
-                        self.arrivals.note_received(self._request_count)
-                        self.arrivals.note_read(self._request_count)
+                        self._arrivals.note_received(self._request_count)
+                        self._arrivals.note_read(self._request_count)
                 await self._share.take(2 * MESSAGE_WORK * len(requests))
                 return requests
 
@@ -148,8 +153,8 @@ class JsonCall:
 
     def take_arrival(self) -> Arrival:
         """Return the arrival of the next request from `receive`."""
-        assert self.arrivals is not None, "only a stream of watches asks"
-        return self.arrivals.take()
+        assert self._arrivals is not None, "only a stream of watches asks"
+        return self._arrivals.take()
 
     def release_requests(self) -> None:
         """Free the body. Its flow-control window was given back when it was read."""
@@ -239,10 +244,10 @@ class JsonCall:
             fields = {"grpc_code": error.code, "http_code": status, "message": str(error)}
             await self._send_part(compact_json({"error": {**fields, "http_status": status.phrase}}))
         if self._is_stream:
-            await self._send_part("")
+            await self._send_chunk(b"")
 
     async def _send_part(self, text: str) -> None:
-        await self._send_chunk(f"{text}\n".encode() if text else b"")
+        await self._send_chunk(f"{text}\n".encode())
 
     async def _send_chunk(self, body: bytes) -> None:
         """Send `body` as one chunk of the response, after the headers if it is the first. An empty

@@ -83,11 +83,12 @@ class Recorder:
             answer = evidence.answers.get(server)
             if answer is not None:
                 history = evidence.histories.get(address)
-                news = record.news(history, history_us, end_us - history_us)
+                news = record.take_news(history, history_us, end_us - history_us)
                 record.handle_answer(answer, role_of(answer, history), news, status_us)
             elif evidence.processes is not None and server in evidence.processes.stopped:
                 has_failed = server in evidence.processes.failures
-                record.note("crashed" if has_failed else "stopped", record.last_seen_us(status_us))
+                ending = Name.CRASHED if has_failed else Name.STOPPED
+                record.note(ending, record.last_seen_us(status_us))
             else:
                 record.handle_silence(status_us)
 
@@ -147,9 +148,9 @@ class _ServerRecord:
         """
 
         self._answer: StatusAnswer | None = None
-        self._role = ""
+        self._role: str | None = None
         """The result of `role_of` for `_answer`."""
-        self._state = ""
+        self._state: ReplicaState | None = None
         """The server's state in the latest event that records one."""
         self._answered_us = 0
         self._ran_us = 0
@@ -188,17 +189,17 @@ class _ServerRecord:
 
     def note(self, name: str, at_us: int) -> None:
         """Record an event that was observed from outside the server, such as a crash or a pause."""
-        if name in {"stopped", "crashed"} and self.has_ended():
+        if name in {Name.STOPPED, Name.CRASHED} and self.has_ended():
             return
         event = self._event(name, at_us)
         self.add(event)
-        if name in {*ENDS_PROCESS, "paused", "unreachable"}:
+        if name in {*ENDS_PROCESS, Name.PAUSED, Name.UNREACHABLE}:
             self._absence = event
-        elif name in {"started", "resumed", "reachable"}:
+        elif name in {Name.STARTED, Name.RESUMED, Name.REACHABLE}:
             self._absence = None
             self._is_silent = False
             self._ran_us = at_us
-        if name == "resumed" and self._answer is not None:
+        if name == Name.RESUMED and self._answer is not None:
             self._set_role(self._role, self._answer.term, at_us)
 
     def handle_silence(self, asked_us: int) -> None:
@@ -206,7 +207,7 @@ class _ServerRecord:
         consecutive misses, or at once if it has never answered.
         """
         if self._absence is None and (self._is_silent or self._answer is None):
-            self.note("unreachable", self.last_seen_us(asked_us))
+            self.note(Name.UNREACHABLE, self.last_seen_us(asked_us))
         self._is_silent = True
 
     def handle_contact(self, leader: str, follower: Follower, asked_us: int) -> Event | None:
@@ -232,7 +233,7 @@ class _ServerRecord:
             return Event(asked_us, leader, Name.MEMBER_ANSWERS, text, other=name)
         return None
 
-    def news(self, history: HistoryAnswer | None, asked_us: int, wait_us: int) -> _News:
+    def take_news(self, history: HistoryAnswer | None, asked_us: int, wait_us: int) -> _News:
         """Return the events in `history` that the server's previous history did not have. Actions
         that this version does not know are left out. The answer took at most `wait_us`.
         """
@@ -306,7 +307,7 @@ class _ServerRecord:
         before = self._answer
         if before is not None and answer.commit_index > before.commit_index:
             text = f"All entries up to index {answer.commit_index} are committed."
-            self.commits.append(Event(asked_us, self._server, "commit", text))
+            self.commits.append(Event(asked_us, self._server, Name.COMMIT, text))
 
         self._answer = answer
         self._role = role
@@ -328,15 +329,16 @@ class _ServerRecord:
         is_new = started_us > max(earlier_start_us + TOLERANCE_US, self._answered_us)
 
         if is_new and self._absence is None:
-            self.note("unreachable", self.last_seen_us(asked_us))
+            self.note(Name.UNREACHABLE, self.last_seen_us(asked_us))
         if self._absence is None:
             return
 
         if is_new or self.has_ended():
-            self.note("started", max(min(started_us, first_event_us), self._absence.at_us))
+            self.note(Name.STARTED, max(min(started_us, first_event_us), self._absence.at_us))
         else:
             self._set_role(self._role or role, (before or answer).term, first_event_us)
-            self.note("resumed" if self._absence.name == "paused" else "reachable", asked_us)
+            was_paused = self._absence.name == Name.PAUSED
+            self.note(Name.RESUMED if was_paused else Name.REACHABLE, asked_us)
 
     def has_ended(self) -> bool:
         """Whether the server's process has ended, and no new one has answered."""
@@ -345,14 +347,14 @@ class _ServerRecord:
     def _set_state(self, state: ReplicaState, at_us: int) -> None:
         if state != self._state:
             text = state_message(state, self._server)
-            self.add(Event(at_us, self._server, "state", text, state=state))
+            self.add(Event(at_us, self._server, Name.STATE, text, state=state))
         self._state = state
 
-    def _set_role(self, role: str, term: int, at_us: int) -> None:
+    def _set_role(self, role: str | None, term: int, at_us: int) -> None:
         """Record the role and term in the server's status, if its events imply different ones.
         Events can be missing, because a server's history is short and may not arrive.
         """
-        if role not in {LEADER, CANDIDATE, PRE_CANDIDATE, FOLLOWER}:
+        if role is None or role not in {LEADER, CANDIDATE, PRE_CANDIDATE, FOLLOWER}:
             role = JOINING
         observed = self._observed(role, term, at_us)
         if self._role_at(at_us) != observed:

@@ -19,7 +19,8 @@ from raftudp.gateways.http.routing import WithoutToken, route
 from raftudp.gateways.http.shared_state import HttpState
 from raftudp.gateways.http.versioned_keys import remaining_ttl_s
 from raftudp.gateways.shared.access.rights import Right
-from raftudp.gateways.shared.responses import DONE, UNKNOWN, HttpError, json_response
+from raftudp.gateways.shared.audit_words import Outcome
+from raftudp.gateways.shared.responses import HttpError, json_response
 from raftudp.limits import KIB
 from raftudp.operations.local.controls import Controls
 from raftudp.timeline.bundle import Bundle, bundle
@@ -91,7 +92,9 @@ async def _act(controls: Controls, request: Request, caller: Caller) -> Response
     try:
         await asyncio.to_thread(controls.run, action, names)
     except (RaftudpError, OSError) as error:
-        caller.audit(action, UNKNOWN, servers=names)  # the action may be done for some servers
-        raise HttpError(409, str(error), outcome=UNKNOWN) from error
+        caller.audit(
+            action, Outcome.UNKNOWN, servers=names
+        )  # the action may be done for some servers
+        raise HttpError(409, str(error), outcome=Outcome.UNKNOWN) from error
     caller.audit(action, servers=names)
-    return json_response({"outcome": DONE})
+    return json_response({"outcome": Outcome.DONE})

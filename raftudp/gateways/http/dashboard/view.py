@@ -1,6 +1,7 @@
 """The JSON for the page: who leads, what is wrong, what to do, and each server with its log."""
 
 from collections.abc import Collection
+from enum import StrEnum, auto
 from typing import Final
 
 from raftudp.client.inspection.json_fields import JsonObject
@@ -32,6 +33,14 @@ _PROGRESS: Final = {
 """
 
 
+class _Severity(StrEnum):
+    """How well the cluster works. The page chooses the colour of its summary by this."""
+
+    GOOD = auto()
+    WARNING = auto()
+    ERROR = auto()
+
+
 def cluster_view(
     evidence: Evidence,
     faults: Faults | None,
@@ -50,16 +59,17 @@ def cluster_view(
 
     cluster = evidence.newest[0].cluster if evidence.newest else None
     if leader is None or not leader.is_open:
-        severity = "error"
+        severity = _Severity.ERROR
+    elif (faults is not None and any(faults)) or finding.cause != WORKS.cause:
+        severity = _Severity.WARNING
     else:
-        has_faults = faults is not None and any(faults)
-        severity = "warning" if has_faults or finding.cause != WORKS.cause else "good"
+        severity = _Severity.GOOD
 
     paused = () if faults is None else faults.paused
     if awaited := [name for name in starting if name not in paused]:
-        finding = _while_starting(Names(awaited), evidence, works=severity != "error")
+        finding = _while_starting(Names(awaited), evidence, works=severity is not _Severity.ERROR)
 
-    if severity == "error" and running is not None and running.action in _PROGRESS:
+    if severity is _Severity.ERROR and running is not None and running.action in _PROGRESS:
         problem = _PROGRESS[running.action].format(servers=Names(running.names))
         why = _why(Finding("catching-up", problem))
     else:
@@ -68,7 +78,7 @@ def cluster_view(
     return {
         "cluster": cluster and {"id": cluster.cluster_id.hex(), "epoch": cluster.epoch},
         "leader": leader and {"name": leader.name, "term": leader.term},
-        "severity": severity,
+        "severity": severity.value,
         "why": why,
         "servers": [_server(evidence, name, starting) for name in evidence.addresses],
         "faults": faults and faults._asdict(),

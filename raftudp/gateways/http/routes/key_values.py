@@ -16,8 +16,9 @@ from raftudp.gateways.http.routes.pages import page_fields, page_wanted
 from raftudp.gateways.http.routing import route
 from raftudp.gateways.http.unsupported_headers import refuse_unsupported_headers
 from raftudp.gateways.http.versioned_keys import Lifetime, Versioned
+from raftudp.gateways.shared.audit_words import Outcome
 from raftudp.gateways.shared.requests import header, read_body
-from raftudp.gateways.shared.responses import DONE, JSON, BytesResponse, HttpError, json_response
+from raftudp.gateways.shared.responses import JSON, BytesResponse, HttpError, json_response
 from raftudp.limits import HTTP_SMALL_BYTES, VALUE_BYTES_MAXIMUM
 
 _PATH: Final = b"/v1/keys/"
@@ -134,7 +135,7 @@ async def _renew(request: Request, caller: Caller) -> Response:
         raise HttpError(400, "the new time to live is missing: add ?ttl=SECONDS")
 
     await caller.renew(key, ttl_s)
-    return json_response({"outcome": DONE})
+    return json_response({"outcome": Outcome.DONE})
 
 
 async def _delete(request: Request, caller: Caller) -> Response:
@@ -145,7 +146,7 @@ async def _delete(request: Request, caller: Caller) -> Response:
         revision, found = await conditions.change(
             caller, key, lambda expected: caller.delete_if(key, expected)
         )
-    return json_response({"outcome": DONE, "revision": revision, "found": found})
+    return json_response({"outcome": Outcome.DONE, "revision": revision, "found": found})
 
 
 _CHANGES: Final = {

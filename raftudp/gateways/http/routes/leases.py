@@ -13,7 +13,8 @@ from raftudp.gateways.http.request_input import Query, lease_in, query_without_b
 from raftudp.gateways.http.routes.once import once
 from raftudp.gateways.http.routes.pages import continued
 from raftudp.gateways.http.routing import route
-from raftudp.gateways.shared.responses import DONE, HttpError, json_response
+from raftudp.gateways.shared.audit_words import Outcome
+from raftudp.gateways.shared.responses import HttpError, json_response
 from raftudp.limits import HTTP_SMALL_BYTES, INTEGER_MAXIMUM, LEASE_TTL_MS_MAXIMUM
 
 
@@ -53,26 +54,28 @@ async def _grant(request: Request, caller: Caller) -> Response:
     ttl_s = query.seconds("ttl", 1, LEASE_TTL_MS_MAXIMUM // 1_000)
     if ttl_s is None or ttl_s % 1:
         raise HttpError(400, "a lease needs a time to live in whole seconds: write ?ttl=SECONDS")
-    return json_response({"outcome": DONE, **lease_fields(await caller.grant_lease(int(ttl_s)))})
+    return json_response(
+        {"outcome": Outcome.DONE, **lease_fields(await caller.grant_lease(int(ttl_s)))}
+    )
 
 
 async def _grant_again(_request: Request, caller: Caller, earlier: Response) -> Response:
     """Answer a repeated grant request by renewing the lease of the `earlier` response."""
     # The lease of an earlier attempt may have ended. Renew it, so that `left_s` is true.
     info = await caller.renew_lease(lease_in(json.loads(bytes(earlier.body))["lease"]))
-    return json_response({"outcome": DONE, **lease_fields(info)}, headers=REPLAYED)
+    return json_response({"outcome": Outcome.DONE, **lease_fields(info)}, headers=REPLAYED)
 
 
 async def _renew(request: Request, caller: Caller) -> Response:
     await query_without_body(request)
     info = await caller.renew_lease(lease_in(request.path_params["lease"]))
-    return json_response({"outcome": DONE, **lease_fields(info)})
+    return json_response({"outcome": Outcome.DONE, **lease_fields(info)})
 
 
 async def _revoke(request: Request, caller: Caller) -> Response:
     await query_without_body(request)
     revision = await caller.revoke_lease(lease_in(request.path_params["lease"]))
-    return json_response({"outcome": DONE, "revision": revision})
+    return json_response({"outcome": Outcome.DONE, "revision": revision})
 
 
 ROUTES: Final = [

@@ -21,7 +21,8 @@ from raftudp.gateways.http.request_input import (
 from raftudp.gateways.http.routes.once import once
 from raftudp.gateways.http.routes.pages import page_fields, page_wanted
 from raftudp.gateways.http.routing import route
-from raftudp.gateways.shared.responses import DONE, HttpError, json_response
+from raftudp.gateways.shared.audit_words import Outcome
+from raftudp.gateways.shared.responses import HttpError, json_response
 from raftudp.limits import HTTP_LOCK_WAIT_S_MAXIMUM, HTTP_SMALL_BYTES, INTEGER_MAXIMUM
 
 _PATH: Final = b"/v1/locks/"
@@ -54,7 +55,7 @@ async def _take(request: Request, caller: Caller) -> Response:
         raise
 
     fields = lock_fields(name, Holder(owner, token))
-    return json_response({"outcome": DONE, **fields, "left_s": round(left_s, 3)})
+    return json_response({"outcome": Outcome.DONE, **fields, "left_s": round(left_s, 3)})
 
 
 async def _take_again(request: Request, caller: Caller, earlier: Response) -> Response:
@@ -75,12 +76,12 @@ async def _renew(request: Request, caller: Caller) -> Response:
     if ttl_s is None:  # a default could end the lock earlier than its holder expects
         raise HttpError(400, "the new time to live is missing: add &ttl=SECONDS")
     await caller.renew_lock(lock, ttl_s)
-    return json_response({"outcome": DONE})
+    return json_response({"outcome": Outcome.DONE})
 
 
 async def _release(request: Request, caller: Caller) -> Response:
     await caller.release_lock(_claim(request, await query_without_body(request, "token")))
-    return json_response({"outcome": DONE})
+    return json_response({"outcome": Outcome.DONE})
 
 
 def _claim(request: Request, query: Query) -> LockClaim:

@@ -10,8 +10,9 @@ from raftudp.errors import ClientError
 from raftudp.gateways.http.caller import Caller
 from raftudp.gateways.http.idempotency import new_attempt, raise_for_all_attempts
 from raftudp.gateways.http.routing import RouteHandler, RunsOnce, shared_of
+from raftudp.gateways.shared.audit_words import Outcome
 from raftudp.gateways.shared.requests import read_body
-from raftudp.gateways.shared.responses import MAY_STILL_CHANGE, UNKNOWN, HttpError
+from raftudp.gateways.shared.responses import MAY_STILL_CHANGE, HttpError
 from raftudp.limits import HTTP_IDEMPOTENCY_KEY_BYTES_MAXIMUM
 
 type Refresh = Callable[[Request, Caller, Response], Awaitable[Response]]
@@ -54,7 +55,7 @@ def once(
         except HttpError as error:
             raise_for_all_attempts(error)
 
-        caller.finishes_changes = True  # the caller's next attempt needs the answer
+        caller.finish_changes_after_disconnect()  # the caller's next attempt needs the answer
         try:
             answer = await handler(request, caller)
         except (ClientError, HttpError, ClientDisconnect) as error:
@@ -86,5 +87,5 @@ def _final_answer(error: Exception, caller: Caller) -> HttpError | None:
         return error
     if caller.may_have_changed:
         text = f"the first attempt has no result: {MAY_STILL_CHANGE}"
-        return HttpError(504, text, outcome=UNKNOWN)
+        return HttpError(504, text, outcome=Outcome.UNKNOWN)
     return None

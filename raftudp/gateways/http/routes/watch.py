@@ -12,7 +12,7 @@ from raftudp.gateways.http.caller import Caller
 from raftudp.gateways.http.request_input import Query, while_connected
 from raftudp.gateways.http.responses import EVENT_STREAM, RECONNECT, error_event
 from raftudp.gateways.http.routing import route
-from raftudp.gateways.http.watches import INCOMPLETE, Start
+from raftudp.gateways.http.watches import Start, StartWord
 from raftudp.gateways.shared.responses import HttpError
 
 PATH: Final = "/v1/watch"
@@ -72,12 +72,12 @@ async def _watch(request: Request, caller: Caller) -> Response:
 
 
 def _start(text: str | None) -> Start:
-    if text == "now":
-        return "now"
-    if text == INCOMPLETE:
-        return INCOMPLETE
+    if not text:
+        return None
+    if text in StartWord:
+        return StartWord(text)
     try:
-        return position_from(text) if text else None
+        return position_from(text)
     except InvalidRequest:
         raise HttpError(
             400, f"{text!r} is not a position: use the id of an event, or leave it out"

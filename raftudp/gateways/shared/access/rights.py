@@ -18,6 +18,13 @@ class Right(StrEnum):
     """The administrator's right, which only the gateway's token file gives."""
 
 
+class KeyRight(StrEnum):
+    """The rights that a token has for some keys."""
+
+    READ = "read"
+    WRITE = "write"
+
+
 GRANTABLE: Final = (Right.CALL, Right.ASK, Right.STATUS, Right.WHY)
 
 

@@ -83,8 +83,8 @@ class Http2Connection:
         """An ordered set of the streams that, since the last `take_changed`, were opened, received
         more of their request, sent all their queued data, or were reset.
         """
-        self._credit = floods.Credit()
-        self.sender = Sender(self.changed, self._credit)
+        self.sender = Sender(self.changed)
+        self._credit = floods.Credit(self.sender)
         self._heads = Heads(head_bytes_maximum)
 
         self._input = b""
@@ -168,11 +168,8 @@ class Http2Connection:
         `buffer_bytes`. If this is not called for a stream, only that stream stalls, until many such
         streams use up the connection's window.
         """
-        self._give_back(stream.unacknowledged)
-        stream.unacknowledged = 0
-        more = buffer_bytes - len(stream.received) - stream.receive_window
-        if more > 0 and more >= stream.receive_window and not (stream.has_all or stream.is_closed):
-            stream.receive_window += more
+        self._give_back(stream.take_unacknowledged())
+        if more := stream.widen_receive_window(buffer_bytes):
             self.sender.add(frames.WINDOW_UPDATE, 0, stream.id, more.to_bytes(4))
 
     def send_headers(self, stream: Stream, block: bytes) -> None:
@@ -209,7 +206,7 @@ class Http2Connection:
     def allow_streams(self, maximum: int) -> None:
         """Raise the limit of open streams."""
         self.streams_maximum = maximum
-        self._credit.maximum = max(floods.CREDIT_MAXIMUM, 2 * maximum * floods.RESET_COST)
+        self._credit.allow_streams(maximum)
         setting = SETTING.pack(Setting.MAX_CONCURRENT_STREAMS, maximum)
         self.sender.add(frames.SETTINGS, 0, 0, setting)
 
@@ -246,12 +243,11 @@ class Http2Connection:
         self._at = 0
 
     def _forget(self, stream: Stream) -> None:
-        stream.is_closed = True
         del self.streams[stream.id]
-        if stream.unsent:
+        if stream.unsent_bytes:
             self.sender.drop(stream)
-        self._give_back(stream.unacknowledged)
-        stream.unacknowledged = 0
+        unacknowledged = stream.close()
+        self._give_back(unacknowledged)
 
     def _give_back(self, size_bytes: int) -> None:
         self._acknowledged += size_bytes
@@ -342,25 +338,11 @@ class Http2Connection:
 
         if self._acknowledged >= self._receive_window:
             self._give_back(0)  # streams that wait are using up the rest of the window
-        stream.unacknowledged += size_bytes
-        stream.receive_window -= size_bytes
 
-        if stream.has_all:
-            self._refuse(stream, Reason.STREAM_CLOSED)
-        elif stream.receive_window < 0:
-            self._refuse(stream, Reason.FLOW_CONTROL_ERROR)
-        else:
-            stream.received += payload
-            stream.body_bytes += len(payload)
-            self._note_arrival(stream, flags)
-
-    def _note_arrival(self, stream: Stream, flags: int) -> None:
         self.changed[stream] = None
-        if flags & END_STREAM:
-            stream.has_all = True
-        if (announced := stream.head.body_bytes) is not None:
-            if stream.body_bytes > announced or (stream.has_all and stream.body_bytes < announced):
-                self._refuse(stream, Reason.PROTOCOL_ERROR)
+        reason = stream.receive(payload, size_bytes, is_last=bool(flags & END_STREAM))
+        if reason is not None:
+            self._refuse(stream, reason)
 
     def _read_headers(self, flags: int, stream_id: int, payload: bytes) -> None:
         if not stream_id & 1:
@@ -413,23 +395,27 @@ class Http2Connection:
         elif stream.has_all:
             self._refuse(stream, Reason.STREAM_CLOSED)
         elif head.is_trailer and flags & END_STREAM:
-            self._note_arrival(stream, flags)
+            self.changed[stream] = None
+            if (reason := stream.receive(b"", 0, is_last=True)) is not None:
+                self._refuse(stream, reason)
         else:
             self._refuse(stream, Reason.PROTOCOL_ERROR)
 
     def _open(self, flags: int, stream_id: int, head: Head) -> None:
         self._last_stream_id = stream_id
         self._work += STREAM_WORK
-        stream = Stream(stream_id, head, self.sender.initial_window, self._now_s)
+        has_all = bool(flags & END_STREAM)
+        stream = Stream(stream_id, head, self.sender.initial_window, self._now_s, has_all=has_all)
         self.streams[stream_id] = stream
 
         factor = 1 if self._knows_our_settings else EARLY_STREAMS_FACTOR
         if len(self.streams) > factor * self.streams_maximum:
             self._refuse(stream, Reason.REFUSED_STREAM)
         elif head.is_request:
-            self._note_arrival(stream, flags)
+            self.changed[stream] = None
+            if has_all and head.body_bytes:  # the announced body is missing
+                self._refuse(stream, Reason.PROTOCOL_ERROR)
         elif head.is_too_large:
-            stream.has_all = bool(flags & END_STREAM)
             self.end(stream, _TOO_LARGE)
             self._credit.spend(floods.SETTINGS_COST, self._now_s)
         else:

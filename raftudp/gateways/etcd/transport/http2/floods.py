@@ -3,6 +3,7 @@
 from typing import Final
 
 from raftudp.gateways.etcd.transport.http2.frames import ProtocolViolation, Reason
+from raftudp.gateways.etcd.transport.http2.sender import Sender
 
 CREDIT_MAXIMUM: Final = 2_048
 CREDIT_PER_SECOND: Final = 512
@@ -38,13 +39,15 @@ QUIET_S: Final = 0.25
 class Credit:
     """A connection's allowance of frames that carry no request (RFC 9113, section 10.5)."""
 
-    def __init__(self) -> None:
-        self.maximum = CREDIT_MAXIMUM
+    def __init__(self, sender: Sender) -> None:
+        """The answers of the connection's `sender` earn credit."""
+        self._sender = sender
+        self._maximum = CREDIT_MAXIMUM
         """The largest flood allowance that the connection can save up. It must be at least
         `RESET_COST` times the limit of open streams, so that a client can reset them all at once.
         """
-        self.earned = 0
-        """The credit that sent frames have earned since the last `spend`."""
+        self._credited_frames = 0
+        """The value of `Sender.answer_frames` at the last `spend`."""
         self._left: float = CREDIT_MAXIMUM
         self._spent_at_s = 0.0
         self._cancels_left = 0.0
@@ -55,6 +58,10 @@ class Credit:
         when the client's connection preface has arrived.
         """
         self._cancelled_at_s = now_s
+
+    def allow_streams(self, streams_maximum: int) -> None:
+        """Adapt the largest allowance to a new limit of open streams."""
+        self._maximum = max(CREDIT_MAXIMUM, 2 * streams_maximum * RESET_COST)
 
     def spend_on_cancel(self, now_s: float) -> None:
         """Charge an early stream reset to the allowance for resets, or else to the general
@@ -71,9 +78,10 @@ class Credit:
 
     def spend(self, cost: int, now_s: float) -> None:
         """Use up some credit. Raises ProtocolViolation if nothing is left."""
-        earned = self.earned + (now_s - self._spent_at_s) * CREDIT_PER_SECOND
-        self._left = min(self._left + earned, self.maximum) - cost
-        self.earned = 0
+        new_frames = self._sender.answer_frames - self._credited_frames
+        earned = new_frames * FRAME_COST + (now_s - self._spent_at_s) * CREDIT_PER_SECOND
+        self._left = min(self._left + earned, self._maximum) - cost
+        self._credited_frames += new_frames
         self._spent_at_s = now_s
         if self._left < 0:
             raise ProtocolViolation(

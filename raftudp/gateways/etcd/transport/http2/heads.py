@@ -88,8 +88,13 @@ def _head_of(fields: list[HeaderField], bytes_maximum: int, valid: set[HeaderFie
     length = by_name.get(b"content-length")
     if length is not None and not _LENGTH.fullmatch(length):
         return _MALFORMED
-    body_bytes = None if length is None else int(length)
-    return Head(fields[pseudo:], by_name, _is_request(by_name), not pseudo, False, body_bytes)
+    return Head(
+        fields[pseudo:],
+        by_name,
+        is_request=_is_request(by_name),
+        is_trailer=not pseudo,
+        body_bytes=None if length is None else int(length),
+    )
 
 
 def _is_ordinary(name: bytes, value: bytes) -> bool:

@@ -1,11 +1,10 @@
 """The frames that wait to be sent, and the client's windows (RFC 9113, sections 5.2 and 6.9)."""
 
-from collections import OrderedDict, deque
+from collections import OrderedDict
 from collections.abc import Iterable
 from typing import Final
 
 from raftudp.gateways.etcd.transport.http2.compression import EMPTY_TABLE, TABLE_BYTES
-from raftudp.gateways.etcd.transport.http2.floods import FRAME_COST, Credit
 from raftudp.gateways.etcd.transport.http2.frames import (
     CONTINUATION,
     DATA,
@@ -33,12 +32,11 @@ class Sender:
     answer does not wait for a large answer to finish.
     """
 
-    def __init__(self, changed: dict[Stream, None], credit: Credit) -> None:
+    def __init__(self, changed: dict[Stream, None]) -> None:
         """Create a sender. It adds a stream to `changed` when all of that stream's queued data has
         been put into frames.
         """
         self._changed = changed
-        self._credit = credit
 
         self._frames: list[bytes | memoryview] = []
         self._data_bytes = 0
@@ -54,6 +52,8 @@ class Sender:
         """Total payload bytes that were sent from the streams' queues, where data waits if it is
         large or there is no room for it. Data that became a frame at once does not count.
         """
+        self.answer_frames = 0
+        """Total number of header blocks and DATA frames that were sent."""
 
         self._table_bytes = TABLE_BYTES
         self._block_start = b""
@@ -74,32 +74,28 @@ class Sender:
             flags = 0
             block = block[FRAME_BYTES_MAXIMUM:]
         self._frames += HEAD.pack(len(block) << 8 | kind, flags | END_HEADERS, stream_id), block
-        self._credit.earned += FRAME_COST
+        self.answer_frames += 1
 
     def add_data(self, stream: Stream, parts: list[bytes], size_bytes: int) -> None:
         """Send `parts`, of `size_bytes` in total. Waiting bytes count in `stream.unsent_bytes`."""
         room = min(stream.send_window, self._window, OUTPUT_BYTES - self._data_bytes)
-        if size_bytes <= room and size_bytes <= FRAME_BYTES_MAXIMUM and not stream.unsent:
+        if size_bytes <= room and size_bytes <= FRAME_BYTES_MAXIMUM and not stream.unsent_bytes:
             self._begin_data(stream, size_bytes)
             self._frames += parts
         elif size_bytes:
-            stream.unsent = stream.unsent or deque()
-            stream.unsent += parts
-            stream.unsent_bytes += size_bytes
+            stream.queue(parts, size_bytes)
             self._ready[stream] = None
 
     def _begin_data(self, stream: Stream, size_bytes: int) -> None:
         self._frames.append(HEAD.pack(size_bytes << 8 | DATA, 0, stream.id))
         self._data_bytes += HEAD_BYTES + size_bytes
         self._window -= size_bytes
-        stream.send_window -= size_bytes
-        self._credit.earned += FRAME_COST
+        stream.spend_send_window(size_bytes)
+        self.answer_frames += 1
 
     def drop(self, stream: Stream) -> None:
-        """Discard a stream's unsent data."""
+        """Take a stream that ends with unsent data out of the queue."""
         self._ready.pop(stream, None)
-        stream.unsent = None
-        stream.unsent_bytes = 0
 
     @property
     def has_data(self) -> bool:
@@ -125,25 +121,14 @@ class Sender:
         return data
 
     def _cut_frame(self, stream: Stream, room: int) -> None:
-        assert stream.unsent, "only such streams are ready"
-        left = min(room, stream.unsent_bytes)
-        self._begin_data(stream, left)
-        self.sent_bytes += left
-        stream.unsent_bytes -= left
-
-        while left:
-            part = stream.unsent.popleft()
-            if len(part) > left:
-                view = memoryview(part)
-                stream.unsent.appendleft(view[left:])
-                part = view[:left]
-            self._frames.append(part)
-            left -= len(part)
+        size_bytes = min(room, stream.unsent_bytes)
+        self._begin_data(stream, size_bytes)
+        self._frames += stream.take_unsent(size_bytes)
+        self.sent_bytes += size_bytes
 
         if stream.unsent_bytes:
             self._ready[stream] = None
         else:
-            stream.unsent = None
             self._changed[stream] = None
 
     # -- what the client allows -------------------------------------------------------------------
@@ -160,8 +145,8 @@ class Sender:
         """Add `size_bytes` to a stream's send window. Returns False if the window now exceeds
         HTTP/2's maximum.
         """
-        stream.send_window += size_bytes
-        if stream.unsent:
+        stream.widen_send_window(size_bytes)
+        if stream.unsent_bytes:
             self._ready[stream] = None
         return stream.send_window <= NUMBER_MAXIMUM
 
