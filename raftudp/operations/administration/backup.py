@@ -216,7 +216,7 @@ class Download:
         already passed on a part of a failed download.
         """
         self._deadline_s = self._settings.clock() + self._settings.timeout_s
-        told = ""
+        told: str | None = None
         while True:
             try:
                 self._fetch_once(writer)

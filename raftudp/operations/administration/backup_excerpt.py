@@ -36,6 +36,18 @@ class _SliceRun:
     slices: int = 0
     has_leases: bool = False
 
+    def add(self, taken: RecordsSlice) -> None:
+        """Include the next slice in the summary."""
+        self.slices += 1
+        if not taken.keys:
+            return
+
+        if not self.keys:
+            self.first_key = taken.keys[0]
+        self.last_key = taken.keys[-1]
+        self.keys += len(taken.keys)
+        self.has_leases = self.has_leases or bool(leased_keys(*taken))
+
 
 class SliceNotes:
     """Records the key ranges of a backup's slices, and which ranges contain keys with a lease. It
@@ -51,13 +63,7 @@ class SliceNotes:
             return
         if self._runs[-1].keys >= RUN_KEYS:
             self._runs.append(_SliceRun())
-        run = self._runs[-1]
-        run.slices += 1
-        if taken.keys:
-            run.first_key = run.first_key if run.keys else taken.keys[0]
-            run.last_key = taken.keys[-1]
-            run.keys += len(taken.keys)
-            run.has_leases = run.has_leases or bool(leased_keys(*taken))
+        self._runs[-1].add(taken)
 
     def are_needed(self, prefixes: set[bytes]) -> Iterator[bool]:
         """Yield one flag for each slice of keys in the backup: True if the slice may contain a key

@@ -115,8 +115,8 @@ def replace_lost_cluster(
     `stays_empty` is False if a restore follows at once.
     """
     creation = _Creation(expected, marker, replicas, settings, gone=gone)
-    creation.stays_empty = stays_empty
-    return creation.continue_from(creation.replace_lost(lost, confirm, before_creation))
+    content = creation.replace_lost(lost, confirm, before_creation, stays_empty=stays_empty)
+    return creation.continue_from(content)
 
 
 class _MemberProgress(NamedTuple):
@@ -163,7 +163,8 @@ class _Creation(AdministrativeCommand):
     """One run of the creation of a cluster."""
 
     _error = FoundingError
-    stays_empty = True
+    _stays_empty = True
+    """Whether the new cluster stays empty. False if a restore follows at once."""
     _replaces_lost = False
     """Whether the new cluster replaces one whose data is lost."""
     _is_durable = False
@@ -182,7 +183,7 @@ class _Creation(AdministrativeCommand):
         notices = self._risks()
         if self._replaces_lost:
             notices += (OTHER_CLIENTS,)
-            if self.stays_empty:
+            if self._stays_empty:
                 notices += (str(advice.REPLACED.found(self._site)),)
         return CreatedCluster(content.cluster, is_new=True, notices=notices)
 
@@ -304,11 +305,17 @@ class _Creation(AdministrativeCommand):
     # -- after a total loss -----------------------------------------------------------------------
 
     def replace_lost(
-        self, lost: bytes, confirm: Confirm, before_creation: Callable[[], object]
+        self,
+        lost: bytes,
+        confirm: Confirm,
+        before_creation: Callable[[], object],
+        *,
+        stays_empty: bool,
     ) -> MarkerContent:
         """Record a new cluster in the marker file in place of the cluster with the ID `lost`, and
         return the file's content. All servers must be empty, and the administrator must confirm.
         """
+        self._stays_empty = stays_empty
         content = self._marker.read()
         if content is None:
             evidence = self._listed(self._ask(self._expected), None)
@@ -375,7 +382,7 @@ class _Creation(AdministrativeCommand):
         lines += map(str, changed_addresses(evidence))
         if self._is_durable:
             lines.append(advice.SAVE_SET_ASIDE.text)
-        if self.stays_empty:
+        if self._stays_empty:
             lines.append(CLIENTS_CONTINUE)
         if note:
             lines.insert(0, note)

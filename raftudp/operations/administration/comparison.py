@@ -118,11 +118,10 @@ class BackupComparison:
         as a revision or fencing token that is too low.
         """
 
-        has_other_machine = bool(saved.machine) and now.machine_digest != saved.machine_digest
+        has_other_machine = saved.machine is not None and now.machine_digest != saved.machine_digest
         self.replaces_machine: Final = has_other_machine and not keys_only
-        self._omissions = omissions.Omissions(edited_out)
-        if has_other_machine and keys_only:
-            self._omissions.machine = saved.machine
+        omitted_machine = saved.machine if has_other_machine and keys_only else None
+        self._omissions = omissions.Omissions(edited_out, omitted_machine)
 
         leases = _Leases(present, backup, elapsed_ms)
         self.skipped: Final = SkippedKeys(keeping, programs, leases, self._omissions, why_ended)
@@ -424,8 +423,12 @@ class SkippedKeys:
     def _returns(self, key: bytes, lease: int, keeping: Keeping) -> bool:
         return returns_with_lease(key, lease, keeping, is_alive=self._leases.is_living(lease))
 
-    def _program_of(self, key: bytes) -> str:
-        return next((name for prefix, name in self._programs.items() if key.startswith(prefix)), "")
+    def _program_of(self, key: bytes) -> str | None:
+        """The name of the known program below whose prefix the key is kept, if any."""
+        for prefix, name in self._programs.items():
+            if key.startswith(prefix):
+                return name
+        return None
 
 
 def _memory_of(key: bytes, record: bytes | None) -> int:

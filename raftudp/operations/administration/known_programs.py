@@ -39,10 +39,11 @@ class KnownProgram(NamedTuple):
     """The advice that is shown for an installation whose keys are in the backup, but no longer in
     the cluster. `{name}` stands for the installation's name, taken from its key prefix.
     """
-    steps_after_restore: str = ""
-    choice_of_leader: str = ""
+    steps_after_restore: str | None = None
+    """The advice that is shown if the cluster still has all of the program's installations."""
+    choice_of_leader: str | None = None
     """The instructions for choosing the program's leader by hand after a restore has written the
-    `guard` keys. `{name}` stands for the installation's name.
+    `guard` keys. `{name}` stands for the installation's name. None if there are no such keys.
     """
     guard: tuple[tuple[bytes, bytes], ...] = ()
     """The keys, as (name, value) pairs, that prevent the program from choosing a leader by itself.

@@ -62,7 +62,7 @@ def decide_leases(
     if source is Source.ETCD:
         return _decide_for_etcd(backup, present)
     # A member may have been cut off for long, and a restart or a copy renews its files.
-    if age_ms is None or backup.facts.from_member:
+    if age_ms is None or backup.facts.from_member is not None:
         why = "The file does not tell how old its data is, so these leases may have ended."
         return LeaseDecision(LeaseRule.NONE, 0, why)
 

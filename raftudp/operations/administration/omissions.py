@@ -3,17 +3,30 @@ that would include that data.
 """
 
 from collections.abc import Mapping, Sequence
+from enum import StrEnum, auto
 from typing import Final, NamedTuple
 
 from raftudp.operations.administration.change_counts import ChangeCount
 from raftudp.operations.administration.known_programs import PROGRAMS
 
 
+class ReasonName(StrEnum):
+    """The names of the reasons in JSON output."""
+
+    ENDED_LEASE = auto()
+    KEPT_PREFIX = auto()
+    KEYS_ONLY = auto()
+    KNOWN_PROGRAM = auto()
+    LIVING_LEASE = auto()
+    LOCK_QUEUE = auto()
+    NEW_LEASE = auto()
+    RUNNING_PROCESS = auto()
+
+
 class OmissionReason(NamedTuple):
     """Why a part of a backup is not restored."""
 
-    name: str
-    """The name of the reason in JSON output."""
+    name: ReasonName
     detail: str
     """The phrase that follows a count such as "3 keys" in messages."""
     why: str
@@ -31,59 +44,61 @@ class OmissionReason(NamedTuple):
 
 _SECOND_HOLDER: Final = "To restore them, use {option}. A lock can then get a second holder."
 LIVING_LEASE: Final = OmissionReason(
-    "living_lease",
-    "because of a living lease",
-    "A living lease keeps exactly its present keys and values, because it may be a lock.",
-    "--leases backup",
-    _SECOND_HOLDER,
+    ReasonName.LIVING_LEASE,
+    detail="because of a living lease",
+    why="A living lease keeps exactly its present keys and values, because it may be a lock.",
+    option="--leases backup",
+    advice=_SECOND_HOLDER,
 )
 NEW_LEASE: Final = OmissionReason(
-    "new_lease",
-    "with a lease now, and none in the backup",
-    "Such a key stays, and ends with its lease.",
-    "--leases backup",
-    "To get its saved value, delete it and restore again, or use {option}.",
+    ReasonName.NEW_LEASE,
+    detail="with a lease now, and none in the backup",
+    why="Such a key stays, and ends with its lease.",
+    option="--leases backup",
+    advice="To get its saved value, delete it and restore again, or use {option}.",
 )
 LOCK_QUEUE: Final = OmissionReason(
-    "lock_queue",
-    "of a lock or an election",
-    "They would overtake the present holder.",
-    "--leases backup",
-    _SECOND_HOLDER,
+    ReasonName.LOCK_QUEUE,
+    detail="of a lock or an election",
+    why="They would overtake the present holder.",
+    option="--leases backup",
+    advice=_SECOND_HOLDER,
 )
 KEPT_PREFIX: Final = OmissionReason(
-    "kept_prefix",
-    "because of --keep",
-    "They stay as they are now.",
-    None,
-    "To restore them, leave out --keep.",
+    ReasonName.KEPT_PREFIX,
+    detail="because of --keep",
+    why="They stay as they are now.",
+    option=None,
+    advice="To restore them, leave out --keep.",
 )
 PROCESS_RECORD: Final = OmissionReason(
-    "running_process",
-    "of running processes, such as locks",
-    "They belong to their processes.",
-    None,
-    "No option restores them.",
+    ReasonName.RUNNING_PROCESS,
+    detail="of running processes, such as locks",
+    why="They belong to their processes.",
+    option=None,
+    advice="No option restores them.",
 )
 STATE_MACHINE: Final = OmissionReason(
-    "keys_only",
-    "because of --keys-only",
-    "It stays as it is now.",
-    None,
-    "To restore it, leave out --keys-only.",
+    ReasonName.KEYS_ONLY,
+    detail="because of --keys-only",
+    why="It stays as it is now.",
+    option=None,
+    advice="To restore it, leave out --keys-only.",
 )
 
 
 def ended_lease(why: str) -> OmissionReason:
     """The reason for keys whose lease is not restored. `why` is `LeaseDecision.why_ended`."""
-    return OmissionReason("ended_lease", "with a lease", why, "--leases live")
+    return OmissionReason(ReasonName.ENDED_LEASE, "with a lease", why, "--leases live")
 
 
 def known_program(name: str) -> OmissionReason:
     """The reason for leaving out the keys of the program with this name."""
     program = next(one for one in PROGRAMS if one.name == name)
     why = f"Old ones can {program.harm}."
-    return OmissionReason("known_program", f"of {name}", why, f"--include {program.option}")
+    return OmissionReason(
+        ReasonName.KNOWN_PROGRAM, f"of {name}", why, f"--include {program.option}"
+    )
 
 
 class Omission(NamedTuple):
@@ -101,7 +116,7 @@ class Omission(NamedTuple):
         for a known program, which the preview explains separately.
         """
         line = f"- leave out {self.what}: {self.names}"
-        is_explained = self.reason.name == "known_program"
+        is_explained = self.reason.name is ReasonName.KNOWN_PROGRAM
         return [line] if is_explained else [line, f"  {self.reason.explanation}"]
 
     @property
@@ -113,7 +128,7 @@ class Omission(NamedTuple):
         """The omission's fields in JSON."""
         reason = self.reason
         return {
-            "reason": reason.name,
+            "reason": reason.name.value,
             "keys": self.keys,
             "option": reason.option,
             "message": self.summary,
@@ -123,13 +138,12 @@ class Omission(NamedTuple):
 class Omissions:
     """Counts the keys that are left out."""
 
-    def __init__(self, of_programs: Mapping[str, Sequence[bytes]]) -> None:
-        """Begin by counting `of_programs`: the omitted keys of known programs, by program name."""
-        self._counts: dict[OmissionReason, ChangeCount] = {}
-        self.machine = ""
-        """The name of the user's own state machine if its state is not restored; otherwise
-        empty.
+    def __init__(self, of_programs: Mapping[str, Sequence[bytes]], machine: str | None) -> None:
+        """Begin by counting `of_programs`: the omitted keys of known programs, by program name.
+        `machine` is the name of the user's own state machine if its state is not restored.
         """
+        self._counts: dict[OmissionReason, ChangeCount] = {}
+        self.machine = machine
         for name, keys in of_programs.items():
             self.add_all(known_program(name), keys)
 
@@ -145,7 +159,7 @@ class Omissions:
         found = [
             Omission(why, one.keys, one.amount, one.names) for why, one in self._counts.items()
         ]
-        if self.machine:
+        if self.machine is not None:
             what = f"the state machine {STATE_MACHINE.detail}"
             found.append(Omission(STATE_MACHINE, 0, what, self.machine))
         return found

@@ -15,10 +15,10 @@ def lines_on_changes(changes: BackupComparison) -> list[str]:
     return lines
 
 
-def lines_on_holders(changes: BackupComparison, age: str) -> list[str]:
+def lines_on_holders(changes: BackupComparison, age: str | None) -> list[str]:
     """Return the lines about keys that are kept, left out, or restored with an expiry.
 
-    Warnings follow these lines. `age` is the backup's age as text, or empty if it is not known.
+    Warnings follow these lines. `age` is the backup's age as text, or None if it is not known.
     """
     lines = [f"- {count}" for count in changes.skipped.kept_counts if count.keys]
     if changes.new_access_keys and changes.present_facts.keys:
@@ -29,10 +29,10 @@ def lines_on_holders(changes: BackupComparison, age: str) -> list[str]:
     return lines + changes.unused_prefixes.warnings()
 
 
-def _lines_on_expiring(expiring: ExpiringKeys, age: str) -> list[str]:
+def _lines_on_expiring(expiring: ExpiringKeys, age: str | None) -> list[str]:
     lines = [f"- {count}" for count in (expiring.with_lease, expiring.with_ttl) if count.keys]
     if lines:
-        how_old = f"{age} old" if age else "as old as the file"
+        how_old = "as old as the file" if age is None else f"{age} old"
         other_option = " or --leases none" if expiring.with_lease.keys else ""
         lines.append(
             f"What comes back is {how_old}, and its timers start again. If it names a leader or an"

@@ -9,7 +9,6 @@ data.
 
 import shlex
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from typing import NamedTuple
 
 from raftudp.core.store.keys.records import KeyValue, key_value_of, record_of
@@ -57,37 +56,40 @@ class ProgramPlan(NamedTuple):
         return any(not prefix.endswith(b"/") for prefix in self.names)
 
 
-@dataclass(frozen=True)
 class ProgramKeys:
     """Plans how the restore of a backup treats the keys of known programs, such as Patroni. The
     methods raise BackupError.
     """
 
-    backup: CheckedBackup
-    chosen: tuple[bytes, ...]
-    """The values of --keep."""
-    included: tuple[str, ...]
-    """The values of --include."""
+    def __init__(
+        self, backup: CheckedBackup, chosen: tuple[bytes, ...], included: tuple[str, ...]
+    ) -> None:
+        """Prepare the planning. `chosen` has the values of --keep, and `included` those of
+        --include.
+        """
+        self._backup = backup
+        self._chosen = chosen
+        self._included = included
 
     def plan(self, source: Source, present: CheckedBackup) -> ProgramPlan:
         """Make the plan for a cluster whose current data is `present`."""
         running = present.facts.folders
         # A program that only etcd's snapshot has is moving here, and needs its keys.
-        found = running if source is Source.ETCD else {**self.backup.facts.folders, **running}
+        found = running if source is Source.ETCD else {**self._backup.facts.folders, **running}
         still_guarded = set(_still_guarded(running, present))
         # --include must not replace the guard of an earlier restore with old keys.
-        renewed = {folder for folder in still_guarded if running[folder].option in self.included}
+        renewed = {folder for folder in still_guarded if running[folder].option in self._included}
         lost = {
             folder: one
             for folder, one in found.items()
             if one.guard and (folder not in running or folder in renewed)
         }
 
-        unused = _without_keys(present, self.chosen) if lost else ()
+        unused = _without_keys(present, self._chosen) if lost else ()
         needed = {key for folder, one in lost.items() for key in _written(folder, one)}
         # Where --keep has nothing to keep, it must not open the store without the guard.
         yielding = tuple(one for one in unused if any(key.startswith(one) for key in needed))
-        chosen = tuple(one for one in self.chosen if one not in yielding)
+        chosen = tuple(one for one in self._chosen if one not in yielding)
         guarded = {
             folder: one
             for folder, one in lost.items()
@@ -96,14 +98,14 @@ class ProgramKeys:
 
         edits = self._guards(guarded)
         if yielding:
-            narrower, left_out = _around(needed, yielding, self.backup)
+            narrower, left_out = _around(needed, yielding, self._backup)
             chosen = (*chosen, *narrower)
             edits = edits | dict.fromkeys(left_out)
 
         kept = {
             folder: one
             for folder, one in found.items()
-            if one.option not in self.included and folder not in guarded
+            if one.option not in self._included and folder not in guarded
         }
         all_data = self._edited(edits), present
         of_programs, inseparable = prefixes_for(kept, all_data, chosen)
@@ -120,27 +122,31 @@ class ProgramKeys:
             *self._lines_on_programs(found, running, waiting),
             *self._lines_on_moves(found, prefixes),
         ]
-        steps = list(_next_steps(found, waiting))
         return ProgramPlan(
-            self._edited(edits), prefixes, names, notes, self._left_out(edits, found), steps
+            backup=self._edited(edits),
+            prefixes=prefixes,
+            names=names,
+            notes=notes,
+            left_out=self._left_out(edits, found),
+            next_steps=list(_next_steps(found, waiting)),
         )
 
     def _left_out(self, edits: Edits, found: Folders) -> dict[str, list[bytes]]:
         if not edits:
             return {}
         left_out: dict[str, list[bytes]] = {}
-        for key, record in records_of(self.backup):
+        for key, record in records_of(self._backup):
             if key not in edits:
                 continue
             new = edits[key]
             if new is None or key_value_of(key, new).value != key_value_of(key, record).value:
                 one = next((one for folder, one in found.items() if key.startswith(folder)), None)
-                if one is not None and one.option not in self.included:
+                if one is not None and one.option not in self._included:
                     left_out.setdefault(one.name, []).append(key)
         return left_out
 
     def _edited(self, edits: Edits) -> CheckedBackup:
-        return EditedBackup(self.backup, {**edits}) if edits else self.backup
+        return EditedBackup(self._backup, {**edits}) if edits else self._backup
 
     def _guards(self, folders: Folders) -> dict[bytes, bytes | None]:
         """Return the backup edits that write each installation's `identity` and `guard` keys. The
@@ -148,24 +154,27 @@ class ProgramKeys:
         """
         if not folders:
             return {}
-        revision = max(1, self.backup.facts.revision)
+        revision = max(1, self._backup.facts.revision)
         all_folders = tuple(folders)
 
         def new(key: bytes, value: bytes) -> bytes:
-            return record_of(revision, KeyValue(key, value, revision, revision, 1, 0))
+            item = KeyValue(
+                key, value, create_revision=revision, mod_revision=revision, version=1, lease=0
+            )
+            return record_of(revision, item)
 
         edits: dict[bytes, bytes | None] = {}
         for folder, one in folders.items():
             for name, value in ((one.identity, b""), *one.guard):
                 edits[folder + name] = new(folder + name, value)
-        for key, record in records_of(self.backup):
+        for key, record in records_of(self._backup):
             if not key.startswith(all_folders):
                 continue
             for folder in filter(key.startswith, folders):
                 one = folders[folder]
                 if key == folder + one.identity:
                     edits[key] = new(key, key_value_of(key, record).value)
-                elif one.option not in self.included and one.owns(key[len(folder) :]):
+                elif one.option not in self._included and one.owns(key[len(folder) :]):
                     edits.setdefault(key, None)
         return edits
 
@@ -177,14 +186,14 @@ class ProgramKeys:
             if not folders:
                 continue
 
-            undecided = [one for one in folders if not one.startswith(self.chosen)]
+            undecided = [one for one in folders if not one.startswith(self._chosen)]
             shown = ", ".join(map(shown_key, undecided[:EXAMPLES]))
             if len(undecided) > EXAMPLES:
                 shown += " and others"
             what = f"keys of {program.name} below {shown}"
             if not undecided:
                 yield f"Found keys of {program.name}. Because of --keep, they are not restored."
-            elif program.option in self.included:
+            elif program.option in self._included:
                 yield f"Warning: --include restores the {what}. Old ones can {program.harm}."
             else:
                 yield (
@@ -197,13 +206,13 @@ class ProgramKeys:
                 yield _line_on_loss(folder, program, is_guarded=folder in waiting)
             if len(lost) > EXAMPLES:
                 yield f"The same applies to {', '.join(map(shown_key, lost[EXAMPLES:]))}."
-            if not lost and program.steps_after_restore:
+            if not lost and program.steps_after_restore is not None:
                 yield program.steps_after_restore
 
     def _lines_on_moves(self, found: Folders, prefixes: tuple[bytes, ...]) -> list[str]:
         moving = {
             program: shown_key(folder)
-            for folder, program in self.backup.facts.folders.items()
+            for folder, program in self._backup.facts.folders.items()
             if folder not in found and not folder.startswith(prefixes)
         }
         return [
@@ -217,6 +226,7 @@ def _next_steps(found: Folders, waiting: Collection[bytes]) -> Iterator[str]:
     for program in PROGRAMS:
         names = [_cluster_name(folder) for folder in sorted(waiting) if found[folder] is program]
         if names:
+            assert program.choice_of_leader is not None, "only a program with a guard waits"
             yield program.choice_of_leader.format(name=names[0])
         if names[1:]:
             yield f"Do the same for {', '.join(names[1:])}."
@@ -234,21 +244,17 @@ def _cluster_name(folder: bytes) -> str:
 
 
 def _line_on_loss(folder: bytes, program: KnownProgram, *, is_guarded: bool) -> str:
-    name = _cluster_name(folder)
+    warning = f"Warning: this cluster has no record of who leads in {shown_key(folder)}."
+    steps = program.steps_after_loss.format(name=_cluster_name(folder))
     if is_guarded:
-        state = f"That cluster of {program.name} will wait until you choose its leader. "
-    elif program.guard:
-        state = (
-            f"Because of --keep, that cluster of {program.name} can {program.harm}. Leave out"
-            " --keep, unless you have removed that cluster."
+        waits = f"That cluster of {program.name} will wait until you choose its leader."
+        return f"{warning} {waits} {steps}"
+    if program.guard:
+        return (
+            f"{warning} Because of --keep, that cluster of {program.name} can {program.harm}. Leave"
+            " out --keep, unless you have removed that cluster."
         )
-    else:
-        state = ""
-
-    steps = program.steps_after_loss.format(name=name) if is_guarded or not state else ""
-    return (
-        f"Warning: this cluster has no record of who leads in {shown_key(folder)}. {state}{steps}"
-    )
+    return f"{warning} {steps}"
 
 
 def _written(folder: bytes, program: KnownProgram) -> list[bytes]:

@@ -181,7 +181,7 @@ def restore(
         try:
             settings.show_work("checking the backup", None)
             backup = stack.enter_context(open_backup(path))
-            if (etcd := backup.facts.etcd) is not None and etcd.refusal:
+            if (etcd := backup.facts.etcd) is not None and etcd.refusal is not None:
                 raise BackupError(etcd.refusal)
             warnings = etcd.warnings if etcd else backup.facts.data_warnings
             for warning in warnings:
@@ -247,7 +247,7 @@ def _require_restorable(planner: RestorePlanner, servers: NamedAddresses, client
 
 def _require_machine(planner: RestorePlanner, servers: NamedAddresses, client: Client) -> None:
     facts = planner.backup.facts
-    if planner.options.keys_only or not facts.machine:
+    if planner.options.keys_only or facts.machine is None:
         return
     machine = UseMachine(facts.machine, facts.machine_version)
     told = client.ask_diagnosis([address for _, address in servers])
@@ -452,13 +452,12 @@ class _Run:
         self._interrupted = RestoreOptions()
 
         cluster_id = created.cluster.cluster_id
-        self._steps = RestoreSteps(planner, cluster_id, _new_id(planner.options, settings))
+        restore_id = _new_id(planner.options, settings)
+        self._steps = RestoreSteps(planner, cluster_id, restore_id, is_closed=created.is_new)
         self._lock = RestoreLock(client, settings)
         self._present = self._present_with(settings._replace(show_work=self._show_work))
         self._requests = RestoreRequests(client)
         self._is_resumed = False
-        if created.is_new:
-            self._steps.stage = RestoreStage.CLOSED
 
     def _present_with(self, settings: CommandSettings) -> PresentData:
         cluster_id = self._created.cluster.cluster_id

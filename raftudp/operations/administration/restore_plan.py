@@ -159,12 +159,19 @@ class RestorePlanner:
             edited_out=programs.left_out,
         )
 
-        age = "" if age_ms is None else duration_text(age_ms // 1_000)
-        if age and self.backup.facts.from_member:
+        age = None if age_ms is None else duration_text(age_ms // 1_000)
+        if age is not None and self.backup.facts.from_member is not None:
             age = f"at least {age}"
         notes = lines_on_holders(changes, age)
         notes += programs.notes
-        return RestorePlan(keeping, elapsed_ms, changes, self._heading(source), notes, programs)
+        return RestorePlan(
+            keeping=keeping,
+            elapsed_ms=elapsed_ms,
+            changes=changes,
+            heading=self._heading(source),
+            notes=notes,
+            programs=programs,
+        )
 
     def check_for_empty_cluster(self) -> None:
         """Raise BackupError if no restore into an empty cluster can be planned. This is cheaper
@@ -195,7 +202,15 @@ class _NoData:
     """An empty cluster as a `CheckedBackup`."""
 
     def __init__(self, saved: BackupFacts, cluster_id: bytes) -> None:
-        self.facts = BackupFacts("", "", saved.cluster._replace(cluster_id=cluster_id), 0, 0, 0, 0)
+        self.facts = BackupFacts(
+            made_at=None,
+            made_by=None,
+            cluster=saved.cluster._replace(cluster_id=cluster_id),
+            index=0,
+            term=0,
+            keys=0,
+            size_bytes=0,
+        )
 
     def slices(self) -> Iterator[Slice]:
         return iter(())

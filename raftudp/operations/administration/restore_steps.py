@@ -122,8 +122,10 @@ class RestoreSteps:
         cluster_id: bytes,
         restore_id: int,
         *,
+        is_closed: bool = False,
         block_bytes: int = BLOCK_BYTES,
     ) -> None:
+        """`is_closed` says that the cluster was just created, and is not open to clients yet."""
         self._planner = planner
         self._cluster_id = cluster_id
         backup = self._backup = planner.backup
@@ -141,12 +143,12 @@ class RestoreSteps:
             facts.keys,
             facts.memory_bytes,
             expects_empty=False,
-            machine="" if keys_only else facts.machine,
+            machine="" if keys_only or facts.machine is None else facts.machine,
             machine_version=0 if keys_only else facts.machine_version,
             revision=facts.revision,
             epoch=facts.cluster.epoch,
         )
-        self.stage = RestoreStage.UNCHANGED
+        self.stage = RestoreStage.CLOSED if is_closed else RestoreStage.UNCHANGED
 
     def run(self, *, is_new: bool = False, is_pending: bool = False) -> Procedure[bool]:
         """Yield all steps. Returns False if there was nothing to change. Raises ClientError.

@@ -57,6 +57,12 @@ class Tally:
     error: ClientError | None = None
     """The error of the first operation that failed; None if none has failed."""
 
+    def note_failure(self, error: ClientError) -> None:
+        """Count an operation that has failed."""
+        self.errors[type(error).__name__] += 1
+        if self.error is None:
+            self.error = error
+
 
 @dataclass(slots=True)
 class Level:
@@ -256,8 +262,7 @@ class LoadGenerator:
             self._under_way -= 1
             began_us, tally = client.under_way.pop(handle)
             if isinstance(value, ClientError):
-                tally.errors[type(value).__name__] += 1
-                tally.error = tally.error or value
+                tally.note_failure(value)
                 client.failed += 1
             else:
                 tally.latencies.record(time_us - began_us)

@@ -18,14 +18,14 @@ class ProcessFailure(NamedTuple):
 
     exit_status: int
     """The exit status of the process, or -N if signal N killed it."""
-    reason: str
-    """The error that ended the process. Empty if it printed none."""
+    reason: str | None
+    """The error that ended the process. None if it printed none."""
 
     @property
     def text(self) -> str:
         """How and why the process ended, as a sentence without a subject and a full stop."""
         how = how_ended(self.exit_status)
-        return f"{how}: {self.reason.removesuffix('.')}" if self.reason else how
+        return how if self.reason is None else f"{how}: {self.reason.removesuffix('.')}"
 
     @property
     def is_permanent(self) -> bool:
@@ -40,10 +40,10 @@ def how_ended(exit_status: int) -> str:
     return f"ended with exit status {exit_status}"
 
 
-def last_error(log_file: Path) -> str:
-    """The error at the end of a replica's log, in one line. Empty if there is none."""
+def last_error(log_file: Path) -> str | None:
+    """The error at the end of a replica's log, in one line. None if there is none."""
     reasons: list[str] = []
-    for line in reversed(end_of(log_file).splitlines()):
+    for line in reversed(last_lines(log_file)):
         event = _event(line)
         if event is None and line.strip():  # the end of a traceback
             return " ".join(reasons) or line.strip()
@@ -51,17 +51,17 @@ def last_error(log_file: Path) -> str:
             if event.get("event") not in FINAL_EVENTS:
                 break
             reasons.insert(0, str(event.get("why")))
-    return " ".join(reasons)
+    return " ".join(reasons) or None
 
 
-def end_of(log_file: Path) -> str:
-    """The last `_END_BYTES` of a log; empty if it can't be read."""
+def last_lines(log_file: Path) -> list[str]:
+    """The lines in the last `_END_BYTES` of a log; no lines if it can't be read."""
     try:
         with log_file.open("rb") as log:
             log.seek(max(0, log.seek(0, os.SEEK_END) - _END_BYTES))
-            return log.read(_END_BYTES).decode(errors="backslashreplace")
+            return log.read(_END_BYTES).decode(errors="backslashreplace").splitlines()
     except OSError:
-        return ""
+        return []
 
 
 def _event(line: str) -> dict[str, object] | None:

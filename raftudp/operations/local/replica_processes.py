@@ -17,7 +17,7 @@ from raftudp.errors import ConfigurationError, RaftudpError
 from raftudp.operations.local import kept_directory
 from raftudp.operations.local.partition import Partition
 from raftudp.operations.local.ports import HOST, require_free
-from raftudp.operations.local.process_failure import ProcessFailure, end_of, last_error
+from raftudp.operations.local.process_failure import ProcessFailure, last_error, last_lines
 from raftudp.server.runtime.key_files.key_creation import create_key_file
 from raftudp.server.runtime.stopping.parent_death_signal import PARENT_VARIABLE
 from raftudp.server.runtime.stopping.stop_intent import ALL_STOP_SIGNAL
@@ -365,5 +365,5 @@ def _last_lines(replica: LocalReplica) -> str:
     where = f"\n  (all of its log: {replica.log_file})"
     if error := last_error(replica.log_file):
         return f": {error}{where}"
-    lines = end_of(replica.log_file).splitlines()[-_LOG_LINES_SHOWN:]
+    lines = last_lines(replica.log_file)[-_LOG_LINES_SHOWN:]
     return "".join(f"\n  {line}" for line in lines) + where

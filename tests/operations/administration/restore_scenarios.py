@@ -34,7 +34,11 @@ def values(target: Target) -> dict[bytes, bytes]:
 
 
 def save(
-    place: Path, operations: list[Operation], hours: int = 0, member: str = "", is_own: bool = False
+    place: Path,
+    operations: list[Operation],
+    hours: int = 0,
+    member: str | None = None,
+    is_own: bool = False,
 ) -> None:
     source = cluster_with(operations)
     source.cluster = HERE if is_own else CLUSTER

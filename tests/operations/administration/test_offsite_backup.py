@@ -129,9 +129,9 @@ def test_an_upload_keeps_the_recent_lock_of_another_user(
     assert Path("unlocked").exists() == is_unlocked
 
 
-@pytest.mark.parametrize(("machine", "tagged_keys"), [("", 0), ("Counter", None)])
+@pytest.mark.parametrize(("machine", "tagged_keys"), [(None, 0), ("Counter", None)])
 def test_an_upload_with_a_state_machine_is_not_tagged_as_empty(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, machine: str, tagged_keys: int | None
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, machine: str | None, tagged_keys: int | None
 ) -> None:
     def back_up(source: Source, path: Path, *_: object, **__: object) -> BackupFacts:
         return backed_up(source, path)._replace(keys=0, machine=machine)

@@ -170,10 +170,7 @@ class EtcdSnapshot:
             rows = self._index.execute("SELECT key, lease FROM keys ORDER BY key")
             while some := rows.fetchmany(_KEYS_AT_A_TIME):
                 keys, leases = zip(*some, strict=True)
-                empty = {
-                    lease: record_of(_LOG_INDEX, KeyValue(b"", b"", 1, 1, 1, lease))
-                    for lease in set(leases)
-                }
+                empty = {lease: _empty_record(lease) for lease in set(leases)}
                 yield RecordsSlice(keys, list(map(empty.__getitem__, leases)))
             yield from self._lease_slices()
 
@@ -306,9 +303,10 @@ class EtcdSnapshot:
             refusal=self._refusal(),
         )
 
+        version = shown_key(self._value(b"cluster", b"clusterVersion")).removesuffix(".0")
         return BackupFacts(
-            made_at="",
-            made_by=shown_key(self._value(b"cluster", b"clusterVersion")).removesuffix(".0"),
+            made_at=None,
+            made_by=version or None,
             cluster=_NO_CLUSTER,
             index=0,
             term=0,
@@ -347,7 +345,7 @@ class EtcdSnapshot:
         query = f"SELECT count(*) FROM keys WHERE {condition}"  # noqa: S608  # only constants
         return int(self._index.execute(query).fetchone()[0])
 
-    def _refusal(self) -> str:
+    def _refusal(self) -> str | None:
         lines = []
         for text, condition in _REFUSED:
             if count := self._count(condition):
@@ -357,6 +355,12 @@ class EtcdSnapshot:
                 noun = "keys" if count > 1 else "key"
                 lines.append(f"- {count} {noun} {text}: {', '.join(names)}")
         if not lines:
-            return ""
+            return None
         first = f"{self} can't be restored, because raftudp can't store these keys:"
         return "\n".join([first, *lines, "Delete or change them in etcd, and save a new snapshot."])
+
+
+def _empty_record(lease: int) -> bytes:
+    """The record of a key in an outline, which tells only the key's lease."""
+    item = KeyValue(b"", b"", create_revision=1, mod_revision=1, version=1, lease=lease)
+    return record_of(_LOG_INDEX, item)
