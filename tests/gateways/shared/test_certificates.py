@@ -14,7 +14,7 @@ from raftudp.diagnosis.certificate_reports import CertificateReport, decode_repo
 from raftudp.errors import ClientError, ConfigurationError
 from raftudp.gateways.etcd.etcd_variables import dropped_restrictions
 from raftudp.gateways.shared import tls_refusals
-from raftudp.gateways.shared.certificate import Certificate, Expiry
+from raftudp.gateways.shared.certificate import Certificate, CertificateFile, Expiry
 from raftudp.gateways.shared.client_rules import has_allowed_name
 from raftudp.gateways.shared.problem_reports import LOG_INTERVAL_S, ProblemReports
 from raftudp.gateways.shared.settings import GatewaySettings
@@ -125,7 +125,7 @@ def test_a_certificate_from_a_pipe(gateway: Gateway) -> None:
         settings = GatewaySettings((), None, Path(), tls_key_file=gateway.pair[1])
         certificate = Certificate(Path(f"/dev/fd/{read}"), settings)
         certificate.load()
-    assert certificate.expiries["certificate"].subject == "CN=server"
+    assert certificate.expiries[CertificateFile.CERTIFICATE].subject == "CN=server"
 
 
 def test_warnings_before_and_after_the_expiry(world: GatewayWorld, http: Served) -> None:
@@ -136,7 +136,7 @@ def test_warnings_before_and_after_the_expiry(world: GatewayWorld, http: Served)
     def after(*times_s: float, end_s: float = 2 * DAY_S) -> tuple[int, int, list[bool]]:
         expiry = Expiry(end_s, end_s - DAY_S, "CN=a", Path("/tls.crt"))
         for now_s in times_s:
-            world.run(warnings.update({"certificate": expiry}, now_s))
+            world.run(warnings.update({CertificateFile.CERTIFICATE: expiry}, now_s))
         early, late = (len(world.lines(f"certificate_{one}")) for one in ("expiring", "expired"))
         reports = decode_reports(filter(None, [world.store.value(key)]))
         return early, late, [report.has_expired for report in reports]

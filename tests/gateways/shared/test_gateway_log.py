@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from prometheus_client import CollectorRegistry, Counter, Histogram, generate_latest
 
+from raftudp.gateways.shared.access.rights import KeyRight
 from raftudp.gateways.shared.access_log import denial_fields
 from raftudp.gateways.shared.audit_words import Operation, Outcome
 from raftudp.gateways.shared.gateway_log import GatewayLog
@@ -48,7 +49,7 @@ def test_different_keys_have_different_texts() -> None:
 
 
 def test_a_denied_key_is_text() -> None:
-    fields = denial_fields("read", b"\xfe", b"\xff")
+    fields = denial_fields(KeyRight.READ, b"\xfe", b"\xff")
 
     assert fields == {"right": "read", "key": r"\xfe", "range_end": r"\xff"}
 
