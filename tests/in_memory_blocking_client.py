@@ -54,7 +54,7 @@ def all_clients_at(cluster: InMemoryCluster) -> AbstractContextManager[object]:
 def stop(cluster: InMemoryCluster, *names: str) -> InMemoryCluster:
     """End these replicas, as `Client.stop` does: they answer neither replicas nor clients."""
     for name in names:
-        cluster.nodes[name].replica.service.administration.stop_requested = True
+        cluster.nodes[name].replica.stop_requested = True
         cluster.cut_off.add(name)
     return cluster
 

@@ -4,14 +4,13 @@ changes of the store.
 
 from collections.abc import Sequence
 
-from raftudp.core.consensus.inputs import (
-    Input,
-)
+from raftudp.core.consensus.inputs import Input
 from raftudp.core.consensus.outputs import Outputs
 from raftudp.core.consensus.server import Server
 from raftudp.core.consensus.vocabulary import Entry, Index
 from raftudp.core.store.state_machine import ReplicatedState
-from raftudp.server.replica.applier import Applier
+from raftudp.formats.wire.client_messages import RefusalReason
+from raftudp.server.replica.applier import Applied, Applier, Interruption
 from raftudp.server.replica.housekeeping import Housekeeping
 from raftudp.server.replica.machine_pacing import MachinePacing
 from raftudp.server.replica.scheduling.alarms import NOW
@@ -50,12 +49,16 @@ class CommittedEntries:
         """Decides which committed entries are applied. None without a user's state machine."""
         if state_machine.own_machine.latest is not None:
             self._pacing = MachinePacing(server, state_machine, service.writes, self._applier)
-            service.administration.skip_refusal = self._pacing.skip_refusal
 
     @property
     def stopped_at(self) -> Index:
         """The log index of the command for which a user's state machine lacks memory; or 0."""
         return 0 if self._pacing is None else self._pacing.stopped_at
+
+    def skip_refusal(self, index: Index, now_us: int) -> RefusalReason | None:
+        """Return the reason to refuse an administrator's request to skip the command at `index`.
+        Returns None if the core is to decide."""
+        return None if self._pacing is None else self._pacing.skip_refusal(index, now_us)
 
     def next_step_us(self) -> int:
         """The time at which the Raft core must next run, either for one of its timers or because
@@ -88,34 +91,37 @@ class CommittedEntries:
         """
         if committed:
             self._committed = first + len(committed) - 1
-        applied = self._state_machine.last_applied
         if self._budget.commands <= 0:
             return
-        if first != applied + 1 or not committed:
-            count = min(self._committed - applied, self._budget.commands)
-            first, committed = self._server.latest_entries(applied + count, count)
-            assert first == applied + 1, "the log has all entries that are not applied"
-        self._applier.apply(committed, self._budget.commands, now_us)
-        self._note_applied(self._applier.work, now_us)
+
+        last_applied = self._state_machine.last_applied
+        if first != last_applied + 1 or not committed:
+            count = min(self._committed - last_applied, self._budget.commands)
+            first, committed = self._server.latest_entries(last_applied + count, count)
+            assert first == last_applied + 1, "the log has all entries that are not applied"
+
+        applied = self._applier.apply(committed, self._budget.commands, now_us)
+        self._note_applied(applied, now_us)
 
     def _apply_paced(self, pacing: MachinePacing, now_us: int) -> bool:
-        news, work = pacing.advance(self._budget.commands, now_us)
+        news, applied = pacing.advance(self._budget.commands, now_us)
         self._core_inputs += news
-        self._note_applied(work, now_us)
-        self._availability.is_stopped = bool(pacing.stopped_at)
+        self._note_applied(applied, now_us)
         return bool(pacing.stopped_at and news)
 
-    def _note_applied(self, work: int, now_us: int) -> None:
+    def _note_applied(self, applied: Applied, now_us: int) -> None:
         """Subtract the work of applied commands from the budget, and notify the components that
         react to changes of the store."""
-        self._budget.commands -= work
-        if self._applier.has_paused:
-            self._applier.has_paused = False
+        self._budget.spend_commands(applied.work)
+        if applied.interruption is Interruption.PAUSE:
             self._budget.end_commands()
+
         if self._state_machine.restore is not None or self._renewals.followed:
             allowance = min(self._budget.answers, self._budget.share // 2)
-            self._budget.answers -= self._renewals.advance(
+            work = self._renewals.advance(
                 self._server.commit_index, allowance, now_us, leads=self._availability.leads
             )
+            self._budget.spend_answers(work)
+
         self._service.note_changes(now_us)
         self._housekeeping.note_changes(now_us)

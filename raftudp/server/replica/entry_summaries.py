@@ -35,7 +35,9 @@ def summarised(entries: Sequence[Entry]) -> list[SummarisedEntry]:
     term = 0
     for entry in entries:
         # The last part of a large command begins in the middle of a value.
-        text = "" if is_rest and entry.kind is EntryKind.COMMAND else _summary(entry, term)
+        is_last_part = is_rest and entry.kind is EntryKind.COMMAND
+        summary = None if is_last_part else _summary(entry, term)
+        text = summary or ""  # the wire has no None
         if len(text) > SUMMARY_CHARACTERS:
             text = f"{text[: SUMMARY_CHARACTERS - 3]}..."
         found.append(SummarisedEntry(entry.term, entry.kind.name.lower(), text))
@@ -44,7 +46,7 @@ def summarised(entries: Sequence[Entry]) -> list[SummarisedEntry]:
     return found
 
 
-def _summary(entry: Entry, previous_term: int) -> str:
+def _summary(entry: Entry, previous_term: int) -> str | None:
     match entry.kind, entry.data:
         case EntryKind.COMMAND, bytes(data):
             return _of_command(data)
@@ -61,12 +63,12 @@ def _summary(entry: Entry, previous_term: int) -> str:
         case _, Skip(skipped):
             return f"skip index {skipped}"
         case _:
-            return ""
+            return None
 
 
-def _of_command(data: bytes) -> str:
+def _of_command(data: bytes) -> str | None:
     if (kind := operation_type(data)) is None:
-        return ""
+        return None
 
     letters = (f" {one.lower()}" if one.isupper() else one for one in kind.__name__)
     verb = _VERBS.get(kind) or "".join(letters).lstrip()
@@ -78,7 +80,7 @@ def _of_command(data: bytes) -> str:
     try:
         operation = decode_command(data).operation
     except DecodeError:
-        return ""
+        return None
 
     match operation:
         case DeletePrefix(prefix):
@@ -93,14 +95,14 @@ def _of_command(data: bytes) -> str:
     return f"{verb}: {', '.join(steps)}" if steps else verb
 
 
-def _of_step(step: Step | Txn) -> str:
+def _of_step(step: Step | Txn) -> str | None:
     match step:
         case PutKey(key):
             return f"put {_shown(key)}"
         case DeleteRange(key, end):
             return f"delete {'from ' if end else ''}{_shown(key)}"
         case _:
-            return ""
+            return None
 
 
 def _shown(key: bytes) -> str:

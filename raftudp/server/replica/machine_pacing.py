@@ -8,10 +8,9 @@ from raftudp.core.consensus.skipping import Applicable
 from raftudp.core.consensus.state import NEVER
 from raftudp.core.consensus.vocabulary import Index
 from raftudp.core.store.state_machine import ReplicatedState
-from raftudp.core.store.user_machine.runner import MachineOutOfMemory
 from raftudp.formats.wire.client_messages import RefusalReason
 from raftudp.server.replica.admin.skip_requests import SkipRequests
-from raftudp.server.replica.applier import AT_ONCE, Applier
+from raftudp.server.replica.applier import AT_ONCE, Applied, Applier, Interruption
 from raftudp.server.replica.requests.write_requests import WriteRequests
 from raftudp.server.replica.scheduling.retries import RETRY_US_MINIMUM, RetryPause
 
@@ -54,39 +53,37 @@ class MachinePacing:
         self.next_deadline_us = now_us
         return self._skip_requests.refusal(now_us)
 
-    def advance(self, allowance: int, now_us: int) -> tuple[list[Input], int]:
+    def advance(self, allowance: int, now_us: int) -> tuple[list[Input], Applied]:
         """Apply the next committed entries. Returns the inputs for the core (progress, failure
-        or a handover of leadership), and the units of work used."""
+        or a handover of leadership), and what was applied."""
         store = self._state_machine
-        work = 0
+        applied = Applied(work=0)
         entries, is_skipped = self._applicable()
         handover: list[Input] = []
         may_apply = not self.stopped_at or self._pause.is_over(now_us)
 
         if is_skipped:
             with store.skipping_next():
-                self._applier.apply(entries, AT_ONCE, now_us)
-            work = self._applier.work
+                applied = self._applier.apply(entries, AT_ONCE, now_us)
             self._writes.refuse_pending(now_us)  # clients send the calls again that were left out
         elif entries and may_apply:
-            try:
-                self._applier.apply(entries, allowance, now_us)
-            except MachineOutOfMemory:
+            applied = self._applier.apply(entries, allowance, now_us)
+            if applied.interruption is Interruption.OUT_OF_MEMORY:
                 handover = self._handle_failure(now_us)
-            work = self._applier.work
 
         self.next_deadline_us = NEVER
         if self._applicable().entries:
             self.next_deadline_us = self._pause.deadline_us if self.stopped_at else now_us
-        work += self._continue_skip_check(allowance - work, now_us)
+        check_work = self._continue_skip_check(allowance - applied.work, now_us)
+        applied = applied._replace(work=applied.work + check_work)
 
         # A retry that has begun may succeed, so the core must not append a SKIP entry meanwhile.
         has_failed = bool(self.stopped_at) and not store.is_applying
-        applied = EntriesApplied(store.last_applied, has_failed)
-        if applied == self._reported:
-            return handover, work
-        self._reported = applied
-        return [applied, *handover], work
+        progress = EntriesApplied(store.last_applied, has_failed)
+        if progress == self._reported:
+            return handover, applied
+        self._reported = progress
+        return [progress, *handover], applied
 
     def _applicable(self) -> Applicable:
         """The entries to apply next. The core decides whether a command may begin. One that has

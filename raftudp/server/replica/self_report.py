@@ -1,7 +1,6 @@
 """What a replica says about itself: its state, and the answers to questions that need no leader."""
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from typing import Final, NamedTuple, assert_never
 
 from raftudp.core.consensus.outputs import ServerStatus
@@ -45,25 +44,36 @@ class Identity(NamedTuple):
     started_us: int
 
 
-@dataclass(eq=False)
 class SelfReport:
     """Derives a replica's state, and answers requests about the replica itself, such as
     `Status`.
     """
 
-    server: Server
-    state_machine: ReplicatedState
-    identity: Identity
-    durability: Durability
-    events: EventHistory
-    digests: Digests
-    expects_cluster: Callable[[], bool]
-    machine_stopped_at: Callable[[], Index]
-    _joined_at: Index | None = None
-    """The last log index when this server was first seen as a voting member. Lower if the log
-    was truncated since. None until it is a voter in a committed membership, and after its
-    removal.
-    """
+    def __init__(
+        self,
+        server: Server,
+        state_machine: ReplicatedState,
+        *,
+        identity: Identity,
+        durability: Durability,
+        events: EventHistory,
+        digests: Digests,
+        expects_cluster: Callable[[], bool],
+        machine_stopped_at: Callable[[], Index],
+    ) -> None:
+        self._server = server
+        self._state_machine = state_machine
+        self.identity: Final = identity
+        self._durability = durability
+        self._events = events
+        self._digests = digests
+        self._expects_cluster = expects_cluster
+        self._machine_stopped_at = machine_stopped_at
+        self._joined_at: Index | None = None
+        """The last log index when this server was first seen as a voting member. Lower if the log
+        was truncated since. None until it is a voter in a committed membership, and after its
+        removal.
+        """
 
     def note_status(self, status: ServerStatus) -> None:
         """Record the log index at which this server became a voting member, or clear it if the
@@ -83,25 +93,25 @@ class SelfReport:
             return replica_states.OUTDATED
 
         if status.cluster is None:
-            if status.is_everyone_empty and self.expects_cluster():
+            if status.is_everyone_empty and self._expects_cluster():
                 return "total-loss"
-            knows_of_one = self.expects_cluster() or status.cluster_seen is not None
+            knows_of_one = self._expects_cluster() or status.cluster_seen is not None
             return replica_states.CATCHING_UP if knows_of_one else replica_states.NOT_INITIALISED
         if status.leader is None:
             return "no-quorum"
-        if self._joined_at is None or self.state_machine.last_applied < self._joined_at:
+        if self._joined_at is None or self._state_machine.last_applied < self._joined_at:
             return replica_states.CATCHING_UP
-        return replica_states.CATCHING_UP if self.machine_stopped_at() else "ready"
+        return replica_states.CATCHING_UP if self._machine_stopped_at() else "ready"
 
     def hello(self, request: int, status: ServerStatus) -> wire.HelloAnswer:
         """The answer to a Hello."""
         return wire.HelloAnswer(
-            request,
-            self.identity.process,
-            leader_hint(status),
-            status.is_open,
-            wire.PROTOCOL,
-            self.state_machine.level,
+            request=request,
+            process=self.identity.process,
+            leader=leader_hint(status),
+            is_open=status.is_open,
+            protocol=wire.PROTOCOL,
+            level=self._state_machine.level,
         )
 
     def answer(
@@ -118,14 +128,14 @@ class SelfReport:
             case HistoryRequest():
                 return self._tell_history(request, now_us)
             case DigestRequest():
-                return self.digests.answer(request, now_us)
+                return self._digests.answer(request, now_us)
             case admin_wire.RestoreRequest(number):
                 return self._tell_restore(number)
             case _:
                 assert_never(request)
 
     def _tell_restore(self, request: int) -> admin_wire.RestoreAnswer:
-        state = self.state_machine
+        state = self._state_machine
         if state.restore is None:
             return admin_wire.RestoreAnswer(request, 0, False, 0, ())
         begin = state.restore.begin
@@ -134,36 +144,36 @@ class SelfReport:
         return admin_wire.RestoreAnswer(request, begin.restore_id, keys_only, *begin.keeping)
 
     def _tell_history(self, request: HistoryRequest, now_us: int) -> HistoryAnswer:
-        first, entries = self.server.latest_entries(request.last_index, request.entries_maximum)
+        first, entries = self._server.latest_entries(request.last_index, request.entries_maximum)
         told: Sequence[LogEntry | admin_wire.SummarisedEntry]
         if request.with_summaries:
-            _, before = self.server.latest_entries(first - 1, 1)  # it may be a part of a command
+            _, before = self._server.latest_entries(first - 1, 1)  # it may be a part of a command
             told = summarised(before + entries)[len(before) :]
         else:
             told = [LogEntry(entry.term, entry.kind.name.lower()) for entry in entries]
 
         return HistoryAnswer(
             request.request,
-            self.server.status(now_us).commit_index,
+            self._server.status(now_us).commit_index,
             first,
             tuple(told),
-            self.events.latest(now_us),
+            self._events.latest(now_us),
         )
 
     def describe(self, request: int, now_us: int) -> StatusAnswer:
         """The whole status, as an administrator gets it."""
-        status = self.server.status(now_us)
+        status = self._server.status(now_us)
         return StatusAnswer(
             request=request,
             name=status.identity.name,
             instance_id=status.identity.instance_id,
             role=ROLE_NAMES[status.role],
             state=self.state_of(status),
-            durability=self.durability,
+            durability=self._durability,
             term=status.term,
             leader=leader_hint(status),
             commit_index=status.commit_index,
-            last_applied=self.state_machine.last_applied,
+            last_applied=self._state_machine.last_applied,
             last_log_index=status.last_log_index,
             last_log_term=status.last_log_term,
             is_dismissed=status.is_dismissed,

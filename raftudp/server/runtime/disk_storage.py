@@ -4,9 +4,11 @@ that to another thread otherwise.
 """
 
 from collections.abc import Callable, Sequence
+from functools import cached_property
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from raftudp.common.histogram import Histogram
 from raftudp.core.consensus.log import entry_sizes
 from raftudp.core.consensus.outputs import Outputs
 from raftudp.core.consensus.vocabulary import Entry, Index, ServerId
@@ -42,7 +44,7 @@ class DiskStorage:
         """`instance`: the instance that was recovered, if any. `snapshot_bytes`: the size of its
         snapshot.
         """
-        self.writer = writer
+        self._writer = writer
         self._identity = None if instance is None else instance.identity
         self._own: SnapshotFileStream | None = None
         self._arriving: SnapshotFileStream | None = None
@@ -74,7 +76,7 @@ class DiskStorage:
     def take_identity(self, identity: ServerId) -> None:
         """Begin to store the data of a new, empty instance with this identity."""
         self._identity = identity
-        self.writer.begin(identity)
+        self._writer.begin(identity)
 
     # ---- Storage
 
@@ -90,19 +92,19 @@ class DiskStorage:
             self._arriving = None
             assert stream is not None
             stream.finish()
-            self.writer.adopt(stream, installed.index)
+            self._writer.adopt(stream, installed.index)
             self._note_snapshot(stream.given_bytes, self._log_cost_bytes)
 
         writing = writing_of(outputs, self._identity)
         self._log_cost_bytes += writing.size_bytes + DISK_ENTRY_COST_BYTES * len(outputs.entries)
         self.is_due = self._log_cost_bytes >= self._due_cost_bytes
-        self.writer.write(writing)
+        self._writer.write(writing)
         return False
 
     def set_aside(self) -> None:
         """The instance has ended: set its files aside, after all earlier writes."""
         self._note_snapshot(0, self._log_cost_bytes)
-        self.writer.set_aside()
+        self._writer.set_aside()
 
     # ---- SnapshotFiles
 
@@ -131,19 +133,19 @@ class DiskStorage:
         """Write `entries`, the whole log after `index`, again. Unless `index` is 0, the snapshot of
         the next `begin_own` completes the rewrite.
         """
-        self.writer.begin_rewrite(index, entries)
+        self._writer.begin_rewrite(index, entries)
         if not index:
             self._finish_rewrite(None, index)
 
     def _finish_rewrite(self, stream: SnapshotFileStream | None, index: Index) -> None:
         self.needs_rewrite = False
-        self.writer.finish_rewrite(stream, index)
+        self._writer.finish_rewrite(stream, index)
 
     def begin_own(self) -> SnapshotFileStream:
         """Start to save a snapshot of this replica's own store."""
         self._cost_at_own_bytes = self._log_cost_bytes
         self._is_own_rewrite = self.needs_rewrite
-        self._own = self.writer.stream()
+        self._own = self._writer.stream()
         return self._own
 
     def finish_own(self, index: Index) -> None:
@@ -157,12 +159,12 @@ class DiskStorage:
         if self._is_own_rewrite:
             self._finish_rewrite(stream, index)
         else:
-            self.writer.adopt(stream, index)
+            self._writer.adopt(stream, index)
         self._note_snapshot(stream.given_bytes, self._cost_at_own_bytes)
 
     def begin_received(self) -> SnapshotFileStream:
         """Start to save a snapshot that a leader sends."""
-        self._arriving = self.writer.stream()
+        self._arriving = self._writer.stream()
         return self._arriving
 
     # ---- for the event loop
@@ -173,7 +175,7 @@ class DiskStorage:
         Returns the names of files that were just found lost, no names if their rewrite has just
         become durable, and None otherwise.
         """
-        lost = self.writer.lost_files
+        lost = self._writer.lost_files
         if lost is not self._lost_files and (lost or self._lost_files):
             self._lost_files = lost
             self.needs_rewrite = bool(lost)
@@ -181,13 +183,49 @@ class DiskStorage:
 
         if not lost and now_us >= self._check_due_us:
             self._check_due_us = now_us + FILE_CHECK_INTERVAL_US
-            self.writer.check_files()
+            self._writer.check_files()
         return None
+
+    @cached_property
+    def take_direct_write(self) -> Callable[[], Callable[[], None] | None]:
+        """A function that returns the disk write that the event loop must make itself, or None. The
+        event loop writes directly only to a fast disk.
+        """
+        return self._writer.take_direct_write
+
+    @cached_property
+    def take_durable(self) -> Callable[[], int]:
+        """A function that returns the number of writes that have become durable since its last
+        call. It raises StorageError if a write has failed.
+        """
+        return self._writer.take_durable
+
+    @property
+    def latest_write_us(self) -> int:
+        """How long the latest write took to become durable."""
+        return self._writer.latest_write_us
+
+    @property
+    def slowest_write_us(self) -> int:
+        """The duration of the slowest recent write. 0 if all recent slow writes together took less
+        than `SLOW_WRITES_US_MINIMUM`.
+        """
+        return self._writer.slowest_write_us
+
+    def measure_wait_us(self, now_us: int) -> int:
+        """Return the age of the oldest unfinished write, in microseconds. Call this several times a
+        second.
+        """
+        return self._writer.measure_wait_us(now_us)
+
+    def write_durations(self) -> Histogram:
+        """A histogram of the times that writes took to become durable."""
+        return self._writer.write_durations()
 
     def close(self) -> None:
         """Write everything that is left and close the files. Raises StorageError if that fails."""
-        self.writer.close()
-        self.writer.take_durable()
+        self._writer.close()
+        self._writer.take_durable()
 
 
 class OpenedDisk(NamedTuple):
@@ -214,10 +252,7 @@ def open_disk(
     try:
         directory = DataDirectory(path)
         recovery = recover(directory.files, server, make_state_machine)
-        snapshot_bytes = 0
-        if recovery.instance is not None and recovery.instance.state.base.index:
-            name = snapshot_name(recovery.instance.state.base.index)
-            snapshot_bytes = (path / name).stat().st_size
+        snapshot_bytes = _snapshot_bytes(path, recovery.instance)
     except ConfigurationError as error:
         raise ConfigurationError.of_setting("data_directory", f"{path}: {error}") from error
     except OSError as error:
@@ -236,6 +271,14 @@ def open_disk(
         find_lost_lock_file=directory.find_lost,
     )
     return OpenedDisk(directory, recovery, DiskStorage(writer, recovery.instance, snapshot_bytes))
+
+
+def _snapshot_bytes(path: Path, instance: StoredInstance | None) -> int:
+    """The size of the recovered instance's snapshot in the directory `path`; 0 without one."""
+    index = 0 if instance is None else instance.state.base.index
+    if not index:
+        return 0
+    return (path / snapshot_name(index)).stat().st_size
 
 
 def _cost_bytes(entries: Sequence[Entry]) -> int:

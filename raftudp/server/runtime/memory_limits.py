@@ -30,7 +30,7 @@ def follow_memory_limit(
     memory_bytes = memory_maximum()
     fitting_bytes = default_data_bytes_maximum(memory_bytes)
     data_bytes = min(fitting_bytes, configuration.data_bytes_maximum)
-    if data_bytes != replica.service.writes.data_limit.bytes_maximum:
+    if data_bytes != replica.data_limit.bytes_maximum:
         replica.limit_data(data_bytes)
         telemetry.log_event(
             logging.INFO,

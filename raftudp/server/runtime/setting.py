@@ -1,7 +1,8 @@
-"""How a setting of a replica is declared, and the click types that only a replica needs."""
+"""How a setting of a replica is declared, and the types of values that only a replica needs."""
 
 from collections.abc import Callable
 from dataclasses import field
+from enum import StrEnum
 from typing import Any, Final, Literal, NamedTuple
 
 import click
@@ -32,6 +33,27 @@ class Setting(NamedTuple):
 def setting(*arguments: Any, **attributes: Any) -> Any:
     """A field of a dataclass that gets the value of the `Setting` with these arguments."""
     return field(metadata={Setting: Setting(*arguments, **attributes)})
+
+
+class OnStop(StrEnum):
+    """What a replica does with its membership when it is told to stop."""
+
+    RETURN = "return"
+    LEAVE = "leave"
+    AUTO = "auto"
+    """Leave if Kubernetes scales the StatefulSet down, and otherwise return."""
+
+
+class LogFormat(StrEnum):
+    """The format of the log on standard output."""
+
+    AUTO = "auto"
+    """`CONSOLE` on a terminal, and `JSON` elsewhere."""
+    JSON = "json"
+    TEXT = "text"
+    """Sentences."""
+    CONSOLE = "console"
+    """Sentences, with all fields."""
 
 
 class WholeNumber(click.IntRange):

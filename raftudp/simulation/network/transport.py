@@ -2,7 +2,7 @@
 encrypted as in the product. The run's seed decides which transport is used.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple, cast
 
 from raftudp.client.session.roster import AnswerSource
@@ -165,6 +165,15 @@ class EncryptedTransport:
             cast("UdpSocket", self),
             cast("AddressBook", self),
         )
+        self._transport.diagnose_with(self)
+
+    def latest_figures(self) -> Mapping[str, int]:
+        """The measured values of the process. Takes the place of the status publisher."""
+        return self._process.figures
+
+    def timed_figures(self, _now_us: int, /) -> Mapping[str, int]:
+        """Empty, because no measured value of a simulated process depends on the time."""
+        return {}
 
     def take_identity(self, identity: ServerId) -> None:
         """Send and receive further datagrams as the server `identity`."""
@@ -200,15 +209,14 @@ class EncryptedTransport:
         self._content = None
 
     def send_answers(self, answers: Sequence[AnswerTo]) -> None:
-        self._transport.cluster = self._process.state.cluster
+        self._transport.take_cluster(self._process.state.cluster)
         self._transport.send_answers(answers)
 
     def open(
         self, packets: Sequence[object]
     ) -> tuple[Sequence[AddressedMessage], Sequence[ReceivedRequest]]:
         """The messages and requests in these packets."""
-        self._transport.cluster = self._process.state.cluster
-        self._transport.figures = self._process.figures
+        self._transport.take_cluster(self._process.state.cluster)
         datagrams = [cast("EncryptedPacket", packet) for packet in packets]
         return self._transport.open_batch(
             [(each.data, (each.source, 0)) for each in datagrams], self._process.now_us()

@@ -140,7 +140,7 @@ class Administrator:
     def resume(self, *names: str) -> None:
         """These stopped replicas come back with their data."""
         for name in names:
-            self.cluster.nodes[name].replica.service.administration.stop_requested = False
+            self.cluster.nodes[name].replica.stop_requested = False
             self.cluster.cut_off.discard(name)
 
     def wipe(self, *names: str) -> None:

@@ -21,7 +21,7 @@ from raftudp.formats.encoding.snapshots import SnapshotDecoder
 from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
 from raftudp.limits import REPEATED_WITHIN_US, UNAPPLIED_SHARES_MAXIMUM
-from raftudp.server.replica.applier import Applier
+from raftudp.server.replica.applier import Applied, Applier
 from raftudp.server.replica.received import ReceivedRequest
 from raftudp.server.replica.requests import intake, range_requests, write_admission
 from raftudp.server.replica.scheduling.alarms import NOW
@@ -70,7 +70,7 @@ def test_background_work_grows_with_the_other_work() -> None:
     granted = []
     for foreground in (0, 1_000, 50_000):
         budget = WorkBudget(0)
-        budget.requests -= foreground
+        budget.spend_requests(foreground)
         budget.grant_background(is_idle=False)
         granted.append((budget.reads, budget.housekeeping))
         assert budget.work == foreground
@@ -80,7 +80,7 @@ def test_background_work_grows_with_the_other_work() -> None:
 def test_a_large_step_of_background_work_is_paid_back() -> None:
     """But no more than one share of it. The debt does not count as work again."""
     budget = WorkBudget(0)
-    budget.reads -= 100_000
+    budget.spend_reads(100_000)
     assert budget.work == 100_000
     iterations = 0
     while budget.reads <= 0:
@@ -311,10 +311,10 @@ def test_a_backlog_of_puts_is_applied_one_share_at_a_time(
     first = replica.last_applied
 
     while (applied := replica.last_applied - first) < len(entries):
-        applier.apply(entries[applied:], SHARE, cluster.now_us)
+        work, _ = applier.apply(entries[applied:], SHARE, cluster.now_us)
 
         assert replica.last_applied - first - applied <= SHARE // PUT_WORK
-        assert 0 < applier.work < SHARE + 2 * COMMAND_WORK
+        assert 0 < work < SHARE + 2 * COMMAND_WORK
 
 
 # ---- snapshots
@@ -341,7 +341,7 @@ def test_a_snapshot_begins_between_commands() -> None:
     client.execute(set_all(b"2nd"))
     cluster.cut_off.clear()
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(leader.replica._committed._applier, "apply", lambda *_: None)
+        patch.setattr(leader.replica._committed._applier, "apply", lambda *_: Applied(work=0))
         iterate_until(cluster, lambda: leader.replica._snapshots.awaits_pause)
     state = follower.state
     old_store = follower.state.store
@@ -373,7 +373,7 @@ def test_a_snapshot_replaces_the_store_in_the_middle_of_work(activity: str) -> N
     old_store = state.store
     waiting = 0
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(follower.replica._committed._applier, "apply", lambda *_: None)
+        patch.setattr(follower.replica._committed._applier, "apply", lambda *_: Applied(work=0))
         for _ in range(10_000):
             cluster.now_us += 100
             leader.iterate([], [], cluster.now_us)

@@ -250,7 +250,7 @@ def test_a_follower_applies_what_its_own_limit_would_refuse() -> None:
     nodes = writer.replicas.nodes.values()
     for node in nodes:
         if node is not writer.leader:
-            node.replica.service.writes.data_limit.bytes_maximum = 1
+            node.replica.limit_data(1)
     assert writer.write(Put(b"k", VALUE)) is Outcome.DONE
     writer.replicas.run(1_000_000)
     assert [node.replica.state_machine.size_bytes for node in nodes] == [1 + len(VALUE)] * 3
@@ -261,7 +261,7 @@ def test_only_a_leader_says_that_the_store_is_full() -> None:
     writer = Writer()
     writer.client.command(writer.leader, RaiseLevel(1))
     follower = writer.replicas.follower()
-    follower.replica.service.writes.data_limit.bytes_maximum = 1
+    follower.replica.limit_data(1)
     for operation in (Put(b"k", VALUE), Transaction((), ((b"k", VALUE),), ())):
         write = writer.client.write(follower, {1: operation})
         refused = writer.client.ask(follower, write, WriteRefused)

@@ -51,7 +51,7 @@ def test_a_granted_read_waits_until_its_index_is_applied() -> None:
         turns=WorkQueues(budget, 1),
         budget=budget,
         unapplied=UnappliedCommands(store, lambda *_: (1, [])),
-        release=HistoryRelease(store),
+        release=HistoryRelease(store, lambda: 0),
     )
     reads.receive(ORIGIN, Read(False, (GetRequest(5, b"a"),)), False, 0)
     requested = reads.start_round(0)

@@ -202,7 +202,7 @@ def test_only_the_marker_shows_a_total_loss() -> None:
     cluster.run(ELECTION_US)
     assert {node.replica.state(cluster.now_us) for node in cluster.nodes.values()} == {"total-loss"}
     node = cluster.nodes["ss-0"]
-    assert node.replica.service.availability.is_total_loss
+    assert node.replica.service.availability._is_total_loss
     cluster.cut_off.add("ss-1")
     cluster.run(10 * ELECTION_US)
     assert node.replica.state(cluster.now_us) == "returning"
@@ -214,10 +214,10 @@ def test_a_new_cluster_after_a_total_loss_serves() -> None:
     for node in cluster.nodes.values():
         node.replica.expects_cluster = True
     cluster.run(ELECTION_US)
-    assert all(node.replica.service.availability.is_total_loss for node in cluster.nodes.values())
+    assert all(node.replica.service.availability._is_total_loss for node in cluster.nodes.values())
     cluster.create_cluster()
     assert not any(
-        node.replica.service.availability.is_total_loss for node in cluster.nodes.values()
+        node.replica.service.availability._is_total_loss for node in cluster.nodes.values()
     )
     client = cluster.connect()
     leader = cluster.leader()

@@ -28,6 +28,7 @@ from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
 from raftudp.formats.wire.codec import decode_answer, encode_message
 from raftudp.limits import LOCK_PREFIX, TOKEN_RECORD_PREFIX
+from raftudp.server.replica.applier import Applied
 from raftudp.server.replica.snapshots.compaction import Compaction
 from raftudp.server.runtime.log.restore_log import PLACEHOLDER_UPDATES, RestoreLog
 from raftudp.server.runtime.log.telemetry import Telemetry
@@ -257,7 +258,7 @@ def test_a_replica_that_has_not_applied_the_opening_does_not_look_empty(
     new = InMemoryCluster(3).create_cluster(is_open=False)
     client = InMemoryClient(new)
     follower = new.follower()
-    monkeypatch.setattr(follower.replica._committed._applier, "apply", lambda *_: None)
+    monkeypatch.setattr(follower.replica._committed._applier, "apply", lambda *_: Applied(work=0))
     client.command(new.leader(), admin_wire.OpenForRestore(CLUSTER))
     while not follower.replica.latest_status.is_open:
         new.now_us = new.leader().replica.next_deadline()

@@ -124,7 +124,7 @@ def test_calls_do_not_end_the_pause(monkeypatch: pytest.MonkeyPatch) -> None:
     retries = SaveRetries()
 
     for now_us in range(5):
-        assert not retries.is_savable(machine, now_us)
+        assert not retries.try_to_save(machine, now_us)
         machine.apply(b"a")
 
     assert save.call_count == 1

@@ -111,7 +111,7 @@ def test_a_total_loss_is_reported_to_all_clients() -> None:
         service.sender.send(0, cluster.now_us)
         return client.take(node)
 
-    service.availability.is_total_loss = True
+    service.note_step(node.replica._server, cluster.now_us, is_total_loss=True)
     write = client.write(node, {1: Put(b"k", b"v")})
     read = Read(False, (GetRequest(2, b"k"),))
     for request in (Hello(1), read, list_of(3, b"", 9, stale=True), write):

@@ -65,7 +65,7 @@ class Switching:
             Command(bytes(16), 0, 0, 0, one) if type(one) in c.OF_LEADERS else write(number, one)
             for number, one in enumerate(operations, 100)
         ]
-        self.lookahead.inherited_index = self.lookahead.switch + inherited
+        self.lookahead.note_leadership(self.lookahead.switch + inherited)
         early = self.lookahead.follow(entries_of(commands), 10**9)
         finish(self._steps)
         answered = []
@@ -104,7 +104,7 @@ def test_rights_are_not_read_during_a_switch_that_an_earlier_leader_may_have_fin
     lookahead = Switching().lookahead
     token = TOKEN_RECORD_PREFIX + b"a"
     assert not lookahead.may_read_rights(token)
-    lookahead.inherited_index -= 1
+    lookahead.note_leadership(lookahead.switch - 1)
     assert lookahead.may_read_rights(token)
 
 

@@ -86,7 +86,7 @@ def test_live_needs_a_recent_iteration(served: Served) -> None:
         status, text = served.get(page)
         assert status == 503
         assert "starting" in text
-    served.health.snapshot = PICTURE
+    served.health.publish(PICTURE)
     assert served.get("/livez")[0] == 200
     served.now_us = PICTURE.iteration_us + LIVE_WITHIN_US
     assert served.get("/livez")[0] == 200
@@ -97,21 +97,21 @@ def test_live_needs_a_recent_iteration(served: Served) -> None:
 
 def test_ready_says_why_not(served: Served) -> None:
     """The body names the state and what it lacks."""
-    served.health.snapshot = PICTURE._replace(state="no-quorum", what_to_do="wait for it")
+    served.health.publish(PICTURE._replace(state="no-quorum", what_to_do="wait for it"))
     assert served.get("/readyz") == (503, "no-quorum: wait for it\n")
 
 
 def test_ready_is_ready(served: Served) -> None:
     """In the state `ready`, the status is 200, even if there is advice."""
-    served.health.snapshot = PICTURE
+    served.health.publish(PICTURE)
     assert served.get("/readyz") == (200, "ready\n")
-    served.health.snapshot = PICTURE._replace(what_to_do="the marker is damaged")
+    served.health.publish(PICTURE._replace(what_to_do="the marker is damaged"))
     assert served.get("/readyz") == (200, "ready: the marker is damaged\n")
 
 
 def test_metrics_have_all_published_values(served: Served) -> None:
     """Each one has its name and label."""
-    served.health.snapshot = PICTURE
+    served.health.publish(PICTURE)
     status, body = served.get("/metrics")
     assert status == 200
     for line in (
@@ -140,7 +140,7 @@ def test_metrics_have_all_published_values(served: Served) -> None:
 
 def test_metrics_have_the_requested_format(served: Served) -> None:
     """A scraper that accepts OpenMetrics gets it, with its content type. Others get plain text."""
-    served.health.snapshot = PICTURE
+    served.health.publish(PICTURE)
     connection = http.client.HTTPConnection("127.0.0.1", served.port, timeout=60)
     with closing(connection):
         for accept, expected, end in (

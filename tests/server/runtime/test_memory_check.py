@@ -13,7 +13,7 @@ from raftudp.limits import KIB, MIB, SYSTEM_RESERVE_BYTES
 from raftudp.server.runtime.log.telemetry import Telemetry
 from raftudp.server.runtime.status.health import HealthState
 from raftudp.server.runtime.status.memory_check import MemoryCheck
-from raftudp.server.runtime.status.status_publisher import StatusPublisher
+from raftudp.server.runtime.status.status_publisher import LoopActivity, StatusPublisher
 from raftudp.server.runtime.transport.old_senders import OldSenders
 from tests.in_memory_cluster import one_replica
 
@@ -73,8 +73,8 @@ def test_probe_log_and_event_give_the_reason_until_the_store_shrinks() -> None:
             advise=lambda *_: Finding("", ""),
             report_event=report_event,
         )
-        publisher.publish(None, cluster.now_us)
-        publisher.publish(None, cluster.now_us)
+        publisher.publish(None, LoopActivity(), cluster.now_us)
+        publisher.publish(None, LoopActivity(), cluster.now_us)
 
     is_ready, text = health.readiness(cluster.now_us)
     (logged,) = (line for line in lines if line["event"] == "too_little_memory")
@@ -86,6 +86,6 @@ def test_probe_log_and_event_give_the_reason_until_the_store_shrinks() -> None:
     report_event.assert_called_with("TooLittleMemory", text, cluster.now_us)
 
     cluster.write(Put(b"a", b""))
-    publisher.publish(None, cluster.now_us)
+    publisher.publish(None, LoopActivity(), cluster.now_us)
 
     assert health.readiness(cluster.now_us) == (True, "ready")

@@ -33,16 +33,16 @@ def resizer(
     monkeypatch.setattr(memory_limits, "control_groups", lambda *_: ["a group"])
     monkeypatch.setattr("raftudp.server.runtime.configuration.memory_maximum", lambda: start_bytes)
     configuration = configuration_from(SETTINGS | settings)
-    _, run = replica_process._periodic_tasks(
+    tasks = replica_process._PeriodicTasks(
         configuration, replica, Mock(), telemetry, ReplicaKeys(None)
     )
 
     def resize(memory_bytes: int) -> bool:
         monkeypatch.setattr(memory_limits, "memory_maximum", lambda: memory_bytes)
-        run()
+        tasks.run()
         cluster.leader().check_announced(cluster.now_us)
         cluster.run(SETTLING_US)
-        telemetry.handle_data(replica.state_machine.memory_bytes, replica.service.writes.data_limit)
+        telemetry.handle_data(replica.state_machine.memory_bytes, replica.data_limit)
         return telemetry.is_store_full
 
     return resize
@@ -68,7 +68,7 @@ def test_the_data_limit_never_exceeds_its_value_at_the_start(
     """The next pod gets the memory limit of the start again, and must hold the store."""
     cluster = one_replica()
     resize = resizer(cluster, monkeypatch, start_bytes=320 * MIB)
-    data_limit = cluster.leader().replica.service.writes.data_limit
+    data_limit = cluster.leader().replica.data_limit
 
     for memory_mib, limit_mib in ((1_024, 64), (260, 40), (320, 64), (260, 40), (1_024, 64)):
         resize(memory_mib * MIB)

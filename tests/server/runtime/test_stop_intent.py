@@ -8,6 +8,7 @@ from itertools import pairwise
 import pytest
 
 from raftudp.errors import KubernetesError
+from raftudp.server.runtime.setting import OnStop
 from raftudp.server.runtime.stopping.stop_intent import (
     ANSWER_TIMEOUT_US,
     ASK_INTERVAL_US,
@@ -299,15 +300,15 @@ def test_without_a_valid_answer_it_is_asked_again() -> None:
 def test_the_option_can_define_the_intent() -> None:
     """`return` and `leave` need no request."""
     elsewhere = Elsewhere()
-    assert stop_intent("return", "ss-0").update(0, elsewhere.wake) == RETURNS
-    assert stop_intent("leave", "ss-0").update(0, elsewhere.wake) == LEAVES
+    assert stop_intent(OnStop.RETURN, "ss-0").update(0, elsewhere.wake) == RETURNS
+    assert stop_intent(OnStop.LEAVE, "ss-0").update(0, elsewhere.wake) == LEAVES
     assert StopIntent(lambda: RETURNS, start=at_once).update(0, elsewhere.wake) == RETURNS
 
 
 def test_outside_of_kubernetes_auto_returns(monkeypatch: pytest.MonkeyPatch) -> None:
     """There is no API server to ask."""
     monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
-    intent = stop_intent("auto", "ss-0")
+    intent = stop_intent(OnStop.AUTO, "ss-0")
     intent._start = at_once
     found = intent.update(0, lambda: None)
     assert found is not None

@@ -26,7 +26,14 @@ OTHER = ServerId("ss-1", b"\xab" * 16)
 ORIGIN = Origin(("10.0.0.9", 1), b"\x01" * 16)
 STATUS = InMemoryCluster(1).nodes["ss-0"].replica.latest_status
 """The status of a replica that has just started."""
-WRITE = RequestReport("write", ORIGIN, b"\x02" * 16, 7, "pending_lost", 150_000)
+WRITE = RequestReport(
+    kind="write",
+    origin=ORIGIN,
+    request=7,
+    outcome="pending_lost",
+    client_id=b"\x02" * 16,
+    duration_us=150_000,
+)
 
 
 @pytest.fixture
@@ -62,7 +69,7 @@ def test_the_end_of_a_replica_that_leaves_is_no_warning(
     telemetry: Telemetry, is_leaving: bool, level: str
 ) -> None:
     """It is removed because it asked for that."""
-    telemetry.is_leaving = is_leaving
+    telemetry.handle_stop("ready", "a test", leaves=is_leaving)
     with capture_logs() as lines:
         telemetry.handle_trace(TraceEvent(Action.OVER, 3, 9, None), 0)
     assert [line["log_level"] for line in lines] == [level]

@@ -15,7 +15,7 @@ from raftudp.core.store.keys.ordered_records import OrderedRecords
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.core.store.work import Stepwise
 from raftudp.limits import REVISION_BYTES
-from raftudp.server.replica.applier import AT_ONCE, Applier
+from raftudp.server.replica.applier import AT_ONCE, Applied, Applier
 from raftudp.server.replica.scheduling.budget import WorkBudget
 from raftudp.server.replica.scheduling.log_work import LogWork
 from raftudp.server.replica.scheduling.turns import WorkQueues
@@ -70,9 +70,9 @@ def _grant_all(self: WorkBudget, now_us: int, share: int = 0) -> None:
 
 @bug("commands-without-budget", ["budget"], settings=_CROWDS)
 @replaces(Applier, "apply")
-def _apply_all(self: Applier, entries: Sequence[Entry], allowance: int, now_us: int) -> None:
+def _apply_all(self: Applier, entries: Sequence[Entry], allowance: int, now_us: int) -> Applied:
     """A replica applies all committed commands in one iteration."""
-    _apply(self, entries, AT_ONCE, now_us)
+    return _apply(self, entries, AT_ONCE, now_us)
 
 
 @bug("no-turns", ["bystander"], settings=_CROWDS)

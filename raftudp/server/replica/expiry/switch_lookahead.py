@@ -87,10 +87,8 @@ class SwitchLookahead:
         self._keeps_leases = restore.begin.keeping.has_living_leases
         self._kept_prefixes = (RESERVED_PREFIX, *restore.begin.keeping.prefixes)
 
-        self.inherited_index: Index = self.switch
-        """The last log index at the time when this replica became the leader. The caller keeps it
-        current.
-        """
+        self._inherited_index: Index = self.switch
+        """The last log index at the time when this replica became the leader."""
         self._unknown_at: Index = 0
         """The index of the first entry that may have raised the store's revision above that of
         `copies`; 0 if there is none."""
@@ -100,11 +98,11 @@ class SwitchLookahead:
         for these leases, and for `_changed_keys`, get no early answer.
         """
 
-        self.work = (
+        self._work = (
             len(self._sessions) // _SESSIONS_PER_KEY
             + len(self._sessions.call_results) // _CALL_RESULTS_PER_KEY
         )
-        """The units of work used since the caller last reset this counter."""
+        """The units of work used since the latest call of `take_work`."""
 
     @property
     def knows_revision(self) -> bool:
@@ -116,21 +114,33 @@ class SwitchLookahead:
         So the result is False if an entry from an earlier leader may be such a write. Only the
         entries up to `index` are considered.
         """
-        return not 0 < self._unknown_at <= self.inherited_index
+        return not 0 < self._unknown_at <= self._inherited_index
+
+    def note_leadership(self, inherited_index: Index) -> None:
+        """Treat the entries up to `inherited_index` as those of earlier leaders, who may have
+        reported their revisions.
+        """
+        self._inherited_index = inherited_index
+
+    def take_work(self) -> int:
+        """Return the units of work used since the previous call."""
+        work = self._work
+        self._work = 0
+        return work
 
     def follow(self, entries: Sequence[Entry], allowance: int) -> dict[CommandKey, EarlyResult]:
-        """Execute the committed entries after `index` on `copies`, until `work` reaches
+        """Execute the committed entries after `index` on `copies`, until the work reaches
         `allowance` or `is_stopped` is set. Returns the results that can be sent early, by
         command."""
         results = {}
         for _, kind, data in entries:
-            self.work += 1
+            self._work += 1
             if kind is EntryKind.COMMAND:
                 assert isinstance(data, bytes)
-                self.work += work_of(COMMAND_WORK + 2 * CHANGE_WORK, len(data))
+                self._work += work_of(COMMAND_WORK + 2 * CHANGE_WORK, len(data))
                 with suppress(DecodeError):  # such a command changes nothing
                     command = decode_command(data)
-                    self.work += 2 * commands.decoding_work(command.operation)
+                    self._work += 2 * commands.decoding_work(command.operation)
                     result = self._follow(command, self.index + 1)
                     if result is not None and (self.knows_revision or not command.sequence):
                         results[command.client_id, command.opened_at, command.sequence] = result
@@ -138,7 +148,7 @@ class SwitchLookahead:
             if self.is_stopped:
                 break
             self.index += 1
-            if self.work >= allowance:
+            if self._work >= allowance:
                 break
         return results
 
@@ -173,7 +183,7 @@ class SwitchLookahead:
         """
         if not key.startswith(RIGHTS_PREFIXES) or key in self._changed_keys:
             return False
-        is_own_switch = self.inherited_index < self.switch
+        is_own_switch = self._inherited_index < self.switch
         return is_own_switch and keeps_rights(self._present, self._restore, key)
 
     def _follow(self, command: Command, index: Index) -> EarlyResult | None:
@@ -185,7 +195,7 @@ class SwitchLookahead:
         if command.sequence:
             if command.client_id not in self._unshared:
                 self._unshared.add(command.client_id)
-                self.work += self._sessions.unshare(command.client_id)
+                self._work += self._sessions.unshare(command.client_id)
             session = self._sessions.admit(command, index)
             if isinstance(session, Result):
                 return None
@@ -241,7 +251,7 @@ class SwitchLookahead:
         before = self.copies.records[key]
         outcome = finish(short_commands.execute(self._executor, operation, index))
         if copies.records.get(key) is not before:
-            self.work += work_of(0, len(before))
+            self._work += work_of(0, len(before))
             if not copies.has_value(key, before[head_bytes(before) :]):
                 self._changed_keys.add(key)
                 return None

@@ -133,7 +133,7 @@ class UnappliedCommands:
         lookahead = self._lookahead
         if lookahead is None or lookahead.switch != self._state_machine.last_applied + 1:
             lookahead = self._lookahead = SwitchLookahead(self._state_machine)
-        lookahead.inherited_index = inherited_index
+        lookahead.note_leadership(inherited_index)
 
         results: dict[CommandKey, EarlyResult] = {}
         count = min(committed - lookahead.index, allowance)

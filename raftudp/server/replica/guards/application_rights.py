@@ -73,7 +73,9 @@ class ApplicationRights:
 
     def _refuse(self, origin: Origin, kind: str, number: int) -> None:
         self._responses.add_refused(origin, RefusalReason.FORBIDDEN, number)
-        self._reports.append(RequestReport(kind, origin, b"", number, "forbidden", 0))
+        outcome = RefusalReason.FORBIDDEN.label
+        report = RequestReport(kind=kind, origin=origin, request=number, outcome=outcome)
+        self._reports.append(report)
 
 
 def _may_ask(request: Request | Run) -> bool:

@@ -3,8 +3,10 @@
 from collections.abc import Callable
 from typing import Final, TypeAlias
 
+from raftudp.core.consensus.lag import Lag
 from raftudp.core.consensus.outputs import ServerStatus
-from raftudp.core.consensus.vocabulary import Cluster, Role
+from raftudp.core.consensus.server import Server
+from raftudp.core.consensus.vocabulary import Cluster, Index, Role
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.feature_level import SERVING_LEVEL
 from raftudp.formats.wire import client_messages as wire
@@ -18,6 +20,10 @@ from raftudp.formats.wire.client_messages import (
     Write,
 )
 
+WATCH_LAG_US_MAXIMUM: Final = 1_000_000
+"""How long a follower may lack a committed entry before it refuses watches, so that their clients
+move to another replica.
+"""
 NOBODY: Final = LeaderHint("", "")
 OnStore: TypeAlias = (
     Write
@@ -39,17 +45,25 @@ class Availability:
     """Holds the server's latest status, and decides from it which client requests are refused."""
 
     def __init__(
-        self, state_machine: ReplicatedState, status: ServerStatus, must_wait: Callable[[], bool]
+        self,
+        state_machine: ReplicatedState,
+        status: ServerStatus,
+        *,
+        must_wait: Callable[[], bool],
+        machine_stopped_at: Callable[[], Index],
     ) -> None:
-        """`must_wait` returns whether revisions have yet to advance after a recovery."""
+        """`must_wait` returns whether revisions have yet to advance after a recovery.
+        `machine_stopped_at` returns the index of the command for which the user's state machine
+        lacks memory, or 0.
+        """
         self._state_machine = state_machine
         self._must_wait = must_wait
+        self._machine_stopped_at = machine_stopped_at
+        self._lag = Lag()
         self._was_readable = state_machine.level >= SERVING_LEVEL and state_machine.keys_count > 0
-        self.is_total_loss = False
+        self._is_total_loss = False
         """Whether the marker file says that a cluster was created, and all replicas are empty."""
-        self.is_stopped = False
-        """Whether the user's state machine has stopped at a command for which it lacks memory."""
-        self.is_behind = False
+        self._is_behind = False
         """Whether this follower has lacked a committed entry for too long to serve watches."""
         self.note_status(status)
 
@@ -58,6 +72,17 @@ class Availability:
         self.status = status
         self.leader = leader_hint(status)
         self.leads = status.role is Role.LEADER
+
+    def note_step(self, server: Server, now_us: int, *, is_total_loss: bool) -> bool:
+        """Measure the server's lag after the core's steps, and record whether all data is lost.
+        Returns whether this replica has just fallen too far behind to serve watches.
+        """
+        self._is_total_loss = is_total_loss
+
+        was_behind = self._is_behind
+        server.update_lag(self._lag, now_us)
+        self._is_behind = now_us - self._lag.since_us >= WATCH_LAG_US_MAXIMUM
+        return self._is_behind and not was_behind
 
     def note_changes(self) -> None:
         """Record whether the store may now serve stale reads and watches. Once it may, that
@@ -101,7 +126,7 @@ class Availability:
     def _is_too_early_for(self, watch: wire.Watch) -> bool:
         # A client asks without a wait while it looks for a replica. A follower that is behind still
         # gives it changes then, because no other replica may have them any more.
-        return (self.is_behind and watch.wait_ms > 0) or (watch.for_etcd and self._must_wait())
+        return (self._is_behind and watch.wait_ms > 0) or (watch.for_etcd and self._must_wait())
 
     def _is_readable(self) -> bool:
         """Whether the store may serve stale reads and watches.
@@ -117,7 +142,7 @@ class Availability:
     @property
     def loss(self) -> RefusalReason | None:
         """The reason why no server can lead until an administrator acts; None if there is none."""
-        if self.is_total_loss and self.status.cluster is None:  # it may have been bound since
+        if self._is_total_loss and self.status.cluster is None:  # it may have been bound since
             return RefusalReason.TOTAL_LOSS
         return RefusalReason.QUORUM_LOST if self.status.is_quorum_lost else None
 
@@ -127,10 +152,11 @@ class Availability:
 
         Such watches are refused if this replica might not learn of new changes: it knows no leader
         (and so may be cut off), does not support the cluster's feature level, has a stopped state
-        machine, or lags (`is_behind`).
+        machine, or lags.
         """
-        is_cut_off = self.status.leader is None or self.status.is_left_behind or self.is_stopped
-        return self.loss or (RefusalReason.NOT_READY if is_cut_off or self.is_behind else None)
+        is_cut_off = self.status.leader is None or self.status.is_left_behind
+        is_stalled = self._machine_stopped_at() > 0 or self._is_behind
+        return self.loss or (RefusalReason.NOT_READY if is_cut_off or is_stalled else None)
 
 
 def leader_hint(status: ServerStatus) -> LeaderHint:

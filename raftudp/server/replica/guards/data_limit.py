@@ -85,6 +85,10 @@ class DataLimit:
         restores.
         """
 
+    def resize(self, bytes_maximum: int) -> None:
+        """Check later writes against another limit. Writes that were admitted stay admitted."""
+        self.bytes_maximum = bytes_maximum
+
     def begin_iteration(self, *, leads: bool) -> None:
         """Update `is_near`. Call this before the first write of an iteration. Only a leader's limit
         counts: the core of any other server refuses all writes, and the client turns to the leader.

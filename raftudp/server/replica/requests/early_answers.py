@@ -119,7 +119,16 @@ class EarlyAnswers:
         quiet_at = None if has_news else self._state_machine.store.changed_at
 
         self._forget(name)
-        sent = self._sent[name] = _Sent(origin, request, answer, budget, now_us, late_us, quiet_at)
+        sent = _Sent(
+            origin=origin,
+            request=request,
+            answer=answer,
+            budget=budget,
+            sent_us=now_us,
+            late_us=late_us,
+            quiet_at=quiet_at,
+        )
+        self._sent[name] = sent
         heappush(self._times, (late_us, next(self._order), name, sent))
         self.alarm.set(late_us)
 

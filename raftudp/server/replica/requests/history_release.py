@@ -6,7 +6,7 @@ when to free its history, because the history is not replicated.
 """
 
 from collections import OrderedDict
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable
 from typing import Final, NamedTuple
 
 from raftudp.core.consensus.state import NEVER
@@ -44,10 +44,10 @@ class HistoryRelease:
     revisions as log indexes.
     """
 
-    def __init__(self, state_machine: ReplicatedState) -> None:
+    def __init__(self, state_machine: ReplicatedState, clock: Callable[[], int]) -> None:
+        """`clock` returns the time of the current iteration, in microseconds."""
         self._state_machine = state_machine
-        self.now_us = 0
-        """The current time. The caller sets it before anything is read."""
+        self._clock = clock
         self._readers: OrderedDict[Hashable, _Hold] = OrderedDict()
         self.given_up = 0
         """The revision (as a log index) up to which `Compact` commands have allowed the history to
@@ -75,28 +75,30 @@ class HistoryRelease:
         """Keep the history at `revision` for a paginated list of which a page was just read.
         After the last page the history is kept briefly, because the client may have to ask for
         that page again."""
+        now_us = self._clock()
         hold = self._readers.get((reader, revision))
-        soon_us = self.now_us + REPEATED_WITHIN_US
+        soon_us = now_us + REPEATED_WITHIN_US
         if hold is None and not has_more:
             return
         is_shared = hold is not None and hold.until_us > soon_us and (is_first or hold.is_shared)
-        until_us = self.now_us + NEXT_PAGE_US if has_more or is_shared else soon_us
-        self._hold((reader, revision), _Hold(revision, until_us, is_shared))
+        until_us = now_us + NEXT_PAGE_US if has_more or is_shared else soon_us
+        self._hold((reader, revision), _Hold(revision, until_us, is_shared), now_us)
 
     def note_watch(self, after: int) -> None:
         """Keep the changes after revision `after` for `REPEATED_WITHIN_US`, because a watch has
         received only some of them.
         """
-        interval = self.now_us // INTERVAL_US  # its watches count as one reader
+        now_us = self._clock()
+        interval = now_us // INTERVAL_US  # its watches count as one reader
         if earlier := self._readers.get(interval):
             after = min(after, earlier.after)
-        self._hold(interval, _Hold(after, self.now_us + REPEATED_WITHIN_US))
+        self._hold(interval, _Hold(after, now_us + REPEATED_WITHIN_US), now_us)
 
-    def _hold(self, reader: Hashable, hold: _Hold) -> None:
+    def _hold(self, reader: Hashable, hold: _Hold, now_us: int) -> None:
         readers = self._readers
         readers[reader] = hold
         readers.move_to_end(reader)
-        if len(readers) > READERS_MAXIMUM or next(iter(readers.values())).until_us <= self.now_us:
+        if len(readers) > READERS_MAXIMUM or next(iter(readers.values())).until_us <= now_us:
             readers.popitem(last=False)
 
     def step(self, now_us: int) -> int:

@@ -241,7 +241,15 @@ class KeyspaceRequests:
         number, lease, first_key = request
         found = store.leases.get(lease)
         if found is None:
-            return LeaseAnswer(number, Failure.LEASE_NOT_FOUND, store.revision, 0, 0, (), False)
+            return LeaseAnswer(
+                request=number,
+                failure=Failure.LEASE_NOT_FOUND,
+                revision=store.revision,
+                ttl_ms=0,
+                left_us=0,
+                keys=(),
+                more=False,
+            )
 
         left_us = max(0, (self.expiry.left_us(lease_name(lease), now_us) or 0) - LEASE_MARGIN_US)
 
@@ -258,7 +266,15 @@ class KeyspaceRequests:
         count = bisect_right(list(accumulate(map(len, keys))), LIST_BYTES_MAXIMUM)
         more = first_key is not None or count < len(keys)
         keys = keys[:count]
-        return LeaseAnswer(number, Failure.NONE, revision, found.ttl_ms, left_us, tuple(keys), more)
+        return LeaseAnswer(
+            request=number,
+            failure=Failure.NONE,
+            revision=revision,
+            ttl_ms=found.ttl_ms,
+            left_us=left_us,
+            keys=tuple(keys),
+            more=more,
+        )
 
     def left_us(self, key: bytes, now_us: int) -> int | None:
         """The microseconds until the lease of `key` expires, unless it is renewed. None if the key

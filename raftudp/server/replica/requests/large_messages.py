@@ -213,14 +213,16 @@ class LargeMessages:
     # ---- answers
 
     def send(self, origin: Origin, requests: Sequence[int], body: bytes, now_us: int) -> None:
-        """Send an encoded answer to requests for which `is_answered` is false."""
+        """Send an encoded answer to requests for which `note_request` has returned False."""
         client = self._client_for(origin)
         if client is not None and self._has_room(client, len(body)):
             self._add(client, requests, body, now_us)
             self._wake(client, now_us)
 
-    def is_answered(self, origin: Origin, request: int, now_us: int) -> bool:
-        """Whether a large answer to this request is on its way, or has just arrived."""
+    def note_request(self, origin: Origin, request: int, now_us: int) -> bool:
+        """Send further parts to the address of this request. Returns whether it has a large answer
+        already, which is on its way or has just arrived.
+        """
         client = self._clients.get(origin.process)
         if client is None:
             return False
@@ -236,16 +238,16 @@ class LargeMessages:
         """Whether a large answer to this request would be accepted for sending now. If not, the
         caller need not read the data from the store.
         """
-        if self.is_answered(origin, request, now_us):
+        if self.note_request(origin, request, now_us):
             return False
         has_room = self._has_room(self._clients.get(origin.process), MESSAGE_BYTES_MAXIMUM)
         if not has_room:
-            self._budget.dropped += 1
+            self._budget.count_dropped()
         return has_room
 
     def send_pages(self, origin: Origin, request: int, pages: Series, now_us: int) -> None:
         """Send the pages of a list. Each is taken from `pages` when the link has room for it."""
-        client = None if self.is_answered(origin, request, now_us) else self._client_for(origin)
+        client = None if self.note_request(origin, request, now_us) else self._client_for(origin)
         if client is not None and len(client.lists) < LISTS_PER_CLIENT_MAXIMUM:
             client.lists[request] = pages
             self._wake(client, now_us)

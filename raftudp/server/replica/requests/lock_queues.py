@@ -143,7 +143,7 @@ class LockQueues:
         if not self.early.admit(origin, request, now_us):
             return
         if self._count >= WATCHES_MAXIMUM:
-            self._budget.dropped += 1
+            self._budget.count_dropped()
             self._responses.add_refused(origin, RefusalReason.OVERLOADED, request.request)
             return
 

@@ -139,7 +139,7 @@ class Watches:
             if watch is not None:
                 self._end(watch)
             if len(self.pending) >= WATCHES_MAXIMUM:
-                self._budget.dropped += 1
+                self._budget.count_dropped()
                 self._responses.add_refused(origin, RefusalReason.OVERLOADED, request.request)
                 return
             watch = _Watch(origin, request, common_prefix(request.key, request.end))

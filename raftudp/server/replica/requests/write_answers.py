@@ -1,6 +1,5 @@
 """Makes the answers to the commands of clients, from their results or refusals."""
 
-from dataclasses import dataclass
 from typing import Final
 
 from raftudp.common.tuples import make
@@ -49,18 +48,27 @@ logged once.
 """
 
 
-@dataclass(eq=False)
 class WriteAnswers:
     """Queues the answers to commands, and the reports on them for the log."""
 
-    state_machine: ReplicatedState
-    responses: ResponseBatcher
-    reports: list[RequestReport]
-    keyspace: KeyspaceRequests
-    lock_queues: LockQueues
-    turns: WorkQueues
-    served: int = 0
-    """The number of results that this instance has sent, including repeated ones."""
+    def __init__(
+        self,
+        state_machine: ReplicatedState,
+        responses: ResponseBatcher,
+        reports: list[RequestReport],
+        *,
+        keyspace: KeyspaceRequests,
+        lock_queues: LockQueues,
+        turns: WorkQueues,
+    ) -> None:
+        self._state_machine = state_machine
+        self.responses: Final = responses
+        self._reports = reports
+        self._keyspace = keyspace
+        self._lock_queues = lock_queues
+        self._turns = turns
+        self.served = 0
+        """The number of results that this instance has sent, including repeated ones."""
 
     def answer(
         self, origin: Origin, key: CommandKey, result: Result, now_us: int, operation: Operation
@@ -76,7 +84,7 @@ class WriteAnswers:
             self._answer_opening(origin, client_id, index)
             return 0
 
-        revision = self.state_machine.revision_at(index)
+        revision = self._state_machine.revision_at(index)
         if outcome is Outcome.DONE and not DECLARATIONS[type(operation)].has_plain_result:
             if is_keyspace_operation(operation):
                 self._answer_with_receipt(origin, key, operation, index, now_us)
@@ -91,7 +99,7 @@ class WriteAnswers:
         return 0
 
     def _answer_opening(self, origin: Origin, client_id: bytes, opened_at: int) -> None:
-        machine = self.state_machine
+        machine = self._state_machine
         used = machine.own_machine.in_use
         version = used.version if used and used == machine.own_machine.latest else None
         self.responses.add(origin, SessionOpened(client_id, opened_at, machine.level, version))
@@ -100,9 +108,9 @@ class WriteAnswers:
         self, origin: Origin, key: CommandKey, operation: KeyspaceOperation, index: int, now_us: int
     ) -> None:
         client_id, _, sequence = key
-        head = (client_id, sequence, self.state_machine.revision_at(index), CallStatus.DONE)
+        head = (client_id, sequence, self._state_machine.revision_at(index), CallStatus.DONE)
         try:
-            data = self.keyspace.result_of(operation, index)
+            data = self._keyspace.result_of(operation, index)
         except EncodeError as error:
             self.responses.add_failure(origin, Called(*head, b""), error)
             return
@@ -111,7 +119,7 @@ class WriteAnswers:
             self.responses.add_called(origin, make(Called, (*head, data)))
         else:  # if the queues have no room for the job, the client repeats the command
             steps = self._answer_later(origin, Called(*head, b""), data)
-            self.turns.add((origin.process, Called), (origin, key), steps, now_us)
+            self._turns.add((origin.process, Called), (origin, key), steps, now_us)
 
     def _lock_receipt(self, done: Operation, revision: int, now_us: int) -> bytes | None:
         """Return the extra data for the answer to a lock's write, which saves the client a request.
@@ -122,11 +130,11 @@ class WriteAnswers:
         match done:
             case PutWithTtl(key, expected=0, token_minimum=int()):
                 # If the write is a repetition, another client may have the lock by now.
-                item = None if self.state_machine.is_half_applied else self.state_machine.get(key)
+                item = None if self._state_machine.is_half_applied else self._state_machine.get(key)
                 if item is not None and item.revision == revision:
                     return item.value
             case Transaction(deletes=[key]) if key.startswith(LOCK_PREFIX):
-                if not self.lock_queues.is_wanted(key, now_us):
+                if not self._lock_queues.is_wanted(key, now_us):
                     return b""
         return None
 
@@ -144,7 +152,7 @@ class WriteAnswers:
     def _answer_call(self, origin: Origin, key: CommandKey, revision: int) -> int:
         """Send what a user's own state machine answered. Returns the units of work used."""
         client_id, _, sequence = key
-        answer = self.state_machine.call_answer(revision)
+        answer = self._state_machine.call_answer(revision)
         assert answer is not None, "it is kept as long as the result"
         self.responses.add_called(origin, Called(client_id, sequence, revision, *answer))
         return work_of(0, len(answer.data))
@@ -178,6 +186,12 @@ class WriteAnswers:
     def report(self, origin: Origin, key: CommandKey, outcome: str, duration_us: int) -> None:
         """Queue a line for the log about a command that was slow or has failed."""
         client_id, _, sequence = key
-        self.reports.append(
-            RequestReport("write", origin, client_id, sequence, outcome.lower(), duration_us)
+        report = RequestReport(
+            kind="write",
+            origin=origin,
+            request=sequence,
+            outcome=outcome,
+            client_id=client_id,
+            duration_us=duration_us,
         )
+        self._reports.append(report)

@@ -32,12 +32,11 @@ class Load(NamedTuple):
 
 class WorkBudget:
     """The units of work that each kind of task may still use in this event-loop iteration.
-    Components get an allowance and return the work that they used. Only `Replica` and
-    `CommittedEntries` subtract that work.
+    Components get an allowance and return the work that they used. Their caller reports that work
+    to one of the `spend_` methods.
     """
 
     __slots__ = (
-        "_granted",
         "_most_work",
         "_peak",
         "answers",
@@ -50,6 +49,7 @@ class WorkBudget:
         "reads",
         "requests",
         "share",
+        "work",
     )
 
     def __init__(self, now_us: int, share: int = ITERATION_SHARE_WORK) -> None:
@@ -77,8 +77,10 @@ class WorkBudget:
         self.housekeeping = 0
         """The units of work that this iteration has left for snapshots, and for freeing memory."""
 
-        self._granted = 3 * share
+        self.work = 0
+        """The total units of work that this iteration has used so far."""
         self.dropped = 0
+        """The number of requests dropped or refused because of overload, since the start."""
         self.longest_wait = RecentMaximum(now_us)
         self._most_work = RecentMaximum(now_us)
         self._peak = 0
@@ -90,21 +92,18 @@ class WorkBudget:
         share = self.share
         self._peak = max(self._peak, self.work)
         self.requests = self.commands = self.answers = share
-        self._granted = 3 * share
-        self.loading = 0
+        self.loading = self.work = 0
 
         if self.expiry or self.reads or self.housekeeping:
             self.requests -= min(self.expiry, share // 2)
             self.expiry = 0
             self.reads = 0 if self.reads >= 0 else max(self.reads, -share)
             self.housekeeping = 0 if self.housekeeping >= 0 else max(self.housekeeping, -share)
-            self._granted += self.requests - share + self.reads + self.housekeeping
 
     def end_commands(self) -> None:
         """Give up the remaining budget for commands, so that this iteration applies no more of
         them.
         """
-        self._granted -= max(self.commands, 0)
         self.commands = min(self.commands, 0)
 
     def grant_background(self, *, is_idle: bool) -> None:
@@ -122,13 +121,45 @@ class WorkBudget:
         housekeeping = max(foreground // 2, least, 1)
         self.reads += reads
         self.housekeeping += housekeeping
-        self._granted += reads + housekeeping
 
-    @property
-    def work(self) -> int:
-        """The total units of work that this iteration has used so far."""
-        left = self.requests + self.commands + self.answers + self.reads + self.housekeeping
-        return self._granted - left + self.expiry
+    def spend_requests(self, work: int) -> None:
+        """Charge work to the share for requests."""
+        self.requests -= work
+        self.work += work
+
+    def spend_expiry(self, work: int) -> None:
+        """Charge the work of expiry to the next iteration's share for requests."""
+        self.expiry += work
+        self.work += work
+
+    def spend_commands(self, work: int) -> None:
+        """Charge work to the share for commands."""
+        self.commands -= work
+        self.work += work
+
+    def spend_loading(self, work: int) -> None:
+        """Charge the work of loading a snapshot to the share for commands."""
+        self.loading += work
+        self.spend_commands(work)
+
+    def spend_answers(self, work: int) -> None:
+        """Charge work to the share for answers."""
+        self.answers -= work
+        self.work += work
+
+    def spend_reads(self, work: int) -> None:
+        """Charge work to the share for watches and long reads."""
+        self.reads -= work
+        self.work += work
+
+    def spend_housekeeping(self, work: int) -> None:
+        """Charge work to the share for housekeeping."""
+        self.housekeeping -= work
+        self.work += work
+
+    def count_dropped(self) -> None:
+        """Count a request that was dropped or refused because of overload."""
+        self.dropped += 1
 
     def load(self, waiting: int, now_us: int) -> Load:
         """How busy the replica is. Call this several times a second."""

@@ -118,7 +118,7 @@ class WorkQueues:
         most = self._size_maximum
         is_full = self._size >= (most if own else most + most // 2)
         if is_full or sum(own) >= most // WAITING_PER_CALLER_DIVISOR:
-            self._budget.dropped += 1
+            self._budget.count_dropped()
             return False
 
         job = self.jobs[name] = _Job(name, steps, size, on_drop, added_us=now_us, asked_us=now_us)
@@ -169,7 +169,7 @@ class WorkQueues:
         job = queue.jobs[0]
         work = 0
         if now_us - job.asked_us > REPEATED_WITHIN_US:
-            self._budget.dropped += 1
+            self._budget.count_dropped()
             self._end(queue, now_us)
             if job.on_drop is not None:
                 job.on_drop()

@@ -26,8 +26,8 @@ class SaveRetries:
         """Learn when a failed `save` has ended."""
         self._pause.note_time(now_us)
 
-    def is_savable(self, machine: OwnMachine, now_us: int) -> bool:
-        """Like `OwnMachine.is_savable`, but time ends the pause, and calls do not."""
+    def try_to_save(self, machine: OwnMachine, now_us: int) -> bool:
+        """Save the state, unless the pause after a failure lasts. Returns whether it is saved."""
         if not self._pause.is_over(now_us):
             return False
 

@@ -317,7 +317,7 @@ class SnapshotWork:
         """
         if self._is_busy:
             return
-        if not self._save_retries.is_savable(self._state_machine.own_machine, now_us):
+        if not self._save_retries.try_to_save(self._state_machine.own_machine, now_us):
             self.alarm.reset()
             return
 
@@ -341,7 +341,7 @@ class SnapshotWork:
         if (
             self.backups.is_wanted
             and not self._is_busy
-            and self._save_retries.is_savable(self._state_machine.own_machine, now_us)
+            and self._save_retries.try_to_save(self._state_machine.own_machine, now_us)
         ):
             server = self._server
             applied = self._state_machine.last_applied
@@ -443,7 +443,7 @@ class SnapshotWork:
             self.backups.drop_unfinished()
             self.digests.abandon()
 
-            if not self._save_retries.is_savable(self._state_machine.own_machine, now_us):
+            if not self._save_retries.try_to_save(self._state_machine.own_machine, now_us):
                 self._outgoing.release()
                 return
             self._outgoing.begin(self._server.snapshot_head(self._state_machine.last_applied))

@@ -22,9 +22,9 @@ class ReplicaKeys:
         self._stamp = self._latest_stamp = None if path is None else stamp_of(path)
         self.ring: KeyRing | None = None if path is None else read_keys(path)
         self._path = None if self._stamp is None else path  # a pipe can be read only once
-        self.problem = ""
+        self.problem: str | None = None
         """The reason why the changed key file can't be used, so that the earlier keys still apply.
-        Empty if there is no problem.
+        None if there is no problem.
         """
 
     def look(self) -> None:
@@ -40,7 +40,7 @@ class ReplicaKeys:
         """
         before = self._stamp
         self._stamp = self._latest_stamp
-        if self._path is None or (self._stamp == before and not self.problem and before):
+        if self._path is None or (self._stamp == before and self.problem is None and before):
             return
 
         if self._stamp is None:
@@ -54,7 +54,7 @@ class ReplicaKeys:
             self._refuse(error.problem, telemetry)
             return
 
-        self.problem = ""
+        self.problem = None
         transport.replace_keys(self.ring)
         message = f"{telemetry.subject} uses the new keys of the key file."
         telemetry.log_event(

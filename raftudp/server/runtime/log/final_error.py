@@ -9,9 +9,9 @@ import click
 
 from raftudp.common.program import variable
 from raftudp.errors import MachineError, RaftudpError, StorageError
-from raftudp.server.runtime.configuration import LOG_FORMATS
 from raftudp.server.runtime.log.loggers import configure_logging
 from raftudp.server.runtime.log.telemetry import Telemetry
+from raftudp.server.runtime.setting import LogFormat
 
 
 def report(
@@ -26,9 +26,9 @@ def report(
     """
     lines = _as_written(error, from_environment).splitlines()
     chosen = (options.get("log_format") or "").lower()
-    log_format = chosen if chosen in LOG_FORMATS else "auto"
+    log_format = LogFormat(chosen) if chosen in LogFormat else LogFormat.AUTO
     is_terminal = sys.__stdout__ is not None and sys.__stdout__.isatty()
-    is_printed = is_terminal and log_format == "auto"
+    is_printed = is_terminal and log_format is LogFormat.AUTO
     if not is_printed:
         configure_logging(log_format, "error")
         _log(Telemetry(options.get("name") or ""), error, lines)

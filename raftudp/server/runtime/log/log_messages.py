@@ -4,8 +4,11 @@ from collections.abc import Mapping
 from typing import Final
 
 from raftudp.core.consensus.trace import DISK_BEHIND, HANDOVER, Action, TraceEvent
+from raftudp.core.store.commands import Outcome
 from raftudp.formats.wire import replica_states
+from raftudp.formats.wire.client_messages import RefusalReason
 from raftudp.formats.wire.replica_states import ReplicaState
+from raftudp.server.replica.received import outcome_label
 
 EVENTS: Final[Mapping[Action, str]] = {
     Action.BIND: "{server} belongs to a cluster now.",
@@ -92,11 +95,11 @@ REFUSED: Final[Mapping[str, str]] = {
     "misaddressed": "for another server or cluster",
 }
 """The description of refused datagrams in the log, by the reason for the refusal."""
-_EXECUTED: Final = {"done", "absent", "different"}
+_EXECUTED: Final = {outcome_label(one) for one in (Outcome.DONE, Outcome.ABSENT, Outcome.DIFFERENT)}
 """Outcomes of requests that were executed. They are only logged if they were slow."""
 
 
-def message_of(event: TraceEvent, server: str, leader: str = "") -> str:
+def message_of(event: TraceEvent, server: str, leader: str | None = None) -> str:
     """Return the log message for an event of the core on `server`. `leader` is the name of the
     leader in the event's term, if known.
     """
@@ -126,7 +129,7 @@ def request_message(server: str, kind: str, outcome: str, duration_ms: float) ->
     """Return the log message for a client's request that failed or was slow."""
     if outcome in _EXECUTED:
         return f"A client's {kind} request was slow: it took {duration_ms:.0f} ms."
-    if outcome == "pending_lost":
+    if outcome == RefusalReason.PENDING_LOST.label:
         return (
             f"{server} lost leadership {duration_ms:.0f} ms after a client's {kind} request"
             " arrived. It may or may not be executed. The client asks the new leader."

@@ -15,6 +15,7 @@ from raftudp.server.runtime.file_worker import FileWorker
 from raftudp.server.runtime.log.line_writer import LineWriter, encoded
 from raftudp.server.runtime.log.plain_structlog import structlog
 from raftudp.server.runtime.log.text_lines import text_line, without_routine
+from raftudp.server.runtime.setting import LogFormat
 
 LOG_LINES_WAITING_MAXIMUM: Final = 4_096
 """The most lines that a replica keeps while its log is blocked. Further ones are lost."""
@@ -69,7 +70,7 @@ def configure_logging(
     """
     descriptor = standard_output()
     output: Any = LogOutput(line_writer(log_format, descriptor, **fields), worker)
-    settings = _logging_settings(log_format, log_level, descriptor)
+    settings = _logging_settings(LogFormat(log_format), log_level, descriptor)
     structlog.configure(logger_factory=structlog.WriteLoggerFactory(output), **settings)
 
 
@@ -85,7 +86,7 @@ def new_logger(
         output = LogOutput(line_writer(log_format, descriptor))
 
     writer = structlog.WriteLogger(output)
-    settings = _logging_settings(log_format, log_level, descriptor)
+    settings = _logging_settings(LogFormat(log_format), log_level, descriptor)
     logger: structlog.typing.FilteringBoundLogger = structlog.wrap_logger(writer, **settings).bind()
     return logger
 
@@ -94,7 +95,7 @@ def line_writer(log_format: str, descriptor: int, **fields: object) -> LineWrite
     """Create the writer for a log file. It reports lost lines at any log level, in a line with the
     additional `fields`.
     """
-    settings = _logging_settings(log_format, "error", descriptor)
+    settings = _logging_settings(LogFormat(log_format), "error", descriptor)
     log = structlog.wrap_logger(structlog.ReturnLogger(), **settings).bind(**fields)
 
     def loss_line(count: int) -> str:
@@ -109,9 +110,11 @@ def standard_output() -> int:
     return sys.__stdout__.fileno() if sys.__stdout__ else os.dup(2)
 
 
-def is_console(log_format: str, descriptor: int) -> bool:
+def is_console(log_format: LogFormat, descriptor: int) -> bool:
     """Whether the lines are for a person, and not JSON."""
-    return log_format in ("text", "console") or (log_format == "auto" and os.isatty(descriptor))
+    if log_format is LogFormat.AUTO:
+        return os.isatty(descriptor)
+    return log_format in (LogFormat.TEXT, LogFormat.CONSOLE)
 
 
 def _as_text(_logger: object, _method: str, fields: Mapping[str, Any], *, is_quiet: bool) -> str:
@@ -124,9 +127,9 @@ def _as_text(_logger: object, _method: str, fields: Mapping[str, Any], *, is_qui
     return text_line(shown)
 
 
-def _logging_settings(log_format: str, log_level: str, descriptor: int) -> dict[str, Any]:
+def _logging_settings(log_format: LogFormat, log_level: str, descriptor: int) -> dict[str, Any]:
     processors: list[Any] = [_as_json]
-    if log_format == "text":
+    if log_format is LogFormat.TEXT:
         processors = [partial(_as_text, is_quiet=log_level.lower() != "debug")]
     elif is_console(log_format, descriptor):
         colors = os.isatty(descriptor)

@@ -26,7 +26,8 @@ class NewsLine(NamedTuple):
     level: int
     event: str
     message: str
-    other: str = ""
+    other: str | None = None
+    """The name of the member that the line is about; None for the whole cluster."""
 
 
 class MemberNews:
@@ -77,10 +78,11 @@ class MemberNews:
                 lines.append(self._restart(member))
             lines += self._silence(member, follower, contact_us[member.name])
 
-        if lines or status.membership != self._membership:
+        is_complete = self._all_answer(status, followers.values())
+        if lines or not is_complete or status.membership != self._membership:
             self._whole_updates = 0
         self._membership = status.membership
-        if self._is_whole(status, followers.values()):
+        if is_complete and self._all_have_data(status, followers.values()):
             self._whole_updates += 1
             if self._whole_updates == WHOLE_UPDATES:
                 lines.append(_whole(status))
@@ -120,20 +122,24 @@ class MemberNews:
         self._silent.add(member)
         return [NewsLine(logging.WARNING, "member_silent", message, name)]
 
-    def _is_whole(self, status: ServerStatus, followers: Collection[FollowerStatus]) -> bool:
-        """Whether the cluster is open for clients, its membership is committed, and all members
-        answer and have the data. Resets `_whole_updates` if a member is missing, silent, stopping
-        or too old for the cluster's feature level.
+    def _all_answer(self, status: ServerStatus, followers: Collection[FollowerStatus]) -> bool:
+        """Whether no member is missing, silent, stopping or too old for the cluster's feature
+        level.
         """
-        if len(followers) + 1 < len(status.membership.members) or any(
+        if len(followers) + 1 < len(status.membership.members):
+            return False
+        return not any(
             one.last_heard_us is None
             or one.last_heard_us >= self._silent_us
             or one.is_stopping
             or one.is_left_behind
             for one in followers
-        ):
-            self._whole_updates = 0
-            return False
+        )
+
+    def _all_have_data(self, status: ServerStatus, followers: Collection[FollowerStatus]) -> bool:
+        """Whether the cluster is open for clients, its membership is committed, and all followers
+        have the data.
+        """
         # Under load a follower is always a little behind, so the previous commit index counts.
         has_data = all(one.match_index >= self._commit_index for one in followers)
         return has_data and status.is_open and status.membership_committed

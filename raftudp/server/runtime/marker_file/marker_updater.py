@@ -43,9 +43,9 @@ class MarkerUpdater:
         there was none.
         """
         self._is_busy = False
-        self._logged = ""
-        self.problem = ""
-        """The error of the latest attempt to update the marker file. Empty if there was no error,
+        self._logged: str | None = None
+        self.problem: str | None = None
+        """The error of the latest attempt to update the marker file. None if there was no error,
         or if this replica is not responsible for the file.
         """
 
@@ -59,7 +59,7 @@ class MarkerUpdater:
         is_settled = status.is_open and status.is_caught_up and status.membership_committed
         is_writer = status.role is Role.LEADER or (self._is_own and status.leader is not None)
         if not is_writer:
-            self.problem = ""
+            self.problem = None
         if marker is None or self._is_busy or not is_settled or not is_writer:
             return
 
@@ -70,7 +70,7 @@ class MarkerUpdater:
             self._is_busy = True
             self._start(lambda: self._write(marker, status))
 
-        if self.problem and self.problem != self._logged:
+        if self.problem is not None and self.problem != self._logged:
             telemetry.log_event(
                 logging.WARNING,
                 "marker_is_wrong",
@@ -87,7 +87,7 @@ class MarkerUpdater:
                 is_done = wanted is not None
             else:
                 is_done = marker.replace(content, wanted) if content else marker.create(wanted)
-            self.problem = ""
+            self.problem = None
         except FoundingError as error:
             is_done = False
             self.problem = str(error)

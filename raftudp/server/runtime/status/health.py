@@ -38,8 +38,8 @@ class StatusSnapshot(NamedTuple):
     """How long writes to the log took to become durable. None without a disk."""
     refused_files: Mapping[str, bool] = {}
     name: str = ""
-    readiness_obstacle: str = ""
-    """Why the readiness probe fails although the state is `ready`. Usually empty."""
+    readiness_obstacle: str | None = None
+    """Why the readiness probe fails although the state is `ready`. Usually None."""
 
 
 GAUGES: Final = {
@@ -131,6 +131,10 @@ class HealthState:
         self.snapshot: StatusSnapshot | None = None
         """The status that was published last. None until the first iteration."""
 
+    def publish(self, snapshot: StatusSnapshot) -> None:
+        """Answer health checks and requests for metrics from `snapshot` from now on."""
+        self.snapshot = snapshot
+
     def is_live(self, now_us: int) -> bool:
         """Whether the event loop had an iteration recently."""
         snapshot = self.snapshot
@@ -147,7 +151,7 @@ class HealthState:
         snapshot = self.snapshot
         if snapshot is None or not self.is_live(now_us):
             return False, self.why_not_live()
-        if snapshot.readiness_obstacle:
+        if snapshot.readiness_obstacle is not None:
             return False, snapshot.readiness_obstacle
 
         text = f"{snapshot.state}: {snapshot.what_to_do}" if snapshot.what_to_do else snapshot.state

@@ -35,15 +35,15 @@ class MemoryCheck:
         self._has_passed = is_data_limit_given
         self._is_logged = False
 
-    def shortage(self, state: ReplicaState, store_bytes: int, limit_bytes: int) -> str:
+    def shortage(self, state: ReplicaState, store_bytes: int, limit_bytes: int) -> str | None:
         """Return why a replica in the state `ready` must fail its readiness probe, and what to do.
-        Return "" in all other cases. The first failure is logged.
+        Return None in all other cases. The first failure is logged.
         """
         if self._has_passed or state != "ready":
-            return ""
+            return None
         if store_bytes * 100 <= limit_bytes * FITTING_PERCENT:
             self._has_passed = True
-            return ""
+            return None
 
         message = (
             f"{self._telemetry.subject} has too little memory, so its readiness probe fails. The"

@@ -5,7 +5,6 @@ administrator. `kubectl describe pod` shows them.
 import datetime
 import os
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
 from typing import Final
 
 from raftudp.diagnosis.commands import kubectl_command
@@ -41,16 +40,25 @@ MESSAGE_LENGTH_MAXIMUM: Final = 1_024
 """
 
 
-@dataclass
 class PodEvents:
     """Creates Events for one pod. Called by the event loop's thread."""
 
-    api: KubernetesApi
-    pod: str
-    uid: str
-    clock: Callable[[], datetime.datetime] = lambda: datetime.datetime.now(datetime.UTC)
-    start: Starter = start_thread
-    _reported_us: dict[str, int] = field(default_factory=dict)
+    def __init__(
+        self,
+        api: KubernetesApi,
+        pod: str,
+        uid: str,
+        *,
+        clock: Callable[[], datetime.datetime] = lambda: datetime.datetime.now(datetime.UTC),
+        start: Starter = start_thread,
+    ) -> None:
+        self._api = api
+        self._pod = pod
+        self._uid = uid
+        self._clock = clock
+        self._start = start
+        self._reported_us: dict[str, int] = {}
+        """When the latest Event was created, by its reason."""
 
     def report(self, reason: str, message: str, now_us: int) -> None:
         """Create an Event, unless there was one with this reason recently. Errors are ignored,
@@ -60,24 +68,24 @@ class PodEvents:
         if reported_us is not None and now_us - reported_us < INTERVAL_US:
             return
         self._reported_us[reason] = now_us
-        now = self.clock()
+        now = self._clock()
 
         def create() -> None:
             try:
-                namespace = self.api.namespace()
+                namespace = self._api.namespace()
                 content = self._event(namespace, reason, message, now)
-                self.api.create(object_path("api/v1", namespace, "events"), content)
+                self._api.create(object_path("api/v1", namespace, "events"), content)
             except KubernetesError:
                 return
 
-        self.start(create)
+        self._start(create)
 
     def _ways_to_end_wait(self, namespace: str, reason: str) -> str:
         """Return the last sentences of an Event about a pod that waits to stop."""
-        why = kubectl_command(namespace, "exec", self.pod, "--", "raftudp", "why")
+        why = kubectl_command(namespace, "exec", self._pod, "--", "raftudp", "why")
         # `kubectl delete --grace-period` does not help: the kubelet ignores it for a pod that is
         # already stopping.
-        kill = kubectl_command(namespace, "exec", self.pod, "--", "sh", "-c", "kill -9 -1")
+        kill = kubectl_command(namespace, "exec", self._pod, "--", "sh", "-c", "kill -9 -1")
         commands = (
             f" `{why}` shows what to do. Only as a last resort, to end this pod now, which can lose"
             f" the quorum and data that only it has: {kill}"
@@ -91,19 +99,19 @@ class PodEvents:
         end = self._ways_to_end_wait(namespace, reason) if reason in STOPPING else ""
         if len(message) + len(end) > MESSAGE_LENGTH_MAXIMUM:
             # A command that was cut in two must not be copied.
-            logs = kubectl_command(namespace, "logs", self.pod, "--tail=20")
+            logs = kubectl_command(namespace, "logs", self._pod, "--tail=20")
             message = f"The reason is too long for an event, and is in the log: {logs}."
 
         at = now.strftime("%Y-%m-%dT%H:%M:%SZ")
-        pod = {"apiVersion": "v1", "kind": "Pod", "namespace": namespace, "name": self.pod}
+        pod = {"apiVersion": "v1", "kind": "Pod", "namespace": namespace, "name": self._pod}
         return {
             "apiVersion": "v1",
             "kind": "Event",
             "metadata": {
                 "namespace": namespace,
-                "name": f"{self.pod}.{int(now.timestamp() * 1_000_000):x}",
+                "name": f"{self._pod}.{int(now.timestamp() * 1_000_000):x}",
             },
-            "involvedObject": {**pod, "uid": self.uid},
+            "involvedObject": {**pod, "uid": self._uid},
             "type": "Warning",
             "reason": reason,
             "message": message + end,

@@ -17,6 +17,7 @@ from urllib.parse import quote
 
 from raftudp.errors import KubernetesError
 from raftudp.limits import MEMBERS_MAXIMUM
+from raftudp.server.runtime.setting import OnStop
 from raftudp.system.kubernetes.api import DELETED, KubernetesApi, Object, object_path
 from raftudp.system.kubernetes.pod_names import set_and_ordinal
 from raftudp.system.network.addresses import Starter, start_thread
@@ -290,12 +291,12 @@ class StopIntent:
                 self._failures += 1
 
 
-def stop_intent(on_stop: str, pod: str) -> StopIntent:
+def stop_intent(on_stop: OnStop, pod: str) -> StopIntent:
     """Creates the `StopIntent` for a value of `--on-stop`: return, leave, or auto, which asks
     Kubernetes.
     """
-    if on_stop != "auto":
-        return StopIntent(lambda: LEAVES if on_stop == "leave" else RETURNS, start=at_once)
+    if on_stop is not OnStop.AUTO:
+        return StopIntent(lambda: LEAVES if on_stop is OnStop.LEAVE else RETURNS, start=at_once)
     api = KubernetesApi.of_this_pod(timeout_s=TIMEOUT_S)
     place = set_and_ordinal(pod)
     if api is None or place is None:

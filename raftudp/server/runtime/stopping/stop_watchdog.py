@@ -10,7 +10,6 @@ import socket
 import threading
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Final
 
 TICK_S: Final = 1.0
@@ -21,26 +20,32 @@ not ended as soon as it resumes.
 """
 
 
-@dataclass(frozen=True)
 class StopWatchdog:
     """Calls `end` when the event loop has made no progress in `STUCK_TICKS` consecutive checks."""
 
-    progress: Callable[[], object]
-    """Returns a new object whenever the event loop has made progress."""
-    end: Callable[[], None]
-    tick: Callable[[], None] = lambda: time.sleep(TICK_S)
-    """Waits between two checks."""
+    def __init__(
+        self,
+        progress: Callable[[], object],
+        end: Callable[[], None],
+        tick: Callable[[], None] = lambda: time.sleep(TICK_S),
+    ) -> None:
+        """`progress` must return a new object whenever the event loop has made progress. `end` is
+        called when the loop is stuck. `tick` waits between two checks.
+        """
+        self._progress = progress
+        self._end = end
+        self._tick = tick
 
     def watch(self) -> None:
         """Watch until the loop is stuck, then call `end` and return."""
-        latest = self.progress()
+        latest = self._progress()
         ticks = 0
         while ticks < STUCK_TICKS:
-            self.tick()
+            self._tick()
             before = latest
-            latest = self.progress()
+            latest = self._progress()
             ticks = ticks + 1 if latest is before else 0
-        self.end()
+        self._end()
 
 
 def watch_after_sigterm(watchdog: StopWatchdog) -> None:

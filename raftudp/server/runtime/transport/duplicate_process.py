@@ -6,7 +6,6 @@ messages long after that, both are running, and their votes and acknowledgements
 raftudp/system/disk/README.md#old-copies-of-a-data-directory.
 """
 
-from dataclasses import dataclass
 from typing import Final
 
 from raftudp.core.consensus.vocabulary import ServerId
@@ -18,15 +17,35 @@ heard. A later message is taken to mean that both are running.
 """
 
 
-@dataclass(slots=True)
 class _Processes:
     """The latest two processes that sent messages as one instance."""
 
-    newer: bytes
-    first_heard_us: int
-    """When the newer process was first heard."""
-    older: bytes = b""
-    is_reported: bool = False
+    __slots__ = ("_first_heard_us", "_is_reported", "_newer", "_older")
+
+    def __init__(self, process: bytes, now_us: int) -> None:
+        self._older: bytes | None = None
+        self._newer = process
+        self._first_heard_us = now_us
+        """When the newer process was first heard."""
+        self._is_reported = False
+
+    def knows(self, process: bytes) -> bool:
+        """Whether `process` is one of the two."""
+        return process in (self._newer, self._older)
+
+    def note_restart(self, process: bytes, now_us: int) -> None:
+        """Record that the instance continues in the new `process`."""
+        self._older = self._newer
+        self._newer = process
+        self._first_heard_us = now_us
+
+    def detect_duplicate(self, process: bytes, now_us: int) -> bool:
+        """Return whether a message from `process` is the first proof that both are running."""
+        is_late = process == self._older and now_us >= self._first_heard_us + OVERLAP_US
+        if not is_late or self._is_reported:
+            return False
+        self._is_reported = True
+        return True
 
 
 class DuplicateProcessWatch:
@@ -46,15 +65,10 @@ class DuplicateProcessWatch:
             if len(self._processes) >= SENDING_PROCESSES_MAXIMUM:
                 del self._processes[next(iter(self._processes))]
             self._processes[sender] = _Processes(process, now_us)
-        elif process == processes.newer:
-            return
-        elif process != processes.older:
+        elif not processes.knows(process):
+            processes.note_restart(process, now_us)
             self._restarted.add(sender)
-            processes.older = processes.newer
-            processes.newer = process
-            processes.first_heard_us = now_us
-        elif now_us >= processes.first_heard_us + OVERLAP_US and not processes.is_reported:
-            processes.is_reported = True
+        elif processes.detect_duplicate(process, now_us):
             self._found.append(sender)
 
     def take_restarted(self) -> set[ServerId]:

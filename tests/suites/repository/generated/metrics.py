@@ -49,6 +49,6 @@ def row(metric: Metric) -> tuple[str, ...]:
 
 def parts() -> dict[str, str]:
     health = HealthState()
-    health.snapshot = complete_snapshot()
+    health.publish(complete_snapshot())
     rows = sorted(map(row, StatusCollector(health).collect()))
     return {"metrics": table(("metric", "meaning"), rows)}
