@@ -69,7 +69,7 @@ from raftudp.core.store.user_machine.own_machine import OwnMachine
 from raftudp.core.store.user_machine.runner import MachineOutOfMemory, MachineRunner
 from raftudp.core.store.work import BYTES_PER_KEY, CHANGE_WORK, PUT_WORK, Stepwise, finish, work_of
 from raftudp.errors import DecodeError
-from raftudp.feature_level import EXPLICIT_TTL, FIXED_EXPIRY, LASTING_TIMES, SERVING_LEVEL
+from raftudp.feature_level import SERVING_LEVEL
 from raftudp.limits import (
     COMMAND_BYTES_MAXIMUM,
     KEY_MEMORY_BYTES,
@@ -308,9 +308,7 @@ class ReplicatedState:
 
     def _set_level(self, level: int) -> None:
         self.level = level
-        self.store.has_windows = level >= LASTING_TIMES
-        self.store.increments_keep_expiry = level >= FIXED_EXPIRY
-        self.store.increments_need_ttl = level >= EXPLICIT_TTL
+        self.store.follow_level(level)
 
     @property
     def revision(self) -> int:
@@ -512,9 +510,9 @@ class ReplicatedState:
                 assert self.restore is not None, "its slice comes before the blocks"
                 self.restore.add(loaded)
             case ClockSlice():
-                self.store.clock.reading_us, self.store.clock.recovered_us = loaded
+                self.store.clock.load(loaded.reading_us, loaded.recovered_us)
             case RevisionsSlice():
-                self.store.revisions, self.store.changed_at = loaded
+                self.store.load_revisions(loaded.revisions, loaded.changed_at)
             case PartsSlice():
                 self._parts = CommandParts(*loaded)
             case _:
@@ -525,7 +523,10 @@ class ReplicatedState:
         frozen, and `level` the log's feature level there.
         """
         assert self.last_applied == 0
-        has_versions = self.store.counts_versions = format_at(level).has_versions
+        has_versions = format_at(level).has_versions
+        if has_versions:
+            self.store.begin_counting_versions()
+
         self.store.finish_loading(self.store.changed_at if has_versions else index)
         self.own_machine.finish_loading()
         self.last_applied = index
@@ -688,15 +689,16 @@ class ReplicatedState:
 
         prefixes = () if restore.is_closed else begin.keeping.prefixes
         self.kept_changes = KeptChanges(self.store, prefixes, index) if prefixes else None
-        self.dropped.parts.append(self.store)
-        self.store = self.keyspace.store = store
+        self.dropped.add(self.store)
+        self.store = store
+        self.keyspace.continue_with(store)
         self.restore = None
         self.switched_at = index
         return Outcome.DONE
 
     def _drop_restore(self) -> None:
         if self.restore is not None:
-            self.dropped.parts.append(self.restore)
+            self.dropped.add(self.restore)
             self.restore = None
 
 

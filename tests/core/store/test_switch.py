@@ -96,6 +96,6 @@ def test_blocks_are_counted_and_freed() -> None:
     restore = state_with(BEGIN, block(0, *keys)).restore
     assert restore.memory_bytes == sum(len(key + b"saved") + KEY_MEMORY_BYTES for key in keys)
     dropped = DroppedData()
-    dropped.parts.append(restore)
+    dropped.add(restore)
     assert all(0 < dropped.free_some() < len(keys) for _ in range(2))
     assert not dropped.has_work and not dropped.free_some()

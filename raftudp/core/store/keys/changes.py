@@ -71,4 +71,12 @@ def change_of(event: StoredEvent) -> KeyChange:
         )
 
     _, value, create_revision, _, version, lease = key_value_of(key, record)
-    return KeyChange(key, value, revision, create_revision, version, lease, before)
+    return KeyChange(
+        key=key,
+        value=value,
+        revision=revision,
+        create_revision=create_revision,
+        version=version,
+        lease=lease,
+        previous=before,
+    )

@@ -183,7 +183,9 @@ def _skip_forgotten(
     history = store.history
     until = store.changed_at
     for interval in intervals:
-        changed_at = yield from _next_change(history.changes, history.begins_after, interval, True)
+        changed_at = yield from _next_change(
+            history.changes, history.begins_after, interval, skips_dropped=True
+        )
         if changed_at is not None:
             until = min(until, changed_at - 1)
 
@@ -202,14 +204,16 @@ def _skip_forgotten(
 
         if place.after < history.deletions.begins_after:
             raise missing
-        deleted_at = yield from _next_change(history.deletions, place.after, (first, end), False)
+        deleted_at = yield from _next_change(
+            history.deletions, place.after, (first, end), skips_dropped=False
+        )
         if deleted_at is not None and deleted_at <= until:
             raise missing
     return Place(until)
 
 
 def _next_change(
-    log: ChangeLog, after: int, interval: Interval, skips_dropped: bool
+    log: ChangeLog, after: int, interval: Interval, *, skips_dropped: bool
 ) -> Stepwise[int | None]:
     """The first revision above `after` at which the interval may have changed."""
     position = log.position_after(after)

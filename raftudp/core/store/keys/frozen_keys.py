@@ -7,7 +7,7 @@ from itertools import accumulate, islice
 from operator import add, itemgetter
 
 from raftudp.core.store.keys.intervals import Interval
-from raftudp.core.store.keys.ordered_records import BLOCK_KEYS_MAXIMUM, OrderedRecords
+from raftudp.core.store.keys.ordered_records import BLOCK_KEYS_MAXIMUM, OrderedRecords, RecordsPage
 from raftudp.core.store.keys.slices import RecordsSlice
 
 _ABSENT = b""
@@ -99,9 +99,11 @@ class FrozenKeys:
         """Return the next page of frozen keys and records, without a limit in bytes. Later changes
         to these keys need no saved copy.
         """
-        keys, records, has_more = self._live.page(self._read_up_to)
+        page = self._live.page(self._read_up_to)
         if len(self._saved) or self._deleted:
-            keys, records, has_more = self._with_saved(keys, records, has_more)
+            page = self._with_saved(page)
+
+        keys, records, has_more = page
         self._is_read = not has_more
         if keys:
             self._read_up_to = keys[-1]
@@ -109,15 +111,13 @@ class FrozenKeys:
             return self._remove_saved(keys, records)
         return RecordsSlice(keys, records)
 
-    def _with_saved(
-        self, keys: list[bytes], records: list[bytes], has_more: bool
-    ) -> tuple[list[bytes], list[bytes], bool]:
+    def _with_saved(self, live: RecordsPage) -> RecordsPage:
         """Turn a page of live keys into the state at the freeze, by merging in the deleted ranges
         and the saved records. The page ends at the last key up to which all three sources were
-        read. Returns the keys, their records, and whether more may follow.
+        read.
         """
-        merged = dict(zip(keys, records, strict=True))
-        end = keys[-1] if has_more else None
+        merged = dict(zip(live.keys, live.records, strict=True))
+        end = live.keys[-1] if live.has_more else None
 
         saved_keys, saved_records, has_more_saved = self._saved.page(self._read_up_to)
         if has_more_saved:
@@ -138,7 +138,7 @@ class FrozenKeys:
 
         merged.update(zip(saved_keys, saved_records, strict=True))
         known = sorted(merged if end is None else [key for key in merged if key <= end])
-        return known, [merged[key] for key in known], end is not None
+        return RecordsPage(known, [merged[key] for key in known], has_more=end is not None)
 
     def _remove_saved(self, keys: list[bytes], records: list[bytes]) -> RecordsSlice:
         """Remove the saved records that are being read now, and omit keys that did not exist."""

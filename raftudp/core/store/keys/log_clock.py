@@ -34,6 +34,19 @@ class LogClock:
     lost renewals, so earlier time does not count towards any time to live.
     """
 
+    def advance_to(self, reading_us: int) -> None:
+        """Apply a `Tick`. The clock never goes back."""
+        self.reading_us = max(self.reading_us, reading_us)
+
+    def note_recovery(self) -> None:
+        """Record a recovery from a lost quorum: the time until now no longer counts."""
+        self.recovered_us = self.reading_us
+
+    def load(self, reading_us: int, recovered_us: int) -> None:
+        """Continue with the clock of a snapshot."""
+        self.reading_us = reading_us
+        self.recovered_us = recovered_us
+
     def passed_us(self, began_us: int) -> int:
         """A lower limit of the microseconds that have passed since an entry was applied at the
         clock reading `began_us`.

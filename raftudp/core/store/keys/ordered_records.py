@@ -11,7 +11,7 @@ created, sorted and freed one at a time.
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 from itertools import chain, pairwise
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.core.store.untracked import untracked
 from raftudp.core.store.work import PASSED_PER_KEY
@@ -20,6 +20,15 @@ BLOCK_KEYS_MAXIMUM: Final = 682
 """The most keys in each of the dicts (*blocks*) that make up an `OrderedRecords`. A dict with 1,024
 slots holds this many keys before it grows. Half of them fit exactly into 512 slots.
 """
+
+
+class RecordsPage(NamedTuple):
+    """Consecutive keys in order, with their records."""
+
+    keys: list[bytes]
+    records: list[bytes]
+    has_more: bool
+    """Whether further keys may follow."""
 
 
 class OrderedRecords:
@@ -207,7 +216,7 @@ class OrderedRecords:
             for key in sorted(block):
                 yield key, block[key]
 
-    def page(self, after: bytes | None) -> tuple[list[bytes], list[bytes], bool]:
+    def page(self, after: bytes | None) -> RecordsPage:
         """Return some keys after `after` with their records, and whether more follow.
 
         None means to start with the first key. The keys come from one or two blocks, so the work is
@@ -220,7 +229,17 @@ class OrderedRecords:
             position += 1
             block = self.blocks[position]
             keys = sorted(block)
-        return keys, list(map(block.__getitem__, keys)), position + 1 < len(self.blocks)
+
+        records = list(map(block.__getitem__, keys))
+        return RecordsPage(keys, records, has_more=position + 1 < len(self.blocks))
+
+    def free_records_of_block(self, position: int) -> int:
+        """Replace the records of the block at `position` by empty ones, and keep its keys. Returns
+        the units of work used. `size_bytes` does not change.
+        """
+        block = untracked(dict.fromkeys(self.blocks[position], b""))
+        self.blocks[position] = block
+        return 1 + len(block) // PASSED_PER_KEY
 
     def free_some(self) -> int:
         """Free the last block. Returns the units of work used, or 0 if nothing is left.

@@ -68,10 +68,9 @@ def raise_level(store: KeyValueStore, index: int, before: int, level: int) -> No
     the feature level from `before` to `level`. No key is converted.
     """
     if before < KEYSPACE <= level:
-        store.counts_versions = True
+        store.begin_counting_versions()
         # Earlier snapshots don't say when the latest change was.
-        store.changed_at = index
+        store.raise_revision(index)
     if before < ONE_REVISION <= level:
         # Clients hold log indexes up to here. None of them may become a future revision.
-        store.revisions = store.revisions.unified(index)
-        store.changed_at = index
+        store.unify_revisions(index)

@@ -14,6 +14,10 @@ class DroppedData:
     def __init__(self) -> None:
         self.parts: Final[list[KeyValueStore | PendingRestore]] = []
 
+    def add(self, part: KeyValueStore | PendingRestore) -> None:
+        """Queue a replaced store or an abandoned restore to be freed."""
+        self.parts.append(part)
+
     @property
     def has_work(self) -> bool:
         """Whether `free_some` has something to do now."""

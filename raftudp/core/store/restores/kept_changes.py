@@ -25,13 +25,11 @@ class KeptChanges:
 
     def __init__(self, replaced: KeyValueStore, prefixes: Iterable[bytes], index: int) -> None:
         self.index: Final = index
-        store = self.store = KeyValueStore()
+        self.store: Final = replaced.latest_changes(KEPT_CHANGES_BYTES)
         """A store without keys. It has only the revisions and the end of the history of the
         replaced store.
         """
-        store.history.changes.share_end_of(replaced.history.changes, KEPT_CHANGES_BYTES)
-        store.revisions = replaced.revisions
-        store.changed_at = replaced.changed_at
+
         self._intervals: list[Interval] = []
         for start, end in sorted(one for prefix in prefixes for one in USER_KEYS.of_prefix(prefix)):
             if not self._intervals or end > self._intervals[-1][1]:

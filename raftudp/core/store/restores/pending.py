@@ -78,6 +78,17 @@ class PendingRestore:
         here so that it can be freed in steps if a snapshot interrupts that command.
         """
 
+    def create_new_store(self, present: KeyValueStore, index: int) -> KeyValueStore:
+        """Create the empty store that will replace `present` at the log index `index`. It is freed
+        with this restore, unless `release_new_store` is called.
+        """
+        self.new_store = present.successor(index)
+        return self.new_store
+
+    def release_new_store(self) -> None:
+        """Record that the new store is complete, and no longer belongs to this restore."""
+        self.new_store = None
+
     def add(self, block: RestoreBlock) -> None:
         """Store a block of the backup and update the totals. No block with its number may be stored
         yet.

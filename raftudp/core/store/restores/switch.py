@@ -125,9 +125,12 @@ class Switch:
         self._index = index
         self._source = restore.begin.source
         self._keeping = restore.begin.keeping
-        new = self._new = restore.new_store = present.successor(index)
-        new.revisions = revisions_after(present.revisions, restore, command.clock_revision, index)
-        new.ttls.latest_token = max(present.ttls.latest_token, command.latest_token)
+
+        self._new = restore.create_new_store(present, index)
+        self._new.continue_numbering(
+            revisions_after(present.revisions, restore, command.clock_revision, index),
+            latest_token=max(present.ttls.latest_token, command.latest_token),
+        )
 
     def build(self) -> Stepwise[KeyValueStore]:
         """Returns the new store. The restore has no blocks afterwards."""
@@ -161,7 +164,7 @@ class Switch:
         for prefix in self._keeping.prefixes:
             yield from self._keep_prefix(prefix)
 
-        restore.new_store = None
+        restore.release_new_store()
         return new
 
     def _load(self, saved: RecordsSlice, leased: list[tuple[bytes, int]]) -> int:
@@ -186,7 +189,7 @@ class Switch:
         if any(keys[0][: len(prefix)] <= prefix <= keys[-1] for prefix in keeping.prefixes):
             ended |= {key for key in keys if has_kept_prefix(key, keeping)}
         if ended:
-            self._note_difference()
+            self._new.note_difference_from_snapshot()
 
         if keys[0] < _RESERVED_END and keys[-1] >= RESERVED_PREFIX:
             ended |= {key for key in keys if key.startswith(RESERVED_PREFIX) and _has_ttl(new, key)}
@@ -203,13 +206,6 @@ class Switch:
             return False
         is_alive = self._present.leases.times.records.get(name) is not None
         return returns_with_lease(key, lease, self._keeping, is_alive=is_alive)
-
-    def _note_difference(self) -> None:
-        """Record that the restored keys differ from etcd's snapshot, so that no client may continue
-        from the snapshot's revision.
-        """
-        if self._new.revisions.restored:
-            self._new.revisions = self._new.revisions._replace(restored=0)
 
     def _with_unchanged(self, keys: Sequence[bytes], written: list[bytes]) -> list[bytes]:
         """Return `written`, but with the current store's record for each key that the restore
@@ -291,7 +287,7 @@ class Switch:
         new.ttls.end(key)
         if (time_to_live := self._present.ttls.records.get(key)) is not None:
             new.ttls.records.put(key, time_to_live)
-        self._note_difference()
+        self._new.note_difference_from_snapshot()
 
     def _with_saved_endings(self, key: bytes, present: bytes) -> Stepwise[bytes]:
         """Return the record to store for a key that the restore keeps. A login record is merged
