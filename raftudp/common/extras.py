@@ -16,7 +16,7 @@ def how_to_install(extra: str) -> str:
     from importlib.metadata import distributions  # noqa: PLC0415  # slow, and only errors need it
 
     installed = next(iter(distributions(name="raftudp")), None)
-    source = _source(installed.read_text("direct_url.json")) if installed else ""
+    source = _source(installed.read_text("direct_url.json")) if installed else None
 
     # pipx and `uv tool` may create the environment again, so they get the Python outside of it.
     base_python = str(Path(sys.executable).resolve())
@@ -30,18 +30,21 @@ def how_to_install(extra: str) -> str:
             command = ["uv", "pip", "install", "--python", sys.executable]
         else:
             command = [sys.executable, "-m", "pip", "install"]
-        if source.startswith("file:") and not source.endswith((".whl", ".tar.gz")):
-            source = ""  # a clone, which may have moved
+        if source and source.startswith("file:") and not source.endswith((".whl", ".tar.gz")):
+            source = None  # a clone, which may have moved
 
     where = "" if source else " this in the folder of raftudp's source"
     command.append(f"raftudp[{extra}] @ {source}" if source else f".[{extra}]")
     return f"To install them, run{where}:\n{shlex.join(command)}"
 
 
-def _source(record: str | None) -> str:
-    """The source URL in the text of `direct_url.json` (PEP 610). Empty if there is none."""
+def _source(record: str | None) -> str | None:
+    """The source URL in the text of `direct_url.json` (PEP 610). None if there is none."""
+    if record is None:
+        return None
+
     try:
-        match json.loads(record or ""):
+        match json.loads(record):
             case {"url": url, "vcs_info": {"vcs": system, "requested_revision": revision}}:
                 return f"{system}+{url}@{revision}"
             case {"url": url, "vcs_info": {"vcs": system}}:
@@ -49,6 +52,6 @@ def _source(record: str | None) -> str:
             case {"url": str(url)}:
                 return url
             case _:
-                return ""
+                return None
     except ValueError:
-        return ""
+        return None

@@ -31,8 +31,8 @@ _ODD: Final = (
 )
 
 
-def why_odd(path: str) -> str:
-    """Why a path is probably not meant as it is written; '' if it is an ordinary one."""
+def why_odd(path: str) -> str | None:
+    """Why a path is probably not meant as it is written; None if it is an ordinary one."""
     return _why_odd(path, path)
 
 
@@ -50,29 +50,31 @@ def why_unreadable(path: str | os.PathLike[str], error: OSError) -> str:
     return why
 
 
-def why_not_new(path: str) -> str:
+def why_not_new(path: str) -> str | None:
     """Return an error message if a path to be created looks like a mistake (see `why_odd`), and
-    otherwise ''.
+    otherwise None.
 
     An existing path is always accepted, because it was intended or an earlier version created it.
     Of an absolute path, only the part that does not exist yet is checked.
     """
     if os.path.exists(path):  # no exception
-        return ""
+        return None
+
     parts = Path(path).parts
     missing = len(parts) if Path(path).is_absolute() else 0
     while missing and not os.path.exists(Path(*parts[:missing])):  # no exception
         missing -= 1
+
     why = _why_odd(path, "/".join(parts[missing:]))
-    return f"{path!r} {why}; write only the path" if why else ""
+    return f"{path!r} {why}; write only the path" if why else None
 
 
-def _why_odd(path: str, part: str) -> str:
-    """Return the reason of the first pattern in `_ODD` that matches both `path` and `part`, or ''.
-    The reason continues a sentence about the path.
+def _why_odd(path: str, part: str) -> str | None:
+    """Return the reason of the first pattern in `_ODD` that matches both `path` and `part`, or
+    None. The reason continues a sentence about the path.
     """
     found = (why for pattern, why in _ODD if re.search(pattern, path) and re.search(pattern, part))
-    return next(found, "")
+    return next(found, None)
 
 
 def absolute_path(path: str | os.PathLike[str]) -> str:

@@ -34,15 +34,16 @@ def test_a_path_that_is_not_meant_as_written(
     inside = str(tmp_path) + path if path.startswith("/") else path
     Path(inside).mkdir(parents=True)
     assert why_odd(inside)
-    assert why_not_new(inside) == ""
+    assert why_not_new(inside) is None
     is_absolute = inside.startswith("/")
-    assert (why_not_new(f"{inside}/ss-0") == "") == is_absolute, "such as /mnt/Disk #1/ss-0"
+    assert (why_not_new(f"{inside}/ss-0") is None) == is_absolute, "such as /mnt/Disk #1/ss-0"
 
 
 @pytest.mark.parametrize("path", ["/data", "data/ss-0", "/srv/~a", "a#1", "It's", "a b", "c$/d"])
 def test_an_ordinary_path(path: str) -> None:
     """Only what a shell would have changed is odd."""
-    assert why_odd(path) == why_not_new(path) == ""
+    assert why_odd(path) is None
+    assert why_not_new(path) is None
 
 
 def test_a_file_of_the_maximum_size_is_read(tmp_path: Path) -> None:

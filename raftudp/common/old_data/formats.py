@@ -42,5 +42,14 @@ def format_at(level: int) -> StateFormat:
     """Return what the stored state contains at the feature level `level`."""
     if level >= ONE_REVISION:
         return StateFormat(has_restores=level >= RESTORES, has_clock=level >= LASTING_TIMES)
-    limits = KEY_BYTES_OLD, VALUE_BYTES_OLD, COMMAND_BYTES_OLD
-    return StateFormat(level >= TIMES_TO_LIVE, level >= KEYSPACE, False, False, False, *limits)
+
+    return StateFormat(
+        has_times_to_live=level >= TIMES_TO_LIVE,
+        has_versions=level >= KEYSPACE,
+        has_advances=False,
+        has_restores=False,
+        has_clock=False,
+        key_bytes_maximum=KEY_BYTES_OLD,
+        value_bytes_maximum=VALUE_BYTES_OLD,
+        command_bytes_maximum=COMMAND_BYTES_OLD,
+    )

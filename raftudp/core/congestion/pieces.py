@@ -33,6 +33,10 @@ class PieceProgress:
         """Whether all pieces are acknowledged."""
         return self.arrived.count == self.count
 
+    def limit_to(self, count: int) -> None:
+        """Allow only the pieces below `count` to be sent, in a transfer whose end moves."""
+        self.count = count
+
     def take_new(self, count_maximum: int) -> range:
         """Mark up to `count_maximum` unsent pieces as sent, and return their numbers."""
         numbers = range(self.sent_below, min(self.sent_below + count_maximum, self.count))

@@ -8,6 +8,7 @@ works once for each run.
 from collections.abc import Iterable, Iterator
 from typing import Any, Final, NamedTuple
 
+from raftudp.common.tuples import make
 from raftudp.limits import GSO_BYTES_MAXIMUM, GSO_DATAGRAMS_MAXIMUM
 
 RUN_BYTES_MAXIMUM: Final = 4 * GSO_BYTES_MAXIMUM
@@ -32,15 +33,26 @@ def run_of(message: Any, piece_bytes: int) -> Any:
     return Run(message, piece_bytes) if len(message.data) > piece_bytes else message
 
 
-def piece_of(received: Any) -> tuple[Any, int, range]:
-    """Unpack a run or a single piece into its message, the size of its first piece, and the numbers
-    of its pieces.
-    """
+class Unpacked(NamedTuple):
+    """The content of a run or of a single piece."""
+
+    message: Any
+    piece_bytes: int
+    """The size of the first piece."""
+    numbers: range
+    """The numbers of the pieces."""
+
+
+def piece_of(received: Any) -> Unpacked:
+    """Unpack a run or a single piece."""
     if type(received) is not Run:
-        return received, len(received.data), range(received.number, received.number + 1)
+        numbers = range(received.number, received.number + 1)
+        return make(Unpacked, (received, len(received.data), numbers))
+
     message, piece_bytes = received
     count = -(-len(message.data) // piece_bytes)
-    return message, piece_bytes, range(message.number, message.number + count)
+    numbers = range(message.number, message.number + count)
+    return make(Unpacked, (message, piece_bytes, numbers))
 
 
 def message_of(received: Any) -> Any:

@@ -66,7 +66,12 @@ def _burst_at(state: State, inputs: Sequence[Input], start: int) -> tuple[Input,
         return inputs[start], 1
 
     whole = AppendEntries(
-        state.current_term, round_, log.last_index, log.last_term, commit, tuple(entries)
+        term=state.current_term,
+        round=round_,
+        previous_log_index=log.last_index,
+        previous_log_term=log.last_term,
+        leader_commit=commit,
+        entries=tuple(entries),
     )
     return AddressedMessage(*route, whole), count
 

@@ -196,7 +196,7 @@ def removal_of(state: State, sender: ServerId, reported: MembershipPosition) -> 
     log = state.log
     commit = _LogPosition(log.term_at(state.commit_index), state.commit_index)
     senders_latest = _LogPosition(reported.membership_term, reported.membership_index)
-    _, _, committed = log.committed_membership(state.commit_index)
+    committed = log.committed_membership(state.commit_index).membership
     if committed.is_filled_by(sender) or state.membership.is_filled_by(sender):
         return None
     if commit < senders_latest:

@@ -10,7 +10,9 @@ kind is in force again.
 
 from bisect import bisect_right
 from collections.abc import Sequence
+from typing import NamedTuple
 
+from raftudp.common.tuples import make
 from raftudp.core.consensus.vocabulary import (
     FIRST_TERM,
     NOTHING,
@@ -47,6 +49,24 @@ def entry_sizes(entries: Sequence[Entry]) -> list[int]:
         else entry_bytes(entry)
         for entry in entries
     ]
+
+
+class LoggedMembership(NamedTuple):
+    """A membership, with the position of its entry in the log."""
+
+    log_index: Index
+    term: Term
+    membership: Membership
+
+
+class Unwritten(NamedTuple):
+    """The changes of the log that the runtime must write."""
+
+    truncate_after: Index | None
+    """The index after which the written entries must be removed first; None if all stay."""
+    first_index: Index
+    """The index of the first entry of `entries`."""
+    entries: list[Entry]
 
 
 class Log:
@@ -100,7 +120,7 @@ class Log:
         self.size_bytes = 0
         """The total size of the entries (`entry_bytes`)."""
 
-        self._memberships: list[tuple[Index, Term, Membership]] = []
+        self._memberships: list[LoggedMembership] = []
         self._openings: list[tuple[Index, Cluster]] = []
         self._levels: list[tuple[Index, int]] = []
         self.level = 0
@@ -220,7 +240,7 @@ class Log:
             else:
                 end_bytes += entry_bytes(entry)
                 if isinstance(data, Membership):
-                    self._memberships.append((index, term, data))
+                    self._memberships.append(LoggedMembership(index, term, data))
                 elif isinstance(data, int):
                     self._levels.append((index, data))
                 elif isinstance(data, Skip):
@@ -241,7 +261,7 @@ class Log:
         del self._entries[place:], self._ends[place + 1 :]
         self.last_index = index
 
-        while self._memberships and self._memberships[-1][0] > index:
+        while self._memberships and self._memberships[-1].log_index > index:
             self._memberships.pop()
         while self._openings and self._openings[-1][0] > index:
             self._openings.pop()
@@ -261,13 +281,13 @@ class Log:
         membership_index, membership_term, membership = self._membership_at(index)
         opened = next((c for i, c in reversed(self._openings) if i <= index), self.base.opened)
         return SnapshotHead(
-            index,
-            self.term_at(index),
-            membership,
-            membership_index,
-            membership_term,
-            opened,
-            self.level_at(index),
+            index=index,
+            term=self.term_at(index),
+            membership=membership,
+            membership_index=membership_index,
+            membership_term=membership_term,
+            opened=opened,
+            level=self.level_at(index),
         )
 
     def compact(self, index: Index) -> None:
@@ -301,18 +321,14 @@ class Log:
 
     def _set_base(self, head: SnapshotHead) -> None:
         self.base = head
-        self._memberships = [known for known in self._memberships if known[0] > head.index]
+        self._memberships = [known for known in self._memberships if known.log_index > head.index]
         self._openings = [known for known in self._openings if known[0] > head.index]
         self._levels = [known for known in self._levels if known[0] > head.index]
         self.skips = {skipped: at for skipped, at in self.skips.items() if at > head.index}
         self._cache_end()
 
-    def take_unwritten(self) -> tuple[Index | None, Index, list[Entry]]:
-        """Return what the runtime must write since the last call.
-
-        These are: the index after which to truncate (or None), the index of the first new entry,
-        and the new entries.
-        """
+    def take_unwritten(self) -> Unwritten:
+        """Return what the runtime must write since the last call."""
         place = self._written - self.base.index
         assert place >= 0, "only what was written is compacted"
         cut = self._cut
@@ -320,15 +336,17 @@ class Log:
         entries = self._entries[place:]
         self._cut = None
         self._written = self.last_index
-        return cut, first, entries
+        return make(Unwritten, (cut, first, entries))
 
     # ---- the entries that are no commands
 
-    def _membership_at(self, index: Index) -> tuple[Index, Term, Membership]:
+    def _membership_at(self, index: Index) -> LoggedMembership:
         for known in reversed(self._memberships):
-            if known[0] <= index:
+            if known.log_index <= index:
                 return known
-        return self.base.membership_index, self.base.membership_term, self.base.membership
+
+        base = self.base
+        return LoggedMembership(base.membership_index, base.membership_term, base.membership)
 
     def _cache_end(self) -> None:
         """Cache the size, the last term, the level and the latest membership, because every step
@@ -344,7 +362,7 @@ class Log:
             else (base.membership_index, base.membership_term, base.membership)
         )
 
-    def committed_membership(self, commit_index: Index) -> tuple[Index, Term, Membership]:
+    def committed_membership(self, commit_index: Index) -> LoggedMembership:
         """The latest membership up to `commit_index`, with its index and term."""
         return self._membership_at(commit_index)
 

@@ -396,7 +396,9 @@ def _has_quorum_answered(state: State, resulting: Membership, asked_us: int, now
     return is_quorum(resulting, state.confirmed_members(asked_us, now_us))
 
 
-def _is_everyone_healthy(state: State, asked_us: int, now_us: int, besides: str = "") -> bool:
+def _is_everyone_healthy(
+    state: State, asked_us: int, now_us: int, besides: str | None = None
+) -> bool:
     """Whether *every* member except this leader and `besides` is among `State.confirmed_members`.
 
     An addition and the removal of a working member require this. Otherwise they could stop the

@@ -67,7 +67,17 @@ def rejection(
     term: Term, round_: int, rejected_index: Index, hint: tuple[Index, Term], level: int
 ) -> AppendEntriesResponse:
     """The answer that the logs don't match at `rejected_index`, but may match at `hint`."""
-    return AppendEntriesResponse(term, round_, False, 0, rejected_index, *hint, level)
+    hint_index, hint_term = hint
+    return AppendEntriesResponse(
+        term=term,
+        round=round_,
+        success=False,
+        match_index=0,
+        rejected_index=rejected_index,
+        hint_index=hint_index,
+        hint_term=hint_term,
+        level=level,
+    )
 
 
 def answer_without_log(term: Term, round_: int, level: int) -> AppendEntriesResponse:

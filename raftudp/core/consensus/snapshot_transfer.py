@@ -93,11 +93,15 @@ class SnapshotTransfer:
         """
         return self._pieces.sent_below * EARLY_DIVISOR <= count
 
-    def has_more(self, count: int, ahead: int) -> bool:
-        """Whether a piece waits to be sent. `count` is how many exist, and `ahead` is how many the
-        follower accepts from its first missing piece on.
+    def allow_pieces(self, count: int, ahead: int) -> None:
+        """Determine which pieces may be sent. `count` is how many exist, and `ahead` is how many
+        the follower accepts from its first missing piece on.
         """
-        self._pieces.count = min(count, self.received_below + ahead)
+        self._pieces.limit_to(min(count, self.received_below + ahead))
+
+    @property
+    def has_more(self) -> bool:
+        """Whether a piece waits to be sent, of those that `allow_pieces` has allowed."""
         return bool(self._pieces.lost) or self._pieces.has_new or self._is_to_probe
 
     def take_next(self, datagram_bytes: int, room_bytes: int, now_us: int) -> range:

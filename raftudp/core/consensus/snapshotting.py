@@ -124,12 +124,12 @@ def _runs_for(
     path = progress.path
     assert transfer is not None
 
-    ahead = pieces_ahead(piece_bytes)
+    transfer.allow_pieces(ready, ahead=pieces_ahead(piece_bytes))
     must_yield = _is_quorum_waiting(state)
     runs = []
     leadership = state.as_leader
 
-    while transfer.has_more(ready, ahead):
+    while transfer.has_more:
         room_bytes = path.room_bytes(now_us)
         if must_yield and not path.may_probe:
             # With half of its window, the snapshot leaves no queue, so the other paths speed up. It

@@ -216,7 +216,9 @@ class SnapshotHead(NamedTuple):
 
 
 NO_MEMBERSHIP: Final = Membership(())
-NOTHING: Final = SnapshotHead(0, 0, NO_MEMBERSHIP, 0, 0, None)
+NOTHING: Final = SnapshotHead(
+    index=0, term=0, membership=NO_MEMBERSHIP, membership_index=0, membership_term=0, opened=None
+)
 """The snapshot head that stands for no snapshot: `Log.base` of a log that begins with entry 1."""
 
 

@@ -69,17 +69,17 @@ def begin_from(value: object) -> BeginRestore:
     restore_id, name, source, keys, memory_bytes, expects_empty, *rest = array(fields[:10], 10)
     machine, version, revision, epoch = rest
     return BeginRestore(
-        integer(restore_id, minimum=1),
-        _any_text(name, RESTORE_NAME_BYTES_MAXIMUM),
-        Source(integer(source, len(Source) - 1)),
-        integer(keys),
-        integer(memory_bytes),
-        boolean(expects_empty),
-        _any_text(machine, MACHINE_NAME_BYTES_MAXIMUM),
-        integer(version, MACHINE_VERSION_MAXIMUM),
-        integer(revision),
-        integer(epoch),
-        _keeping_from(fields[10], fields[11:]) if fields[10:] else NOTHING_KEPT,
+        restore_id=integer(restore_id, minimum=1),
+        name=_any_text(name, RESTORE_NAME_BYTES_MAXIMUM),
+        source=Source(integer(source, len(Source) - 1)),
+        keys=integer(keys),
+        memory_bytes=integer(memory_bytes),
+        expects_empty=boolean(expects_empty),
+        machine=_any_text(machine, MACHINE_NAME_BYTES_MAXIMUM),
+        machine_version=integer(version, MACHINE_VERSION_MAXIMUM),
+        revision=integer(revision),
+        epoch=integer(epoch),
+        keeping=_keeping_from(fields[10], fields[11:]) if fields[10:] else NOTHING_KEPT,
     )
 
 

@@ -119,6 +119,14 @@ class DecryptedDatagram(NamedTuple):
     body: bytes
 
 
+class _KnownSender(NamedTuple):
+    """What is cached for the prefix of an authentic datagram."""
+
+    header: Header
+    cipher: Cipher
+    window: ReplayWindow
+
+
 class _Process:
     """The replay window and the cached header prefixes of one sending process."""
 
@@ -302,7 +310,7 @@ class DatagramDecryptor:
     def __init__(self, keys: KeyRing | None) -> None:
         """Accept datagrams encrypted with any of the keys. Without keys, accept only plain ones."""
         self._keys = keys
-        self._known: dict[bytes, tuple[Header, Cipher, ReplayWindow]] = {}
+        self._known: dict[bytes, _KnownSender] = {}
         """What each cached prefix of `_processes` stands for."""
         self._processes: OrderedDict[bytes, _Process] = OrderedDict()
         """The replay window and cached header prefixes of each sender, by process ID. The sender
@@ -360,7 +368,7 @@ class DatagramDecryptor:
                     body_at = counter_at + _COUNTER_BYTES
                     prefix = datagram[:counter_at]
                     known = self._known.get(prefix) if len(datagram) >= body_at else None
-                    cipher = self._cipher_for(datagram) if known is None else known[1]
+                    cipher = self._cipher_for(datagram) if known is None else known.cipher
 
                 counter = datagram[counter_at:body_at]
                 body = cipher.decrypt(_NONCE_HEAD + counter, datagram[body_at:], prefix + counter)
@@ -397,7 +405,7 @@ class DatagramDecryptor:
             raise EnvelopeError("unknown-key")
         return cipher
 
-    def _store_sender(self, prefix: bytes, cipher: Cipher) -> tuple[Header, Cipher, ReplayWindow]:
+    def _store_sender(self, prefix: bytes, cipher: Cipher) -> _KnownSender:
         """Store the sending process and prefix of an authentic datagram. Raises EnvelopeError."""
         header = _parse_prefix(prefix)
         process = self._processes.get(header.process)
@@ -410,7 +418,8 @@ class DatagramDecryptor:
         if len(process.prefixes) >= _PREFIXES_PER_PROCESS_MAXIMUM:
             self._forget_prefixes(process)
         process.prefixes.append(prefix)
-        known = self._known[prefix] = (header, cipher, process.window)
+        known = _KnownSender(header, cipher, process.window)
+        self._known[prefix] = known
         return known
 
     def _forget_prefixes(self, process: _Process) -> None:
@@ -451,12 +460,12 @@ def _parse_prefix(prefix: bytes) -> Header:
         raise EnvelopeError("malformed")
 
     return Header(
-        Kind(kind),
-        ServerId(sender_name, sender_instance),
-        ServerId(receiver_name, receiver_instance),
-        None if no_cluster else cluster,
-        process,
-        key_id,
+        kind=Kind(kind),
+        sender=ServerId(sender_name, sender_instance),
+        receiver=ServerId(receiver_name, receiver_instance),
+        cluster=None if no_cluster else cluster,
+        process=process,
+        key_id=key_id,
     )
 
 

@@ -292,15 +292,15 @@ class DiskLog:
         if tail:
             size_bytes += size_for(Writing(tail).size_bytes, SECTOR_BYTES)
         header = Header(
-            number,
-            size_bytes,
-            self._identity,
-            log_state.cluster,
-            log_state.hard_state,
-            covered,
-            log_state.was_member,
-            has_first_batch,
-            log_state.place,
+            number=number,
+            size_bytes=size_bytes,
+            identity=self._identity,
+            cluster=log_state.cluster,
+            hard_state=log_state.hard_state,
+            covered=covered,
+            was_member=log_state.was_member,
+            has_first_batch=has_first_batch,
+            before=log_state.place,
         )
 
         is_large = self._segment is not None and self._segment.has_large_batches

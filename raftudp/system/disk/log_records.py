@@ -157,10 +157,18 @@ class BadRecord(Exception):
         self.needed = needed
 
 
-def unframe(batch: bytes, begin: int, place: RecordBoundary) -> tuple[Record, int, RecordBoundary]:
-    """Decode the record at offset `begin` and position `place`. Returns the record, the offset of
-    its end, and the position after it. Raises BadRecord.
-    """
+class Unframed(NamedTuple):
+    """A record that was read from a batch, and where the next record begins."""
+
+    record: Record
+    end: int
+    """The offset of the record's end in the batch."""
+    following: RecordBoundary
+    """The position in the log after the record."""
+
+
+def unframe(batch: bytes, begin: int, place: RecordBoundary) -> Unframed:
+    """Decode the record at offset `begin` and position `place`. Raises BadRecord."""
     fields_end = begin + _FIELDS.size
     head_end = begin + HEAD_BYTES
     if head_end > len(batch):
@@ -183,7 +191,7 @@ def unframe(batch: bytes, begin: int, place: RecordBoundary) -> tuple[Record, in
         record = Record(RecordType(kind), payload)
     except ValueError:
         raise BadRecord(HEAD_BYTES) from None
-    return record, head_end + length, RecordBoundary(sequence + 1, payload_check)
+    return Unframed(record, head_end + length, RecordBoundary(sequence + 1, payload_check))
 
 
 # ---- payloads
@@ -272,15 +280,15 @@ def header_from(payload: bytes) -> Header:
     )
     sequence, checksum = array(before, 2)
     return Header(
-        integer(number, SEGMENT_NUMBER_MAXIMUM, minimum=1),
-        integer(size_bytes, minimum=1),
-        _identity_from(identity),
-        None if cluster is None else cluster_from(cluster),
-        _hard_state_from(hard_state),
-        integer(covered),
-        boolean(filled),
-        boolean(has_first_batch),
-        RecordBoundary(integer(sequence), integer(checksum)),
+        number=integer(number, SEGMENT_NUMBER_MAXIMUM, minimum=1),
+        size_bytes=integer(size_bytes, minimum=1),
+        identity=_identity_from(identity),
+        cluster=None if cluster is None else cluster_from(cluster),
+        hard_state=_hard_state_from(hard_state),
+        covered=integer(covered),
+        was_member=boolean(filled),
+        has_first_batch=boolean(has_first_batch),
+        before=RecordBoundary(integer(sequence), integer(checksum)),
     )
 
 

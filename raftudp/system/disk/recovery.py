@@ -8,7 +8,7 @@ other difference is damage, and then no file is used.
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from raftudp.core.consensus.recovered import RecoveredState
@@ -212,7 +212,8 @@ def _read_state(
         _start_empty(files, found, content)
         return
 
-    log_state.was_member |= head.membership.is_filled_by(identity)
+    if head.membership.is_filled_by(identity):
+        log_state = replace(log_state, was_member=True)
     recovery.log.resume(
         identity, log_state, covered.items(), snapshots, content.entries, level=found.level
     )

@@ -56,7 +56,7 @@ class ObjectEvent(NamedTuple):
     """The object after the change, or its last state if it was deleted."""
 
 
-def object_path(group: str, namespace: str, plural: str, name: str = "") -> str:
+def object_path(group: str, namespace: str, plural: str, name: str | None = None) -> str:
     """The URL path of an object, or of all objects of a kind if `name` is empty. `group` is the API
     prefix, such as `api/v1` or `apis/apps/v1`.
     """

@@ -55,11 +55,11 @@ def started_ago_s(pod: Object, now_s: float) -> float | None:
     return None
 
 
-def quoted(pod: Object, now_s: float) -> str:
-    """Describe the problems that Kubernetes reports for a pod. Empty if the pod runs, is Ready, and
+def quoted(pod: Object, now_s: float) -> str | None:
+    """Describe the problems that Kubernetes reports for a pod. None if the pod runs, is Ready, and
     has not restarted recently.
     """
-    return "; ".join(_facts(pod, now_s))
+    return "; ".join(_facts(pod, now_s)) or None
 
 
 def _facts(pod: Object, now_s: float) -> Iterator[str]:
@@ -129,19 +129,26 @@ def _recent_end(container: Object, now_s: float) -> Object:
     return _last_end(container) if not started or _ago_s(started, now_s) < RECENT_RESTART_S else {}
 
 
-def _last_error(end: Object) -> str:
-    """The error message that ends the log of a terminated container. Empty if the log does not end
+def _last_error(end: Object) -> str | None:
+    """The error message that ends the log of a terminated container. None if the log does not end
     with an error, or the container was killed.
     """
-    log = "" if end.get("exitCode") == _KILLED else end.get("message", "").strip()
-    said = in_text[1] if (in_text := _TEXT_ERROR.search(log)) else ""
+    if end.get("exitCode") == _KILLED:
+        return None
+
+    log = end.get("message", "").strip()
+    in_text = _TEXT_ERROR.search(log)
+    said = None if in_text is None else in_text[1]
     with suppress(ValueError):
         match json.loads(log.rpartition("\n")[2]):
             case {"level": "error", "why": str(text)} | {"level": "error", "message": str(text)}:
                 said = text
             case _:
                 pass
-    return " ".join(said.split())[:MESSAGE_MAXIMUM]
+
+    if said is None:
+        return None
+    return " ".join(said.split())[:MESSAGE_MAXIMUM] or None
 
 
 def _reason(told: Object) -> str:

@@ -43,8 +43,9 @@ class StuckPod(NamedTuple):
 
     why: str
     """A description of the pod's problem, quoted from its status if the pod exists."""
-    path: str = ""
+    path: str | None = None
     found: Object | None = None
+    """The pod's path at the API server, and its object. Both are None if the pod is missing."""
     is_waiting: bool = False
     """Whether the pod exists and is not ending, but its container does not run."""
     is_outdated: bool = False
@@ -83,8 +84,8 @@ def stuck_pods(api: KubernetesApi, namespace: str, names: Iterable[str]) -> dict
             latest = (stateful_set.get("status") or {}).get("updateRevision")
             stuck[name] = StuckPod(
                 why,
-                path,
-                pod,
+                path=path,
+                found=pod,
                 is_waiting=is_waiting,
                 is_outdated=is_waiting and _is_current(stateful_set) and revision != latest,
                 has_failed=pod_status.has_failed(pod),
@@ -143,9 +144,15 @@ def remove_stuck(api: KubernetesApi, namespace: str, names: Iterable[str]) -> li
     StatefulSet, and return their names. No data is lost, because such a pod has none in memory and
     its volumes stay.
     """
-    stuck = stuck_pods(api, namespace, names)
-    outdated = {name: pod for name, pod in stuck.items() if pod.is_outdated}
-    return [name for name, pod in outdated.items() if pod.found and api.delete(pod.path, pod.found)]
+    removed = []
+    for name, pod in stuck_pods(api, namespace, names).items():
+        if not pod.is_outdated:
+            continue
+
+        assert pod.path is not None and pod.found is not None, "an outdated pod exists"
+        if api.delete(pod.path, pod.found):
+            removed.append(name)
+    return removed
 
 
 def _is_current(stateful_set: Object) -> bool:

@@ -50,7 +50,8 @@ class Ends:
         numbers = []
         self.now_us = max(self.now_us, round_ * ROUND_US)
         transfer.find_losses(self.now_us)
-        while transfer.has_more(pieces, self.ahead) and self.path.may_send(self.now_us):
+        transfer.allow_pieces(pieces, self.ahead)
+        while transfer.has_more and self.path.may_send(self.now_us):
             room_bytes = self.path.room_bytes(self.now_us)
             numbers += transfer.take_next(PIECE_BYTES, room_bytes, self.now_us)
         return numbers

@@ -52,7 +52,7 @@ DEAD_NODE = [{"type": "Ready", "status": "False"}, {"type": "ContainersReady", "
     ],
 )
 def test_reasons_and_messages_are_quoted(status: dict[str, Any], text: str) -> None:
-    assert text in quoted({"status": status}, 0)
+    assert text in (quoted({"status": status}, 0) or "")
 
 
 @pytest.mark.parametrize(
@@ -61,13 +61,14 @@ def test_reasons_and_messages_are_quoted(status: dict[str, Any], text: str) -> N
 def test_the_last_error_of_a_replica_comes_first(line: str) -> None:
     ended = {"exitCode": 1, "reason": "Error", "message": f'the rest of a cut line"}}\n{line}\n'}
     text = quoted(pod(CRASHES | {"lastState": {"terminated": ended}}), 0)
+    assert text is not None
     assert text.startswith('the replica said "No space left"') and "cut line" not in text
 
 
 def test_a_restart_is_quoted_while_it_is_recent() -> None:
     restarted = pod({**CRASHES, "state": {"running": {"startedAt": "1970-01-01T00:00:00Z"}}})
-    assert "OOMKilled" in quoted(restarted, 1)
-    assert not quoted(restarted, RECENT_RESTART_S)
+    assert "OOMKilled" in (quoted(restarted, 1) or "")
+    assert quoted(restarted, RECENT_RESTART_S) is None
 
 
 def test_missing_and_ending_pods_are_reported_and_not_deleted(server: ApiServer) -> None:
