@@ -42,9 +42,9 @@ def handle_timer(state: State, now_us: int) -> bool:
     """
     if now_us < state.discovery.deadline_us:
         return False
-    # `may_take_part` ends the rollback check, so it must run in every case. The others ignore this
-    # server's new address as long as its messages carry the nonce of that check.
-    is_checking = not rollback_detection.may_take_part(state, now_us)
+    # The rollback check must get its chance to end in every case. The others ignore this server's
+    # new address as long as its messages carry the nonce of that check.
+    is_checking = not rollback_detection.try_to_end_check(state, now_us)
     return is_checking or state.leader is None or state.discovery.has_wrong_address
 
 

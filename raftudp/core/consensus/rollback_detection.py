@@ -118,8 +118,9 @@ def record_vote_request(state: State, now_us: int) -> None:
     check.vote_requested_us = min(check.vote_requested_us, now_us)
 
 
-def may_take_part(state: State, now_us: int) -> bool:
-    """Whether this server may start elections and vote.
+def try_to_end_check(state: State, now_us: int) -> bool:
+    """End the rollback check if it is complete. Returns whether no check is running now, so that
+    this server may start elections and vote.
 
     It may once all other members have answered. If some are silent, the answers of a quorum are
     enough after an election timeout. This server counts towards that quorum, without which nobody

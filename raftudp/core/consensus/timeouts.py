@@ -87,9 +87,9 @@ def _failed_elections(state: State) -> int:
 # ---- the leader
 
 
-def is_quorum_silent(state: State, heard_us: int, now_us: int) -> bool:
-    """Whether the leader must step down, given that a quorum last answered at `heard_us` (check
-    quorum: dissertation, section 6.2).
+def track_quorum_silence(state: State, heard_us: int, now_us: int) -> bool:
+    """Record that a quorum last answered at `heard_us`. Returns whether the silence since then is
+    so long that the leader must step down (check quorum: dissertation, section 6.2).
 
     The usual limit is two election timeouts, because a sudden rise of the round-trip time looks
     like silence. After a recent long silence, the limit grows to twice the length of that silence,
@@ -97,14 +97,17 @@ def is_quorum_silent(state: State, heard_us: int, now_us: int) -> bool:
     """
     leadership = state.as_leader
     silence_us = now_us - leadership.quorum_heard_us
+
     usual_us = 2 * state.configuration.election_timeout_us_maximum
     longest_us, ended_us = state.timeouts.longest_silence
     if now_us - ended_us > SILENCE_REMEMBERED_US:
         longest_us = 0
     limit_us = max(usual_us, min(2 * longest_us, SILENCE_US_MAXIMUM))
+
     has_ended = heard_us > leadership.quorum_heard_us
     leadership.quorum_heard_us = max(leadership.quorum_heard_us, heard_us)
     is_silent = now_us - leadership.quorum_heard_us > limit_us
+
     if (has_ended or is_silent) and silence_us >= longest_us:
         state.timeouts.longest_silence = (silence_us, now_us)
     return is_silent

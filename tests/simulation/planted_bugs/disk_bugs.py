@@ -133,7 +133,7 @@ def _resume_committed(state: State, kept: RecoveredState, now_us: int) -> None:
 
 
 @bug("old-copy-trusted", ["one vote"], script=schedule("old_copy_of_a_disk"))
-@also(Patch(rollback_detection, "may_take_part", always))
+@also(Patch(rollback_detection, "try_to_end_check", always))
 @replaces(rollback_detection, "has_rolled_back")
 def _never_rolled_back(*_: object) -> bool:
     """A restarted server does not ask the others whether its disk has an old copy."""

@@ -44,7 +44,7 @@ def _answer_at_once(answer: AppendEntriesResponse) -> AppendEntriesResponse:
 
 
 @bug("quorum-checked-too-soon", _STEADY, script=slow_schedules.round_trips_become_long)
-@replaces(timeouts, "is_quorum_silent")
+@replaces(timeouts, "track_quorum_silence")
 def _wait_for_one_timeout(state: State, heard_us: int, now_us: int) -> bool:
     """A leader steps down after one election timeout, however far away its followers are."""
     return now_us - heard_us > state.configuration.election_timeout_us_maximum

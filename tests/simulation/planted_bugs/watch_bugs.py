@@ -49,7 +49,7 @@ def _finish_without_progress(self: PendingRequest, value: Changes | ClientError)
     ["watch"],
     script=world_schedules.watch_begins_at_a_lagging_follower,
 )
-@also(Patch(replication, "_is_notice_due", do_nothing))  # so followers are behind for longer
+@also(Patch(replication, "_schedule_notice", do_nothing))  # so followers are behind for longer
 @replaces(WatchProgress, "next_request")
 def _read_contents_anywhere(self: WatchProgress, timeout_s: float) -> WatchStep:
     """A watch gets its initial contents from a stale read, so they may lack the latest writes."""
