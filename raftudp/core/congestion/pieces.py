@@ -43,6 +43,10 @@ class PieceProgress:
         self.sent_below = numbers.stop
         return numbers
 
+    def mark_lost(self, numbers: range) -> None:
+        """Record that these pieces count as lost, and must be sent again."""
+        self.lost.add(numbers)
+
     def take_lost(self, count_maximum: int) -> range:
         """Remove up to `count_maximum` consecutive pieces from `lost`, and return their numbers for
         retransmission.

@@ -124,7 +124,7 @@ class SnapshotTransfer:
     def find_losses(self, now_us: int) -> None:
         """Find the pieces that count as lost now."""
         for numbers in self.flight.take_lost(now_us):
-            self._pieces.lost.add(numbers)
+            self._pieces.mark_lost(numbers)
 
     def acknowledged(self, message: PiecesReceived, now_us: int) -> None:
         """Process a follower's report of its pieces."""

@@ -22,7 +22,8 @@ _LENGTH_BYTES: Final = 4
 
 def encode_tail(entries: Sequence[Entry], base_index: Index) -> Iterator[bytes]:
     """Yield the records of the entries, and then the record of `base_index`."""
-    first = size_bytes = 0
+    first = 0
+    size_bytes = 0
     for end, entry in enumerate(entries, 1):
         size_bytes += entry_bytes(entry)
         if size_bytes >= SNAPSHOT_SLICE_BYTES or end in (first + RECORD_ENTRIES, len(entries)):

@@ -63,7 +63,8 @@ def decrypt_batch[AddressT](
         values = tuple(map(_value_or_none, bodies))
 
     opened = []
-    position = source_end = 0
+    position = 0
+    source_end = 0
     while position < len(values):
         header, address = sources[position]
         message = _message_or_none(values[position], header)
@@ -166,7 +167,8 @@ def join_runs[EnvelopeT: tuple[Any, ...]](
     messages = [envelope[at] for envelope in envelopes]
 
     joined = []
-    position = source_end = 0
+    position = 0
+    source_end = 0
     while position < len(envelopes):
         envelope = envelopes[position]
         message = messages[position]

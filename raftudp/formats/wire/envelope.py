@@ -20,6 +20,7 @@ from typing import Final, NamedTuple
 
 from cryptography.exceptions import InvalidTag
 
+from raftudp.common.tuples import make
 from raftudp.core.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
 from raftudp.errors import EnvelopeError, RaftudpError
 from raftudp.formats.encoding.fields import is_name
@@ -119,6 +120,19 @@ class DecryptedDatagram(NamedTuple):
     body: bytes
 
 
+class DecryptedBatch[AddressT](NamedTuple):
+    """The result of decrypting several datagrams."""
+
+    sources: list[tuple[Header, AddressT]]
+    """The header and the address of each accepted datagram."""
+    bodies: list[bytes]
+    """The body of each accepted datagram, in the same order."""
+    reasons: list[str]
+    """The reason for each refused datagram: short, version, unknown-key, unauthenticated, replayed
+    or malformed.
+    """
+
+
 class _KnownSender(NamedTuple):
     """What is cached for the prefix of an authentic datagram."""
 
@@ -211,7 +225,8 @@ class DatagramEncryptor:
         self._cipher = cipher
         self._tag_bytes = Checksum.tag_bytes if keys is None else _TAG_BYTES
         self.prefixes.clear()
-        self._of_answers = self._of_requests = None
+        self._of_answers = None
+        self._of_requests = None
 
     def encrypt(
         self,
@@ -253,7 +268,8 @@ class DatagramEncryptor:
             def build(process: bytes) -> bytes:
                 return self._build_prefix((Kind.ANSWER, sender, ServerId("", process), cluster))
 
-            known = self._of_answers = (sender, cluster, PrefixCache(build))
+            known = (sender, cluster, PrefixCache(build))
+            self._of_answers = known
         return known[2]
 
     def prefixes_of_requests(self, sender: ServerId) -> PrefixCache[Cluster | None]:
@@ -266,7 +282,8 @@ class DatagramEncryptor:
             def build(cluster: Cluster | None) -> bytes:
                 return self._build_prefix((Kind.REQUEST, sender, ANY_SERVER, cluster))
 
-            known = self._of_requests = (sender, PrefixCache(build))
+            known = (sender, PrefixCache(build))
+            self._of_requests = known
         return known[1]
 
     def overhead(self, sender: ServerId, receiver: ServerId) -> int:
@@ -340,12 +357,8 @@ class DatagramDecryptor:
 
     def decrypt_all[AddressT](
         self, datagrams: Iterable[tuple[bytes, AddressT]]
-    ) -> tuple[list[tuple[Header, AddressT]], list[bytes], list[str]]:
-        """Decrypt datagrams. Returns the header and address of each that is authentic and was not
-        received before, the bodies of these, and the reason for each other one.
-
-        A reason is one of: short, version, unknown-key, unauthenticated, replayed, malformed.
-        """
+    ) -> DecryptedBatch[AddressT]:
+        """Decrypt datagrams, and refuse those that are not authentic or were received before."""
         sources = []
         bodies = []
         reasons = []
@@ -353,7 +366,8 @@ class DatagramDecryptor:
         # These describe the latest authentic datagram. The pieces of a run share them all.
         source: tuple[Header, AddressT] | None = None
         prefix = b""
-        counter_at = body_at = 0
+        counter_at = 0
+        body_at = 0
 
         for datagram, address in datagrams:
             try:
@@ -389,7 +403,7 @@ class DatagramDecryptor:
                 bodies.append(body)
             else:
                 reasons.append("replayed")
-        return sources, bodies, reasons
+        return make(DecryptedBatch, (sources, bodies, reasons))
 
     def _cipher_for(self, datagram: bytes) -> Cipher:
         """The cipher for a datagram whose prefix is not cached. Raises EnvelopeError."""

@@ -121,6 +121,33 @@ class OutgoingParts(PieceProgress):
         first = self.transfer << _NUMBER_BITS
         return range(first + numbers.start, first + numbers.stop)
 
+    def begin(self, now_us: int) -> None:
+        """Record that the first part is being sent."""
+        self.began_us = now_us
+
+    def take_repetitions(self, count_maximum: int) -> range:
+        """Like `take_lost`, and count the parts as sent more than once."""
+        numbers = self.take_lost(count_maximum)
+        self.repeated.add(numbers)
+        return numbers
+
+    def acknowledge_bits(self, bits: bytes, now_us: int) -> list[range]:
+        """Record the parts that `ArrivedParts.bits` names. Returns those that were sent, and were
+        not acknowledged before.
+        """
+        sent_bits = (1 << self.sent_below) - 1
+        new_bits = int.from_bytes(bits, "little") & sent_bits & ~self.arrived_bits
+        if not new_bits:
+            return []
+
+        self.progress_us = now_us
+        self.arrived_bits |= new_bits
+
+        new = list(ranges_in(new_bits))
+        for numbers in new:
+            self.acknowledge(numbers)
+        return new
+
     @property
     def has_ended(self) -> bool:
         """Whether no more parts are sent: all have arrived, or the message was cancelled."""
@@ -210,13 +237,15 @@ class PartSender:
         self.body_bytes = body_bytes
         part_bytes = self._part_bytes
         self.path.resize(part_bytes)
+
         renumbered = {}
         for message in list(self._messages.values()):
             if not message.sent_below:
                 message.begin_again(message.transfer, part_bytes)
             elif message.part_bytes > part_bytes:
                 self._remove(message)
-                transfer = renumbered[message.transfer] = next_transfer()
+                transfer = next_transfer()
+                renumbered[message.transfer] = transfer
                 message.begin_again(transfer, part_bytes)
                 self._enter(message)
                 self._heard_us = now_us
@@ -262,18 +291,15 @@ class PartSender:
             message = self._messages.get(transfer)
             if message is None:
                 continue
-            arrived = int.from_bytes(bits, "little")
-            new = arrived & ~message.arrived_bits & ((1 << message.sent_below) - 1)
+            new = message.acknowledge_bits(bits, now_us)
             if not new:
                 continue
 
-            self._heard_us = message.progress_us = now_us
-            message.arrived_bits |= new
+            keys += map(message.keys, new)
+            self._heard_us = now_us
             if transfer < FIRST_DEFERRABLE:
-                is_prompt = self._is_measured = True
-            for numbers in ranges_in(new):
-                message.acknowledge(numbers)
-                keys.append(message.keys(numbers))
+                is_prompt = True
+                self._is_measured = True
 
             if message.is_complete:
                 self.cancel(message)
@@ -287,7 +313,7 @@ class PartSender:
             self._is_measured = False
             transfer, number = divmod(keys.start, 1 << _NUMBER_BITS)
             message = self._messages[transfer]
-            message.lost.add(range(number, number + len(keys)))
+            message.mark_lost(range(number, number + len(keys)))
             self._with_lost[message] = None
 
     def take_parts(
@@ -351,8 +377,7 @@ class PartSender:
             # dropped it.
             self.cancel(message)
             return message, range(0)
-        numbers = message.take_lost(_count_in(room_bytes, message.part_bytes))
-        message.repeated.add(numbers)
+        numbers = message.take_repetitions(_count_in(room_bytes, message.part_bytes))
         if not message.lost:
             del self._with_lost[message]
         return message, numbers
@@ -367,7 +392,7 @@ class PartSender:
         message = queue[0]
 
         if not message.sent_below:
-            message.began_us = now_us
+            message.begin(now_us)
             self.unsent_bytes -= message.size_bytes
 
         room_bytes = min(room_bytes, self._new_bytes_maximum())

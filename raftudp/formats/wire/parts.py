@@ -56,7 +56,7 @@ class IncomingParts:
 
     __slots__ = ("_joiner", "_transfer", "arrived", "heard_us", "size_bytes")
 
-    def __init__(self, first: Part | Run) -> None:
+    def __init__(self, first: Part | Run, now_us: int) -> None:
         """Start with the first part or run that arrived. Raises DecodeError if it contradicts
         itself.
 
@@ -68,10 +68,11 @@ class IncomingParts:
         self._joiner = Joiner(part.total_bytes, _part_bytes(part, first_bytes))
         self.arrived = 0
         """A bit mask in which bit n is set if part n has arrived."""
-        self.heard_us = 0
-        self.add(first)
+        self.heard_us = now_us
+        """When the latest part arrived."""
+        self.add(first, now_us)
 
-    def add(self, parts: Part | Run) -> None:
+    def add(self, parts: Part | Run, now_us: int) -> None:
         """Add parts, new or repeated. Raises DecodeError if they contradict the others."""
         (transfer, _, count, total_bytes, data), first_bytes, numbers = piece_of(parts)
         joiner = self._joiner
@@ -81,8 +82,10 @@ class IncomingParts:
             or (len(numbers) > 1 and first_bytes != joiner.piece_bytes)
         ):
             raise DecodeError("the parts of a transfer contradict each other")
+
         joiner.add(numbers, data)
         self.arrived |= (1 << numbers.stop) - (1 << numbers.start)
+        self.heard_us = now_us
 
     @property
     def complete(self) -> bool:
@@ -128,16 +131,16 @@ class PartReceiver:
         key = (process, part.transfer)
         incoming = self._incoming.get(key)
         if incoming is not None:
-            incoming.add(parts)
+            incoming.add(parts, now_us)
             self._incoming.move_to_end(key)
-        elif key not in self._completed and self._has_room(process, part.total_bytes, now_us):
-            incoming = self._incoming[key] = IncomingParts(parts)
+        elif key not in self._completed and self._make_room(process, part.total_bytes, now_us):
+            incoming = IncomingParts(parts, now_us)
+            self._incoming[key] = incoming
             self.size_bytes += part.total_bytes
             self._bytes_of[process] += part.total_bytes
         else:
             return None
 
-        incoming.heard_us = now_us
         if not incoming.complete:
             return None
 
@@ -147,12 +150,16 @@ class PartReceiver:
             self._completed.popitem(last=False)
         return incoming.body()
 
-    def _has_room(self, process: bytes, size_bytes: int, now_us: int) -> bool:
+    def _make_room(self, process: bytes, size_bytes: int, now_us: int) -> bool:
+        """Drop the messages whose senders have fallen silent. Returns whether a new message of
+        `size_bytes` from `process` fits then.
+        """
         while self._incoming:
             key, incoming = next(iter(self._incoming.items()))
             if now_us - incoming.heard_us < TRANSFER_SILENCE_US:
                 break
             self.drop(key)
+
         return (
             len(self._incoming) < TRANSFERS_MAXIMUM
             and self.size_bytes + size_bytes <= TRANSFER_BYTES_MAXIMUM

@@ -19,7 +19,8 @@ class ReplayWindow:
     __slots__ = ("_end", "_first", "_missing")
 
     def __init__(self) -> None:
-        self._first = self._end = 0
+        self._first = 0
+        self._end = 0
         """The latest counters, from `_first` up to before `_end`, have arrived without a gap."""
         self._missing = 0
         """A bit mask in which bit n is set if the counter `_first - 1 - n` has not arrived."""

@@ -114,6 +114,23 @@ class _Sender:
     turn: tuple[int, int]
     """The serial number and the position of the fragment that must come next."""
 
+    def take_turn(self, fragments: _Fragments) -> bool:
+        """Expect the fragment that follows `fragments`. Returns whether they were in turn."""
+        serial, positions, ends_block, _ = fragments
+        is_in_turn = (serial, positions.start) in (self.turn, _FIRST_TURN)
+        if ends_block:
+            self.turn = (_next_serial(serial), 0)
+        else:
+            self.turn = (serial, positions.stop)
+        return is_in_turn
+
+    def take_report(self) -> bool:
+        """Use up one report of a broken block. Returns False if none is left."""
+        if not self.reports_left:
+            return False
+        self.reports_left -= 1
+        return True
+
 
 def _fragments_at(data: bytes, start: int, size_bytes: int) -> _Fragments | None:
     """The fragments that begin at `start` of a read, or None if no valid fragment begins there."""
@@ -191,7 +208,7 @@ class BlockJoiner[AddressT: Hashable]:
                 continue
             start += len(fragments.positions) * size_bytes
 
-            if not self._take_turn(sender, fragments):
+            if not sender.take_turn(fragments):
                 has_loss = True
                 self._incomplete.pop(address, None)
             block = self._add(address, fragments, now_us)
@@ -200,21 +217,9 @@ class BlockJoiner[AddressT: Hashable]:
             elif fragments.ends_block:
                 has_loss = True
 
-        if has_loss and sender.reports_left:
-            sender.reports_left -= 1
+        if has_loss and sender.take_report():
             return Joined(datagrams, sender.process)
         return Joined(datagrams, None)
-
-    @staticmethod
-    def _take_turn(sender: _Sender, fragments: _Fragments) -> bool:
-        """Expect the fragment that follows `fragments`. Returns whether they were in turn."""
-        serial, positions, ends_block, _ = fragments
-        is_in_turn = (serial, positions.start) in (sender.turn, _FIRST_TURN)
-        if ends_block:
-            sender.turn = (_next_serial(serial), 0)
-        else:
-            sender.turn = (serial, positions.stop)
-        return is_in_turn
 
     def _add(self, address: AddressT, fragments: _Fragments, now_us: int) -> bytes | None:
         """Add fragments to their block, and return the block if it is complete."""

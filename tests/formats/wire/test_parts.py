@@ -38,9 +38,9 @@ def cut(body: bytes, part_bytes: int) -> list[Part]:
 
 
 def join(parts: list[Part]) -> IncomingParts:
-    incoming = IncomingParts(parts[0])
+    incoming = IncomingParts(parts[0], now_us=0)
     for part in parts:
-        incoming.add(part)
+        incoming.add(part, now_us=0)
     return incoming
 
 
@@ -331,12 +331,12 @@ CONTRADICTIONS = {
 @pytest.mark.parametrize("part", CONTRADICTIONS.values(), ids=CONTRADICTIONS.keys())
 def test_contradicting_parts_are_refused_and_change_nothing(part: Part):
     """A part that contradicts the first one is rejected. The transfer continues."""
-    incoming = IncomingParts(FIRST)
+    incoming = IncomingParts(FIRST, now_us=0)
     with pytest.raises(DecodeError):
-        incoming.add(part)
+        incoming.add(part, now_us=0)
     assert incoming.arrived == 0b1
-    incoming.add(Part(7, 2, 3, 25, bytes(5)))
-    incoming.add(Part(7, 1, 3, 25, bytes(10)))
+    incoming.add(Part(7, 2, 3, 25, bytes(5)), now_us=0)
+    incoming.add(Part(7, 1, 3, 25, bytes(10)), now_us=0)
     assert incoming.body() == bytes(25)
 
 
@@ -356,7 +356,7 @@ def test_contradicting_parts_are_refused_and_change_nothing(part: Part):
 def test_a_first_part_that_contradicts_itself_is_refused(part: Part):
     """The count, total size and data size of a part must be consistent."""
     with pytest.raises(DecodeError):
-        IncomingParts(part)
+        IncomingParts(part, now_us=0)
 
 
 def test_a_limited_number_of_complete_transfers_is_remembered():
