@@ -12,9 +12,10 @@ class RecentMaximum:
 
     def __init__(self, now_us: int) -> None:
         self._window_us = now_us
-        self._highest = self._previous = 0
-        """The highest value in the current period of `WINDOW_US`, and that of the previous period.
-        """
+        self._highest = 0
+        """The highest value in the current period of `WINDOW_US`."""
+        self._previous = 0
+        """The highest value in the previous period."""
 
     def note(self, value: int, now_us: int) -> None:
         if now_us - self._window_us >= WINDOW_US:

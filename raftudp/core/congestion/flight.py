@@ -110,7 +110,10 @@ class Flight:
         `ranges` must not be an iterator over this flight. Unless `is_timed`, the acknowledgement
         measures no round trip.
         """
-        count = size_bytes = latest_serial = latest_repeated = 0
+        count = 0
+        size_bytes = 0
+        latest_serial = 0
+        latest_repeated = 0
         timed = None
         measures_base = False
         first_repeated = NEVER

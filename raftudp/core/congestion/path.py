@@ -157,7 +157,9 @@ class Path:
         "window_bytes",
     )
 
-    def __init__(self, datagram_bytes: int = DATAGRAM_BYTES_MINIMUM) -> None:
+    def __init__(  # noqa: PLR0915  # it only lists the attributes
+        self, datagram_bytes: int = DATAGRAM_BYTES_MINIMUM
+    ) -> None:
         """Create a path. `datagram_bytes` is a full datagram's size, as the sender counts it."""
         self._datagram_bytes = datagram_bytes
 
@@ -205,10 +207,12 @@ class Path:
         path seems to have spare capacity.
         """
 
-        self._ceiling_bytes = self._ceiling_us = self._ceiling_cycles = 0
-        """The upper limit for the window that the latest congestion has set (0 if there is none),
-        the time of that congestion, and the number of cycles with a full window since then.
-        """
+        self._ceiling_bytes = 0
+        """The upper limit for the window that the latest congestion has set; 0 if there is none."""
+        self._ceiling_us = 0
+        """The time of that congestion."""
+        self._ceiling_cycles = 0
+        """The number of cycles with a full window since that congestion."""
         self._clean_cycles = 0
         """The number of consecutive measurement cycles with a full window and no loss."""
         self._excused_cycles = 0
@@ -588,7 +592,8 @@ class Path:
             self.window_bytes = max(self._pipe_bytes // 2, self._datagram_bytes)
             return
 
-        span_us = base_us = self._base_rtt_us
+        base_us = self._base_rtt_us
+        span_us = base_us
         if self._is_starting:
             span_us += base_us + 2 * QUEUE_US_MINIMUM
         else:

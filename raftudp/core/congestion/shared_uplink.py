@@ -28,13 +28,16 @@ class SharedUplink:
         self._least_rtt_us: dict[Path, int] = {}
 
     def admits(self, path: Path, now_us: int) -> bool:
-        """Whether this path may use its whole window now."""
+        """Let this path start if there is room, and note when its start is over. Returns whether
+        it may use its whole window now.
+        """
         if path in self._started:
             return True
 
         starting = self._starting
         rtt_us = path.rtt_us
-        least_us = self._least_rtt_us[path] = min(self._least_rtt_us.get(path) or rtt_us, rtt_us)
+        least_us = min(self._least_rtt_us.get(path) or rtt_us, rtt_us)
+        self._least_rtt_us[path] = least_us
 
         if path in starting:
             is_measured = rtt_us and now_us - starting[path] > 3 * rtt_us // 2

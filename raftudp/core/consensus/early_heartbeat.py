@@ -23,7 +23,8 @@ class EarlyHeartbeat:
         if there is none.
         """
         self.due_us = NEVER
-        self._sent_us = self._repeated_round = 0
+        self._sent_us = 0
+        self._repeated_round = 0
         self._has_entries = False
 
     def expect(self, round_: int, has_entries: bool, now_us: int) -> None:
@@ -36,16 +37,18 @@ class EarlyHeartbeat:
         self.due_us = now_us + self._budget.wait_us(has_entries, now_us)
 
     def take(self, answered_round: int, has_entries: bool, now_us: int) -> bool:
-        """Whether to send the extra heartbeat now, which takes a retransmission credit. Call this
-        in each step while `round` is set.
+        """Take a retransmission credit if the extra heartbeat is due. Returns whether to send it
+        now. Call this in each step while `round` is set.
         """
         if answered_round >= self.round and not has_entries:
             self._budget.note_answer(self._has_entries, self._sent_us, now_us)
             self.round = 0
             self.due_us = NEVER
+
         if now_us < self.due_us:
             return False
         self.due_us = NEVER
+
         if answered_round < self._repeated_round:
             return False  # the previous one has not helped, so the follower is down or busy
         self._repeated_round = self.round

@@ -192,7 +192,8 @@ class EntryTransfer:
             end = keys.stop - first_key
         else:
             begin = message.sent_below
-            end = message.sent_below = min(begin + count, message.count)
+            end = min(begin + count, message.count)
+            message.sent_below = end
             keys = range(first_key + begin, first_key + end)
             if not begin:
                 self._messages[message.previous] = message

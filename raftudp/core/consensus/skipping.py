@@ -49,7 +49,8 @@ def advance_decided_index(state: State) -> None:
     skipping = state.skipping
     reported = state.replication.reported_commit_index
     if state.commit_index >= reported:
-        skipping.decided_index = skipping.awaited_index = reported
+        skipping.decided_index = reported
+        skipping.awaited_index = reported
     elif state.commit_index >= skipping.awaited_index:
         skipping.decided_index = skipping.awaited_index
         skipping.awaited_index = reported

@@ -73,7 +73,8 @@ def flush(state: State, heartbeat: bool, now_us: int) -> list[PieceToSend]:
     runs = []
     for follower, progress in leadership.progress.items():
         if progress.mode is Mode.SNAPSHOT and progress.can_read(state.log.level):
-            cut = progress.snapshot_cut = _cut_for(state, progress, own)
+            cut = _cut_for(state, progress, own)
+            progress.snapshot_cut = cut
             if progress.snapshot is None or progress.snapshot.snapshot != cut.snapshot:
                 progress.end_snapshot()
                 progress.snapshot = SnapshotTransfer(cut.snapshot, own.index, progress.path)
@@ -220,9 +221,8 @@ def handle_pieces(
         if incoming is not None and incoming.leader == leader:
             if message.snapshot < incoming.snapshot:
                 return []  # a late piece must not end the transfer of a newer snapshot
-        incoming = state.snapshots.incoming = IncomingSnapshot(
-            leader, message.snapshot, message.index
-        )
+        incoming = IncomingSnapshot(leader, message.snapshot, message.index)
+        state.snapshots.incoming = incoming
 
     state.snapshots.has_new_pieces = True
     added = incoming.receive(numbers, message.round, pieces_ahead(piece_bytes))
@@ -267,7 +267,8 @@ def install(
         return None
 
     state.log.install(head)
-    state.commit_index = state.delivered_index = head.index
+    state.commit_index = head.index
+    state.delivered_index = head.index
     state.is_open = head.opened is not None and head.opened == state.cluster
     state.replication.drop_buffered()
     state.note(Action.SNAPSHOT_INSTALLED, arrived.leader, index=head.index)

@@ -74,7 +74,8 @@ def resume(state: State, recovered: RecoveredState, now_us: int) -> None:
     state.current_term, state.voted_for = recovered.hard_state
     state.timeouts.first_term = state.current_term
     state.log.restore(recovered.base, recovered.entries)
-    state.commit_index = state.delivered_index = recovered.base.index
+    state.commit_index = recovered.base.index
+    state.delivered_index = recovered.base.index
     state.is_open = recovered.base.opened == recovered.cluster
     state.was_member = recovered.was_member
 

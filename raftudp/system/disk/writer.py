@@ -208,19 +208,23 @@ class LogWorker(Worker):
         self._direct.clear()
 
     def _write(self, batch: list[Writing]) -> None:
-        began_us = self.writing_since_us = monotonic_us()
+        began_us = monotonic_us()
+        self.writing_since_us = began_us
         self._log.write(batch)
         self.written_us = monotonic_us()
+
         took_us = self.written_us - began_us
         self.durations.note(took_us)
         if took_us > SLOW_WRITE_US:
             took_us = self.pauses.running_us(began_us, self.written_us)
+
         # In this order, another thread that sees no write in progress also sees its duration.
         self.latest_write_us = took_us
         self.writing_since_us = 0
         if took_us > SLOW_WRITE_US:
             recent = (each for each in self.slow_writes if began_us - each[0] < RECENT_WRITE_US)
             self.slow_writes = (*recent, (self.written_us, took_us))
+
         self.durable += len(batch)
         self._done += len(batch)
 

@@ -51,10 +51,10 @@ class OwnMachine:
         """The serialised state that `is_savable` has produced, cached for the next `_save`. None
         once it is used or the state has changed.
         """
-        self._executed = self._savable_after = 0
-        """The number of commands executed so far, and the count at which a failed save may be tried
-        again.
-        """
+        self._executed = 0
+        """The number of commands executed so far."""
+        self._savable_after = 0
+        """The value of `_executed` at which a failed save may be tried again."""
 
         self.has_new_results = False
         """Whether a command was executed since `compare` last computed the digest of results that
