@@ -73,6 +73,16 @@ class CallQueue:
         created, in monotonic seconds.
         """
 
+    def append(self, call: ContendedCall) -> None:
+        self.calls[call] = None
+
+    def discard(self, call: ContendedCall) -> None:
+        self.calls.pop(call, None)
+
+    def note_attempt(self, ended_s: float) -> None:
+        """Record that an attempt has ended, so that the queue does not count as stalled."""
+        self.moved_s = ended_s
+
 
 class CallQueues:
     """One client's `CallQueue` for each key that has a call, in one process."""
@@ -81,15 +91,15 @@ class CallQueues:
         self._lock = threading.RLock()
         self._by_key: dict[str, CallQueue] = {}
 
-    def join(self, call: ContendedCall, waits: Waits) -> CallQueue:
+    def join(self, call: ContendedCall, now_s: float) -> CallQueue:
         """Append `call` to the queue of its key, and return that queue. If other calls are ahead,
         `call.turn` becomes the event that wakes the call.
         """
         with self._lock:
-            queue = self._by_key.setdefault(call.key, CallQueue(waits.now_s()))
+            queue = self._by_key.setdefault(call.key, CallQueue(now_s))
             if queue.calls:
-                call.turn = waits.new_event()
-            queue.calls[call] = None
+                call.wait_behind_others()
+            queue.append(call)
             return queue
 
     def leave(self, call: ContendedCall) -> None:
@@ -97,7 +107,7 @@ class CallQueues:
         with self._lock:
             if (queue := self._by_key.get(call.key)) is None:
                 return
-            queue.calls.pop(call, None)
+            queue.discard(call)
             if (first := next(iter(queue.calls), None)) is None:
                 del self._by_key[call.key]
             elif first.turn is not None:
@@ -112,9 +122,7 @@ class CallQueues:
             if next(iter(calls), None) is not call:
                 return
             for other in calls:
-                if other.turn is not None and not other.had_early_attempt:
-                    other.had_early_attempt = True
-                    other.turn.set()
+                other.allow_early_attempt()
 
     def wait_again(self, queue: CallQueue, call: ContendedCall) -> None:
         """Make a call wait for its turn again, after its early attempt had a conflict."""
@@ -149,7 +157,7 @@ class ContendedCall:
         """The event that wakes this call when it becomes first in its key's queue, or may make an
         attempt out of order. None if the call was first from the start.
         """
-        self.had_early_attempt = False
+        self._had_early_attempt = False
 
         self._client = client
         self._waits = client.waits
@@ -167,6 +175,16 @@ class ContendedCall:
     def _queues(self) -> CallQueues:
         """The client's queues in this process. The user's function may fork during a call."""
         return self._client.call_queues.get()
+
+    def wait_behind_others(self) -> None:
+        """Make this call wait for `turn`, because other calls are ahead in its queue."""
+        self.turn = self._waits.new_event()
+
+    def allow_early_attempt(self) -> None:
+        """Wake this call for an attempt out of turn, unless it has had one."""
+        if self.turn is not None and not self._had_early_attempt:
+            self._had_early_attempt = True
+            self.turn.set()
 
     def begin_request(self) -> float:
         """Record the recovery epoch in which the next request is sent, and return its timeout in
@@ -203,7 +221,7 @@ class ContendedCall:
     async def run[T](self, attempt: Attempt[T]) -> T:
         """Repeat `attempt` until it has no conflict. Raises NotDone if the time is over first."""
         try:
-            queue = self._queues.join(self, self._waits)
+            queue = self._queues.join(self, self._waits.now_s())
             return await self._repeat(attempt, queue)
         except OutcomeUnknown:
             raise
@@ -227,7 +245,7 @@ class ContendedCall:
                 # The cluster answers, so the function of the first call blocks. If that call
                 # stayed first, each later one would wait for it again.
                 self._queues.remove_first(queue, self)
-            queue.moved_s = ended_s
+            queue.note_attempt(ended_s)
 
             self._scope.check_conflict_holds(repr(self.key))
             if result is not CONFLICT:

@@ -53,6 +53,10 @@ class Pause:
         garbage collector could not take.
         """
 
+    def start_paused(self) -> None:
+        """Leave a loop that has not run yet to the first call of `resume`."""
+        self.waiting.append(self._loop)
+
     def begin(self) -> bool:
         """Pause the session's loop if it is idle and uWSGI will fork this process. Returns whether
         the loop's thread must end now.
@@ -117,11 +121,11 @@ class PassingThreads:
         if not (self._starting or self._started) or not uwsgi_will_fork():
             return
         end_s = monotonic_s() + END_S
-        while self._are_running and not are_needed() and monotonic_s() < end_s:
+        while self._poll() and not are_needed() and monotonic_s() < end_s:
             time.sleep(END_POLL_S)
 
-    @property
-    def _are_running(self) -> bool:
+    def _poll(self) -> bool:
+        """Forget the threads that have ended, and return whether the caller must wait for any."""
         # A thread can't report its own end: it needs the global lock after each such report.
         is_starting = bool(self._starting)
         started = self._started.copy()

@@ -65,18 +65,18 @@ def test_a_name_without_an_address_is_reported() -> None:
     addresses.answers["one"] = [("10.0.0.1", 6000)]
     addresses.look_up_again(["one:6000"], LOOK_UP_US)
     addresses.end_all()
-    assert addresses.resolution_problem("one:6000") == ""
+    assert addresses.resolution_problem("one:6000") is None
     addresses.answers.clear()
     addresses.look_up_again(["one:6000"], 2 * LOOK_UP_US)
     addresses.end_all()
-    assert addresses.resolution_problem("one:6000") == ""
+    assert addresses.resolution_problem("one:6000") is None
 
 
 def test_an_address_that_the_socket_cannot_reach_is_no_unknown_name() -> None:
     """On a machine without IPv6."""
     addresses = ServerAddresses(look_up_for(socket.AF_INET), lambda: None, pytest.fail)
     assert addresses.address_of("[::1]:6000", 0) is None
-    assert addresses.resolution_problem("[::1]:6000") == ""
+    assert addresses.resolution_problem("[::1]:6000") is None
     assert addresses.send_error("[::1]:6000", {})
 
 
@@ -139,7 +139,7 @@ def test_an_address_stays_in_use_if_its_name_gets_further_ones() -> None:
 def test_a_send_error_counts_only_if_all_addresses_have_one() -> None:
     """Many machines have no route for IPv6, and that does not explain a silent server."""
     addresses = resolved_to(FIRST, SECOND)
-    assert addresses.send_error("one:6000", {FIRST: "no route"}) == ""
+    assert addresses.send_error("one:6000", {FIRST: "no route"}) is None
     assert addresses.send_error("one:6000", {FIRST: "no route", SECOND: "no route"}) == "no route"
 
 

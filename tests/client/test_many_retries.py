@@ -128,7 +128,7 @@ async def test_a_worker_does_not_wait_after_a_last_page_of_claimed_jobs() -> Non
         await queue.announce_idle(lease.id)
 
         group = WorkerGroup()
-        group.last_listed_retry = due[-1].encode()
+        group._last_listed_retry = due[-1].encode()
         search = JobSearch(queue, lease, group)
         assert await search.find_offer() is None
 

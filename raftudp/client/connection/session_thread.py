@@ -147,10 +147,14 @@ class SessionThread:
             work, except for the locks of `with` blocks that are still running.
             """
 
+            self.thread_id: int | None = None
+            """The ID of the thread that runs the session and the keeper, or None if none does."""
+            self.is_keeper_due = False
+            """Whether the thread is about to run the keeper, which then need not wake it."""
             self.keeper: Final = ThreadKeeper(self, self._submit_for_keeper, own_locks)
             self._thread = _thread_that_debuggers_ignore(self._run)
             if self._pause.is_allowed:
-                self._pause.waiting.append(self._run)  # not earlier: `open_link` can call `wake`
+                self._pause.start_paused()  # not earlier: `open_link` can call `wake`
             else:
                 self._thread.start()
             opened.pop_all()  # the thread closes them
@@ -159,7 +163,7 @@ class SessionThread:
     # -- the loop ----------------------------------------------------------------------------------
 
     def _run(self) -> None:
-        self.keeper.thread_id = threading.get_ident()
+        self.thread_id = threading.get_ident()
         try:
             while not self.is_closed:
                 self._turn(self._keeper_wait_s)
@@ -173,10 +177,10 @@ class SessionThread:
         self._end_thread()
 
     def _begin_pause(self) -> bool:
-        self.keeper.thread_id = None  # another thread may get the same ID
+        self.thread_id = None  # another thread may get the same ID
         if self._pause.begin():
             return True
-        self.keeper.thread_id = threading.get_ident()
+        self.thread_id = threading.get_ident()
         return False
 
     def _turn(self, longest_s: float | None) -> None:
@@ -189,7 +193,7 @@ class SessionThread:
             self._stop_in_child()
 
         self._turns += 1
-        self.keeper.is_turn_coming = True
+        self.is_keeper_due = True
         must_receive = not ready or wait_s == 0
         for key, _ in ready:
             if key.fileobj is self._wakened:
@@ -203,6 +207,7 @@ class SessionThread:
             self._hand_out(self.link.turn())
 
         self._has_unsent = not must_receive
+        self.is_keeper_due = False
         self._keeper_wait_s = self.keeper.run()
         if self._has_unsent:
             self._hand_out(self.link.send_submitted())
@@ -449,7 +454,7 @@ class SessionThread:
             self._end()
         finally:
             self.keeper.run_alone()
-            self.keeper.thread_id = None
+            self.thread_id = None
 
     def _end(self) -> None:
         """End all waiting calls and close all files."""

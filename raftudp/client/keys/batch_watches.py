@@ -57,11 +57,12 @@ class RangeWatch:
         timeout_s = call_timeout(timeout, keyspace.timeout_s)
 
         while True:
-            cluster = progress.cluster = keyspace.cluster()
+            cluster = keyspace.cluster()
             if cluster is None:
                 await keyspace.revision(timeout=timeout)  # any answer names the cluster
                 continue
 
+            progress.continue_in(cluster)
             request = progress.next_request(timeout_s if wait else 0)
             answer = await keyspace.result_of(request, timeout_s)
             if isinstance(answer, wire.EventsAnswer):  # the session returns it only for a failure

@@ -61,16 +61,42 @@ class Validity:
         self._on_loss = on_loss
         self.until_us = 0
         """When the latest confirmed grant or renewal ends, on the boot clock."""
-        self.why_lost = ""
+        self.why_lost: str | None = None
         self.is_relied_on = False
         """Whether a queue's job is running under this lease. If the program ends meanwhile, the
         lease is left to expire.
         """
+        self._fork_count = fork_count()
+
+    @property
+    def is_forked(self) -> bool:
+        """Whether this is a copy in a forked process. Only the parent process has the lease."""
+        return self._fork_count != fork_count()
+
+    def confirm(self, until_us: int) -> None:
+        """Record that a grant or renewal was confirmed, which ends at `until_us`."""
+        self.until_us = until_us
+
+    def check_clock(self) -> float:
+        """Return the seconds that the lease has left. If it has none, record the loss."""
+        left_us = self.until_us - boot_us()
+        if self.is_forked:
+            self.why_lost = _FORKED
+        elif left_us <= 0 and self.why_lost is None:
+            self.why_lost = _LATE
+        return left_us / 1_000_000 if self.why_lost is None else 0.0
 
     def lose(self, why: str) -> None:
         """Report the loss. The first reason stays."""
         self.why_lost = self.why_lost or why
         self._on_loss()
+
+    def begin_job(self) -> None:
+        """Record that a queue's job runs under this lease, so that the lease is not revoked."""
+        self.is_relied_on = True
+
+    def end_job(self) -> None:
+        self.is_relied_on = False
 
 
 class _Kept(NotCopied):
@@ -86,27 +112,24 @@ class _Kept(NotCopied):
         self.ttl: int = ttl_s
         """The time to live, in seconds."""
         self._validity = Validity(lambda: self.lost.set())  # noqa: PLW0108 (`lost` is set later)
-        self._fork_count = fork_count()
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.id:016x} ttl={self.ttl}>"
 
     @property
     def _is_forked(self) -> bool:
-        return self._fork_count != fork_count()
+        return self._validity.is_forked
 
     @property
     def left_s(self) -> float:
         """For how many seconds the lease lives at least, unless it is revoked. 0 if it is lost.
         Reading 0 makes the loss final: a late answer to a renewal does not bring the lease back.
         """
-        validity = self._validity
-        left_us = validity.until_us - boot_us()
-        if self._is_forked:
-            validity.why_lost = _FORKED
-        elif left_us <= 0 and not validity.why_lost:
-            validity.why_lost = _LATE
-        return 0.0 if validity.why_lost else left_us / 1_000_000
+        return self._validity.check_clock()
+
+    def _learn_ttl(self, ttl_ms: int) -> None:
+        """Take the time to live of an existing lease from its first renewal."""
+        self.ttl = ttl_ms // 1_000
 
     def check(self) -> None:
         """Raise `LeaseNotFound`, with the reason, if the lease is lost. Nothing is sent."""
@@ -221,7 +244,7 @@ class _LeaseJob(KeeperJob):
 
     def _confirm(self, sent_us: int) -> None:
         """Record that a request sent at `sent_us` has granted or renewed the lease."""
-        self._validity.until_us = sent_us + self._lease.ttl * 1_000_000
+        self._validity.confirm(sent_us + self._lease.ttl * 1_000_000)
         self._due_us = sent_us + self._interval_us
 
     def keep(self) -> JobSteps:
@@ -305,7 +328,7 @@ class _ExistingLeaseJob(_LeaseJob):
             ttl_ms = receipt.numbers[0]
         if not ttl_ms:
             raise error_of(Failure.LEASE_NOT_FOUND)
-        lease.ttl = ttl_ms // 1_000
+        lease._learn_ttl(ttl_ms)
         yield from self._confirm_first(sent_us)
 
 

@@ -83,7 +83,7 @@ class WatchProgress:
         is_one_key: bool = False,
     ) -> None:
         """Start a watch of `watched`, a prefix or a range. If `after` is None, a watch of a prefix
-        first delivers the existing keys. For a range, the caller must set `cluster`.
+        first delivers the existing keys. For a range, the caller must call `continue_in`.
         """
         self._watched = watched
         self._is_one_key = is_one_key
@@ -145,6 +145,10 @@ class WatchProgress:
         if self._start or self.cluster is None or self.revision is None:
             return None
         return Position(self.cluster, self.revision)
+
+    def continue_in(self, cluster: Cluster) -> None:
+        """Let a watch of a range continue from its revision in this cluster and recovery epoch."""
+        self.cluster = cluster
 
     def next_request(self, timeout_s: float) -> WatchStep:
         """Return the watch's next request. The replica is asked to wait for changes for at most

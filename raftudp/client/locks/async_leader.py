@@ -62,7 +62,7 @@ class _AsyncTermination(SigtermHandler):
 
     def __init__(self) -> None:
         super().__init__()
-        self.tasks: dict[asyncio.Task[Any], Callable[[], object]] = {}
+        self._tasks: dict[asyncio.Task[Any], Callable[[], object]] = {}
         """The tasks that SIGTERM must stop, each mapped to the function that stops it."""
         self.passed_on = asyncio.Event()
         self._has_signal = False
@@ -77,6 +77,16 @@ class _AsyncTermination(SigtermHandler):
         is_of_uvloop = getattr(self._earlier, "__self__", None) is self._loop
         return not (is_of_asyncio or is_of_uvloop) and super().install()
 
+    def add_task(self, task: asyncio.Task[Any], stop: Callable[[], object]) -> None:
+        """Make SIGTERM call `stop`, and wait for the end of `task`."""
+        self._tasks[task] = stop
+
+    def remove_task(self, task: asyncio.Task[Any]) -> None:
+        """Forget a task. After the last one, the program gets its own handler back."""
+        del self._tasks[task]
+        if not self._tasks:
+            self.remove()
+
     def _stop(self) -> None:
         if self._has_signal:  # a second stop does not wait
             signal.signal(signal.SIGTERM, self._earlier)
@@ -87,9 +97,9 @@ class _AsyncTermination(SigtermHandler):
 
     def _cancel(self) -> None:
         self.is_requested = True
-        for stop in self.tasks.values():
+        for stop in self._tasks.values():
             stop()
-        asyncio.gather(*self.tasks, return_exceptions=True).add_done_callback(self._end)
+        asyncio.gather(*self._tasks, return_exceptions=True).add_done_callback(self._end)
         if callable(self._earlier):
             self._loop.call_later(EARLIER_HANDLER_S, self.pass_on)
 
@@ -120,7 +130,7 @@ async def until_terminated[T](
         return await start()
 
     task = asyncio.create_task(start())
-    termination.tasks[task] = stop or task.cancel
+    termination.add_task(task, stop or task.cancel)
     cancellations = cancellation_count()
     try:
         try:
@@ -133,6 +143,4 @@ async def until_terminated[T](
         await termination.passed_on.wait()
         return None
     finally:
-        del termination.tasks[task]
-        if not termination.tasks:
-            termination.remove()
+        termination.remove_task(task)

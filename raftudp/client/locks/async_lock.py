@@ -19,7 +19,11 @@ class _HandoverJob(LockJob[TaskKeeper, AsyncHeld]):
     releases it only if the caller gives up before the handover.
     """
 
-    is_handed_over = False
+    _is_handed_over = False
+
+    def hand_over(self) -> None:
+        """Leave the lock to the gateway's client, so that the end of this job keeps it."""
+        self._is_handed_over = True
 
     def _note_own(self) -> None:
         """Do nothing, because the lock is not this client's own."""
@@ -29,7 +33,7 @@ class _HandoverJob(LockJob[TaskKeeper, AsyncHeld]):
             yield Pause(inf)
 
     def end(self) -> JobSteps:
-        if not self.is_handed_over:
+        if not self._is_handed_over:
             yield from super().end()
 
 
@@ -120,8 +124,7 @@ class AsyncLock(LockObject[TaskKeeper, AsyncHeld]):
         return await self._enter(self._current(), self._user(), None)
 
     async def _enter(self, caller: object, who: LockUser, timeout: float | None) -> AsyncHeld:
-        job = self._new_job(AsyncHeld, timeout)
-        job.caller = caller
+        job = self._new_job(AsyncHeld, caller, timeout)
         try:
             self._add(who, job)
             await job.keeper.enter(job)
@@ -149,7 +152,7 @@ class AsyncLock(LockObject[TaskKeeper, AsyncHeld]):
             await job.keeper.enter(job)
         finally:
             self.may_be_taken = job.attempt.may_have_lock
-        job.is_handed_over = True
+        job.hand_over()
         await job.keeper.leave(job, 0)
         assert job.held is not None, "the job has begun"
         return job.held

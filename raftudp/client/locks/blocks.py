@@ -14,7 +14,7 @@ from contextlib import (
     asynccontextmanager,
 )
 from functools import wraps
-from typing import TYPE_CHECKING, Any, Final, Self
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Self
 
 from raftudp.client.locks.keeper import Keeper
 from raftudp.client.locks.keeper_job import GIVEN_UP_S, KeeperJob
@@ -37,6 +37,15 @@ _KINDS_THAT_RUN_LATER: Final = (
 )
 
 
+class _Begun[KeeperT: Keeper, T](NamedTuple):
+    """The job of a block that is being entered."""
+
+    keeper: KeeperT
+    job: KeeperJob
+    value: T
+    """The value for the block's `as` target."""
+
+
 class _OneUse[KeeperT: Keeper, T]:
     """The base of the single-use context managers that run a `KeeperJob` during a `with` block. The
     job belongs to the process that enters the block.
@@ -56,13 +65,13 @@ class _OneUse[KeeperT: Keeper, T]:
     def _another(self) -> Self:
         return type(self)(self._keeper, self._new_job)
 
-    def _begin(self) -> tuple[KeeperT, KeeperJob, T]:
+    def _begin(self) -> _Begun[KeeperT, T]:
         if self._entered is not None:
             raise ClientError("this object was used before: call the client again for each block")
         keeper = self._keeper()
         job, value = self._new_job()
         self._entered = keeper, job
-        return keeper, job, value
+        return _Begun(keeper, job, value)
 
 
 class KeptBlock[T](_OneUse[ThreadKeeper, T]):

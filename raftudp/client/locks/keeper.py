@@ -49,18 +49,21 @@ class _Pauses:
     """The keeper's paused jobs, each with the time at which its pause ends."""
 
     def __init__(self) -> None:
-        self.of: dict[KeeperJob, Pause] = {}
+        self._by_job: dict[KeeperJob, Pause] = {}
         self.due_us = inf
 
     def add(self, job: KeeperJob, pause: Pause) -> None:
-        self.of[job] = pause
+        self._by_job[job] = pause
         self.due_us = min(self.due_us, pause.until_us)
+
+    def remove(self, job: KeeperJob) -> None:
+        del self._by_job[job]
 
     def take_due(self, now_us: int) -> list[tuple[KeeperJob, Pause]]:
         """Remove and return the pauses that may end now."""
-        due = [job for job, one in self.of.items() if one.until_us - one.slack_us <= now_us]
-        taken = [(job, self.of.pop(job)) for job in due]
-        next_us = min([one.until_us for one in self.of.values()], default=inf)
+        due = [job for job, one in self._by_job.items() if one.until_us - one.slack_us <= now_us]
+        taken = [(job, self._by_job.pop(job)) for job in due]
+        next_us = min([one.until_us for one in self._by_job.values()], default=inf)
         self.due_us = max(next_us, now_us + SEARCH_INTERVAL_US)
         return taken
 
@@ -92,16 +95,20 @@ class Keeper(ABC):
     def _wake(self) -> None:
         """Schedule the next iteration of the keeper's loop (`_turn`)."""
 
+    @abstractmethod
+    def _log(self, write: Callable[[], None]) -> None:
+        """Make a logging call for the keeper or one of its jobs."""
+
     def _post(self, function: Callable[..., None], *arguments: object) -> None:
         """Have the keeper call a function in its next loop iteration."""
         self._posted.append(partial(function, *arguments))
         self._wake()
 
-    def _leave(self, job: KeeperJob) -> bool:
+    def _leave(self, job: KeeperJob, on_end: Callable[[], None] | None = None) -> bool:
         """Tell `job` that its `with` block has ended or could not be entered. Returns whether the
-        job is still running.
+        job is still running. If so, `on_end` is called when it has ended.
         """
-        job.has_left = True
+        job.leave(on_end)
         if job.is_forked or job not in self._jobs:  # if it starts later, it does nothing
             return False
         self._post(self._interrupt, job)
@@ -133,8 +140,8 @@ class Keeper(ABC):
         wait_us = min(self._exact.due_us, self._with_slack.due_us) - boot_us()
         return min(max(wait_us / 1_000_000, 0), CHECK_S)
 
-    def _start(self, job: KeeperJob) -> None:
-        self._jobs[job] = job.run()
+    def _start(self, job: KeeperJob, on_begin: Callable[[], None]) -> None:
+        self._jobs[job] = job.run(on_begin, self._log)
         self.own_locks.add(job, partial(self._client_closed, job))
         self._advance(job, None)
 
@@ -162,17 +169,15 @@ class Keeper(ABC):
             self._finish(job)
         except Exception as bug:  # it must not end the other jobs
             text = "a lock, lease or key is not renewed any more"
-            job.log(partial(logging.getLogger(__name__).error, text, exc_info=bug))
-            job.error = bug
-            job.on_begin()
+            self._log(partial(logging.getLogger(__name__).error, text, exc_info=bug))
+            job.fail(bug)
             self._finish(job)
 
     def _finish(self, job: KeeperJob) -> None:
         del self._jobs[job]
         self._current.pop(job, None)
         self.own_locks.remove(job)
-        job.has_ended = True
-        job.on_end()
+        job.finish()
 
     def _interrupt(self, job: KeeperJob) -> None:
         """Interrupt a job's current step if possible, because its caller has left the `with` block
@@ -185,7 +190,7 @@ class Keeper(ABC):
                 self._cancels[job]()
         elif step is not None:
             if isinstance(step, Pause):
-                del self._pauses_for(step).of[job]
+                self._pauses_for(step).remove(job)
             self._resume(job, step, None)
 
     def _pauses_for(self, pause: Pause) -> _Pauses:

@@ -167,7 +167,7 @@ def run_as_leader[T](lock: Lock, function: Callable[[Held], T]) -> T | None:
         raise WrongFunction(_NEEDS_ASYNC)
 
     async def work(held: Held) -> T:
-        termination.held = held
+        termination.begin_work(held)
         try:
             result = function(held)
         except StopIteration as stop:
@@ -178,7 +178,7 @@ def run_as_leader[T](lock: Lock, function: Callable[[Held], T]) -> T | None:
         return result
 
     def stops() -> bool:
-        termination.held = None
+        termination.begin_wait()
         return termination.is_requested
 
     with Termination() as termination:

@@ -45,8 +45,7 @@ class TaskKeeper(Keeper):
         self._require_open()
         self._loop = asyncio.get_running_loop()
         begun = asyncio.Event()
-        job.on_begin = begun.set
-        self._start(job)
+        self._start(job, begun.set)
         self._wake()
         await self._wait(job, begun)
         if job.error is not None:
@@ -56,8 +55,7 @@ class TaskKeeper(Keeper):
     async def leave(self, job: KeeperJob, wait_s: float) -> None:
         """End a job, and wait at most `wait_s` seconds until it has ended."""
         ended = asyncio.Event()
-        job.on_end = ended.set
-        if self._leave(job) and wait_s and not self._loop.is_closed():
+        if self._leave(job, ended.set) and wait_s and not self._loop.is_closed():
             timer = self._loop.call_later(wait_s, ended.set)
             await self._wait(job, ended)
             timer.cancel()
@@ -73,6 +71,9 @@ class TaskKeeper(Keeper):
             self._leave(job)
             await self._settle(job)
             raise
+
+    def _log(self, write: Callable[[], None]) -> None:
+        write()
 
     def _wake(self) -> None:
         has_work = self._posted or self._jobs

@@ -157,11 +157,19 @@ class Termination(SigtermHandler):
 
     def __init__(self) -> None:
         super().__init__()
-        self.held: _Stoppable | None = None
+        self._held: _Stoppable | None = None
         """The held lock or the queue worker that SIGTERM must ask to stop. None while the caller
         only waits; SIGTERM then interrupts the wait.
         """
         self._ended: queue.SimpleQueue[None] = queue.SimpleQueue()
+
+    def begin_work(self, held: _Stoppable) -> None:
+        """From now on, SIGTERM asks `held` to stop, and does not interrupt the caller."""
+        self._held = held
+
+    def begin_wait(self) -> None:
+        """From now on, SIGTERM interrupts the caller, which has no work to finish."""
+        self._held = None
 
     def __enter__(self) -> Termination:
         self.install()
@@ -179,13 +187,13 @@ class Termination(SigtermHandler):
     def _stop(self) -> None:
         was_requested = self.is_requested
         self.is_requested = True
-        if self.held is None:
+        if self._held is None:
             raise _StopWaiting
         if was_requested:
             self.pass_on()
         else:
             # A signal handler must not wait: the function runs in the same thread.
-            _thread.start_new_thread(self._stop_function, (self.held,))
+            _thread.start_new_thread(self._stop_function, (self._held,))
 
     def _stop_function(self, held: _Stoppable) -> None:
         held.ask_to_stop()

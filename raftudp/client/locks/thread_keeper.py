@@ -20,6 +20,8 @@ class _SessionThread(Protocol):
     """What the keeper needs of `SessionThread`."""
 
     is_closed: bool
+    thread_id: int | None
+    is_keeper_due: bool
 
     def wake(self) -> None: ...
 
@@ -42,12 +44,8 @@ class ThreadKeeper(Keeper):
     def __init__(self, thread: _SessionThread, submit: Submit, own_locks: OwnLocks) -> None:
         super().__init__(submit, own_locks)
         self._thread = thread
-        self.thread_id: int | None = None
-        """The ID of the session's thread while that runs, otherwise None."""
         self._woken: SimpleQueue[None] | None = None
         """The queue on which `run_alone` waits. None while the session runs."""
-        self.is_turn_coming = False
-        """Whether the session's thread is about to call `run`, so that it need not be woken."""
 
     @property
     def has_work(self) -> bool:
@@ -59,9 +57,7 @@ class ThreadKeeper(Keeper):
         """
         self._thread.require_thread()
         begun: SimpleQueue[None] = self._thread.new_queue()
-        job.on_begin = partial(begun.put, None)
-        job.log = self._log_in_thread
-        self._post(self._start, job)
+        self._post(self._start, job, partial(begun.put, None))
         if self._thread.is_closed:  # the thread may have ended before it saw the job
             self._thread.require_thread()
 
@@ -73,10 +69,9 @@ class ThreadKeeper(Keeper):
     def leave(self, job: KeeperJob, wait_s: float) -> None:
         """End a job, and wait at most `wait_s` seconds until it has ended."""
         ended: SimpleQueue[None] = self._thread.new_queue()
-        job.on_end = partial(ended.put, None)
-        still_runs = self._leave(job)
+        still_runs = self._leave(job, partial(ended.put, None))
         # The garbage collector can end a block in the keeper, which must not wait for itself.
-        if still_runs and threading.get_ident() != self.thread_id:
+        if still_runs and threading.get_ident() != self._thread.thread_id:
             with suppress(Empty):
                 ended.get(timeout=wait_s)
         self._thread.wait_for_threads()
@@ -84,14 +79,13 @@ class ThreadKeeper(Keeper):
     def _wake(self) -> None:
         if self._woken is not None:
             self._woken.put(None)
-        elif not self.is_turn_coming:
+        elif not self._thread.is_keeper_due:
             self._thread.wake()
 
     def run(self) -> float | None:
         """Run one iteration of the keeper's loop, in the session's thread. Returns the seconds
         until the next one, or None if there is no work.
         """
-        self.is_turn_coming = False
         if not (self._posted or self._jobs):
             return None
         return self._turn()
@@ -103,7 +97,8 @@ class ThreadKeeper(Keeper):
             with suppress(Empty):
                 woken.get(timeout=wait_s)
 
-    def _log_in_thread(self, write: Callable[[], None]) -> None:
+    def _log(self, write: Callable[[], None]) -> None:
+        """Log in another thread, because the user's log handlers may block."""
         with suppress(RuntimeError):  # no thread can start; the renewals matter more
             self._thread.start_thread(write)
 

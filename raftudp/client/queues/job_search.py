@@ -185,12 +185,8 @@ class JobSearch:
             return RunningPage([], [])
 
         # The page also has room for all jobs that this worker may have to skip.
-        group = self._group
-        limit = RETRY_PAGE_KEYS + survey.claims + group.unfit.count
-        after = group.last_listed_retry if survey.running > limit else None
-        page = await self._queue.running_page(after, limit)
-        group.last_listed_retry = page.last
-        return page
+        limit = RETRY_PAGE_KEYS + survey.claims + self._group.unfit.count
+        return await self._group.list_retries(self._queue, limit, survey.running)
 
     async def _check_lease(self) -> None:
         """Raise JobLost if a job is claimed under this worker's lease, although the worker runs no

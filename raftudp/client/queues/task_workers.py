@@ -12,7 +12,7 @@ from raftudp.client.keys.leases import AsyncLease
 from raftudp.client.locks.async_leader import until_terminated
 from raftudp.client.locks.leader_loop import WrongFunction
 from raftudp.client.queues.job_search import JobSearch
-from raftudp.client.queues.job_state import JobState
+from raftudp.client.queues.job_state import JobOutcome, JobState, outcome_of
 from raftudp.client.queues.queue_keys import JobClaim, QueueKeys
 from raftudp.client.queues.worker import QueueWorker
 from raftudp.client.queues.worker_group import QueueStop, WorkerGroup
@@ -75,7 +75,11 @@ class AsyncWork[T]:
         """
         group = self.group
         group.interrupt("the client was closed")
-        if group.is_forked or self._loop is not asyncio.get_running_loop() or not group.claimants:
+        if (
+            group.is_forked
+            or self._loop is not asyncio.get_running_loop()
+            or not group.has_claimants
+        ):
             return False
         if _WORK_OF_TASK.get() is self:
             self._close_client = close
@@ -129,7 +133,7 @@ class _Worker[T](QueueWorker[AsyncLease, T]):
         must finish first, or the job would lose an attempt or run again.
         """
         if self._task is None:
-            return self not in self._group.claimants
+            return not self._group.is_claimant(self)
         return not self._task.done()
 
     def _is_stop(self, error: BaseException, /) -> bool:
@@ -173,7 +177,7 @@ class _Worker[T](QueueWorker[AsyncLease, T]):
             running = FunctionTask(started, lambda: lease.left_s)
             task = self._task = running.task
             try:
-                await running.wait(until=self._wait_for_loss(job, task))
+                await running.wait(until=self._wait_for_loss(claim, lease, task, outcome_of(job)))
             except asyncio.CancelledError:
                 # The function can return just before the cancellation arrives. Then it is done.
                 if not (self._is_stopping and running.has_succeeded):
@@ -188,7 +192,7 @@ class _Worker[T](QueueWorker[AsyncLease, T]):
         return job, call
 
     async def _wait_for_loss(
-        self, job: JobState[AsyncLease, T], task: asyncio.Future[object]
+        self, claim: JobClaim, lease: AsyncLease, task: asyncio.Future[object], outcome: JobOutcome
     ) -> None:
         """Return when the user's job function must be cancelled.
 
@@ -196,9 +200,9 @@ class _Worker[T](QueueWorker[AsyncLease, T]):
         the event loop or holding the GIL. The function may continue until another worker claims the
         job, or the check for that fails.
         """
-        await job._lease.lost.wait()
+        await lease.lost.wait()
         with suppress(ClientError):
-            while await self._queue.is_untouched(job._claim, EXPIRED_TIMEOUT_S):
+            while await self._queue.is_untouched(claim, EXPIRED_TIMEOUT_S):
                 await asyncio.wait([task], timeout=EXPIRED_POLL_S)
         if not task.done():
-            job._was_told_of_loss = True
+            outcome.note_told_of_loss()

@@ -66,6 +66,10 @@ class BlockingWork[T]:
         """Tell the workers to end after their current jobs, because SIGTERM has arrived."""
         self.group.stop()
 
+    def note_interrupted_function(self) -> None:
+        """Record that Ctrl-C has interrupted the user's function, and not a wait for a job."""
+        self.was_function_interrupted = True
+
     def delays_close(self, close: Callable[[], None]) -> bool:
         """Stop the workers for `Client.close`, and return whether closing must be postponed because
         running jobs still need their claims.
@@ -78,7 +82,7 @@ class BlockingWork[T]:
             return False
         self._close_client = close
         group.interrupt("the client was closed")
-        return bool(group.claimants)
+        return group.has_claimants
 
     def _end(self) -> None:
         self.keys.state.work.discard(self)
@@ -91,7 +95,7 @@ class BlockingWork[T]:
             self._end()
 
     def _run_in_threads(self) -> None:
-        self.termination.held = self
+        self.termination.begin_work(self)
         errors: list[BaseException] = []
         ended: queue.SimpleQueue[None] = queue.SimpleQueue()
 
@@ -123,7 +127,7 @@ class BlockingWork[T]:
             signals = StopSignals()
             signals.accept()
             self.group.stop()
-            if self.group.claimants:
+            if self.group.has_claimants:
                 _LOG.warning("waiting for the running jobs. Press Ctrl-C to leave them")
                 _wait_until_next_stop(ended, signals)
             raise
@@ -192,7 +196,7 @@ class _Worker[T](QueueWorker[Lease, T]):
             try:
                 result = self._call.function(job)
             except KeyboardInterrupt:
-                self._call.was_function_interrupted = True
+                self._call.note_interrupted_function()
                 raise
             # The body of a coroutine or generator has not run, so the job must not count as
             # finished.
@@ -211,15 +215,15 @@ class _OnlyWorker[T](_Worker[T]):
     """
 
     async def _work_with_new_lease(self) -> None:
-        self._termination.held = None
+        self._termination.begin_wait()
         await super()._work_with_new_lease()
 
     async def _work(self, lease: Lease) -> None:
-        self._termination.held = self._call
+        self._termination.begin_work(self._call)
         await super()._work(lease)
 
     async def _idle(self, wait: Callable[[], Awaitable[None]]) -> None:
-        self._termination.held = None
+        self._termination.begin_wait()
         if not self._termination.is_requested:
             await wait()
-        self._termination.held = self._call
+        self._termination.begin_work(self._call)

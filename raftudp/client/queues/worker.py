@@ -12,7 +12,7 @@ from raftudp.client.keys.leases import AsyncLease, Lease, validity_of
 from raftudp.client.locks.leader_loop import RETRY_S, WrongFunction
 from raftudp.client.passing_errors import is_passing
 from raftudp.client.queues.job_search import JobSearch
-from raftudp.client.queues.job_state import JobState, end_claim
+from raftudp.client.queues.job_state import JobState, end_claim, outcome_of
 from raftudp.client.queues.queue_keys import JobClaim, JobOffer, QueueKeys
 from raftudp.client.queues.worker_group import WorkerGroup
 from raftudp.client.typed.typed_keys import key_text
@@ -96,14 +96,14 @@ class QueueWorker[LeaseT: (Lease, AsyncLease), T](ABC):
         try:
             await self._work_with_new_lease()
         except ClientError as error:
-            if state.own_locks.is_closed or self._group.interruption:
+            if state.own_locks.is_closed or self._group.interruption is not None:
                 self._group.stop()
                 return False
             if self._group.is_forked or not (is_passing(error) or isinstance(error, JobLost)):
                 raise
 
             self._group.begin_search(self)
-            if not isinstance(error, JobLost) and self._group.may_rest(self):
+            if not isinstance(error, JobLost) and self._group.try_to_rest(self):
                 return True  # one worker is enough to log the error, and to try again
             _LOG.warning("a worker of %r will try again: %s", key_text(self._queue.prefix), error)
             if not self._is_stopping:
@@ -124,33 +124,33 @@ class QueueWorker[LeaseT: (Lease, AsyncLease), T](ABC):
                 await self._claim_and_run(offer, lease, search)
             elif self._until_empty and search.is_empty:
                 self._group.stop()
-            elif self._group.may_rest(self):
+            elif self._group.try_to_rest(self):
                 return
             else:
                 await self._idle(search.wait)
 
     async def _claim_and_run(self, offer: JobOffer, lease: LeaseT, search: JobSearch) -> None:
-        self._group.claimants.add(self)
+        self._group.begin_claim(self)
         try:
             claim = await self._repeat(partial(self._queue.claim, offer), offer.claim)
             search.note(offer, is_claimed=claim is not None)
             while claim is not None:
                 claim = await self._run_job(claim, lease, search)
         finally:
-            self._group.claimants.discard(self)
+            self._group.end_claim(self)
         self._group.begin_search(self)
 
     async def _run_job(self, claim: JobClaim, lease: LeaseT, search: JobSearch) -> JobClaim | None:
         """Run a job. Returns the claim of the next job, if the removal of this job has made one."""
         group = self._group
-        group.job_ids.add(claim.id)
+        group.begin_job(claim.id)
         try:
             group.end_search(self, knows_more=search.knows_more)
             if await self._attempt(claim, lease):
                 return await self._remove(claim, lease, search)
             return None
         finally:
-            group.job_ids.discard(claim.id)
+            group.end_job(claim.id)
 
     async def _attempt(self, claim: JobClaim, lease: LeaseT) -> bool:
         """Make one attempt at a job. Returns whether the job has succeeded, and is still in the
@@ -167,10 +167,11 @@ class QueueWorker[LeaseT: (Lease, AsyncLease), T](ABC):
             failure: str | None = str(error)
             _LOG.error("%s failed: %s", self._describe_attempt(claim), failure)
         else:
-            failure = await self._failure_of(job, call)
-            if job._is_finished:
+            failure = await self._failure_of(job, call, claim, lease)
+            outcome = outcome_of(job)
+            if outcome.is_finished:
                 return False
-            if job._was_told_of_loss or self._group.is_forked:
+            if outcome.was_told_of_loss or self._group.is_forked:
                 await self._give_back(claim, lease)
                 job.check()
 
@@ -184,20 +185,24 @@ class QueueWorker[LeaseT: (Lease, AsyncLease), T](ABC):
         return False
 
     async def _failure_of(
-        self, job: JobState[LeaseT, T], call: Callable[[], Awaitable[None]]
+        self,
+        job: JobState[LeaseT, T],
+        call: Callable[[], Awaitable[None]],
+        claim: JobClaim,
+        lease: LeaseT,
     ) -> str | None:
         """Call the user's function. Returns why the attempt has failed, or None."""
-        claim = job._claim
-        lease = job._lease
-        validity_of(lease).is_relied_on = True
+        outcome = outcome_of(job)
+        validity = validity_of(lease)
+        validity.begin_job()
         try:
             try:
                 job.check()
                 await call()
             finally:
-                validity_of(lease).is_relied_on = False
+                validity.end_job()
         except BaseException as error:
-            if isinstance(error, JobLost) and job._was_told_of_loss:
+            if isinstance(error, JobLost) and outcome.was_told_of_loss:
                 return str(error)
             if isinstance(error, Exception) and not isinstance(error, WrongFunction):
                 _LOG.exception("%s failed", self._describe_attempt(claim))
@@ -209,7 +214,7 @@ class QueueWorker[LeaseT: (Lease, AsyncLease), T](ABC):
                 _LOG.warning(_EXITED, self._describe_attempt(claim))
             raise
 
-        if job._was_finish_called and not job._is_finished:
+        if outcome.was_finish_called and not outcome.is_finished:
             failure = "its call of `finish` did not succeed"
             _LOG.error("%s failed: %s", self._describe_attempt(claim), failure)
             return failure

@@ -3,10 +3,11 @@
 import logging
 import threading
 from collections.abc import Callable
-from typing import Final
+from typing import Any, Final
 
 from raftudp.client.client_base import ClientState
 from raftudp.client.queues.endless_claims import EndlessClaims
+from raftudp.client.queues.queue_keys import QueueKeys, RunningPage
 from raftudp.client.queues.unfit_jobs import UnfitJobs
 from raftudp.errors import InvalidRequest
 from raftudp.formats.wire.forks import fork_count
@@ -33,18 +34,18 @@ class WorkerGroup:
         self.size: Final = size
         self.is_stopping = False
         """Whether the workers end after their present jobs."""
-        self.interruption = ""
+        self.interruption: str | None = None
         """Why the running job functions should end now, for example because the client was closed.
-        If it is not empty, `job.check` raises `JobLost` with this text.
+        If it is not None, `job.check` raises `JobLost` with this text.
         """
 
-        self.job_ids: set[bytes] = set()
+        self._job_ids: set[bytes] = set()
         """The IDs of the jobs that the group's workers have at present."""
-        self.claimants: set[object] = set()
+        self._claimants: set[object] = set()
         """The workers that hold a claim on a job, or have sent a request to claim one."""
         self.endless: Final = EndlessClaims()
         self.unfit: Final = UnfitJobs()
-        self.last_listed_retry: bytes | None = None
+        self._last_listed_retry: bytes | None = None
         """The ID after which the next listing of retries begins. None stands for the first job."""
 
         self._wake = wake
@@ -91,9 +92,9 @@ class WorkerGroup:
                 self._resting -= 1
                 self._wake()
 
-    def may_rest(self, worker: object) -> bool:
-        """Return whether `worker`, which has found no job, may sleep because another worker is
-        searching. If so, count it as sleeping.
+    def try_to_rest(self, worker: object) -> bool:
+        """Count `worker`, which has found no job, as sleeping if another worker is searching.
+        Returns whether it may sleep.
         """
         with self._lock:
             if len(self._searching) < 2:
@@ -101,6 +102,41 @@ class WorkerGroup:
             self._searching.discard(worker)
             self._resting += 1
             return True
+
+    def begin_claim(self, worker: object) -> None:
+        """Record that `worker` is about to claim a job."""
+        self._claimants.add(worker)
+
+    def end_claim(self, worker: object) -> None:
+        self._claimants.discard(worker)
+
+    def is_claimant(self, worker: object) -> bool:
+        """Whether `worker` holds a claim on a job, or has sent a request to claim one."""
+        return worker in self._claimants
+
+    @property
+    def has_claimants(self) -> bool:
+        return bool(self._claimants)
+
+    def begin_job(self, job_id: bytes) -> None:
+        """Record that a worker has got a job."""
+        self._job_ids.add(job_id)
+
+    def end_job(self, job_id: bytes) -> None:
+        self._job_ids.discard(job_id)
+
+    def has_job(self, job_id: bytes) -> bool:
+        """Whether a worker of this process has the job."""
+        return job_id in self._job_ids and not self.is_forked
+
+    async def list_retries(self, queue: QueueKeys[Any], limit: int, running: int) -> RunningPage:
+        """List up to `limit` of the `running` jobs. If one page can't hold them all, the listing
+        continues where the group's previous one has ended.
+        """
+        after = self._last_listed_retry if running > limit else None
+        page = await queue.running_page(after, limit)
+        self._last_listed_retry = page.last
+        return page
 
 
 class QueueStop:
@@ -135,6 +171,5 @@ def runs_job(state: ClientState, prefix: bytes, job_id: bytes) -> bool:
     `prefix`.
     """
     return any(
-        work.keys.prefix == prefix and job_id in work.group.job_ids and not work.group.is_forked
-        for work in state.work.copy()
+        work.keys.prefix == prefix and work.group.has_job(job_id) for work in state.work.copy()
     )

@@ -65,7 +65,7 @@ class AsyncWatch(WatchState):
 
     async def close(self) -> None:
         """End the iteration, even if another task is waiting for the next change."""
-        self._key.is_closed = True
+        self._key.close()
         for asked in self._asked:
             asked.cancel()
 
@@ -84,12 +84,12 @@ class AsyncWatch(WatchState):
         """Ask once for more changes. There may be nothing new."""
         await self._read()
 
-    async def _ask(self, operation: WatchStep) -> Value | ClientError:
+    async def _ask(self, operation: WatchStep, timeout_s: float) -> Value | ClientError:
         if self._key.is_closed:
             await asyncio.sleep(0)  # otherwise a loop around `read` would stop the event loop
             return ClientError(calls.CLOSED)
 
-        asked = asyncio.ensure_future(self._result_of(operation, self._timeout_s))
+        asked = asyncio.ensure_future(self._result_of(operation, timeout_s))
         self._asked.append(asked)
         cancellations = cancellation_count()
         try:

@@ -214,18 +214,17 @@ class MirrorState[W: WatchState, K, V](NotCopied, Mapping[K, V]):
 
         # The mirror's own watch may wait at a replica, which does not answer for other prefixes.
         probe = self._start_watch()
-        probe._timeout_s = timeout_s
-        wanted = await _current_position(probe)
+        wanted = await _current_position(probe, timeout_s)
 
         behind: Position | None = None
         while True:
             self._require_syncable()
             shown = self._shown
-            probe._timeout_s = max(end_s - monotonic_s(), SYNC_POLL_S)
+            left_s = max(end_s - monotonic_s(), SYNC_POLL_S)
             if shown is not None and shown != behind:
                 if shown.cluster != wanted.cluster:  # either of them can be the older one
-                    wanted = await _current_position(probe)
-                is_complete = await _is_complete(probe, shown, wanted)
+                    wanted = await _current_position(probe, left_s)
+                is_complete = await _is_complete(probe, shown, wanted, left_s)
                 if is_complete:
                     return
                 behind = None if is_complete is None else shown
@@ -246,9 +245,9 @@ class MirrorState[W: WatchState, K, V](NotCopied, Mapping[K, V]):
     async def _pause(self, seconds: float) -> None:
         """Wait for this time, or until the mirror is closed."""
 
-    async def _read_contents(self) -> None:
+    async def _read_contents(self, timeout_s: float | None = None) -> None:
         while self._watch.is_starting:
-            await self._read()
+            await self._read(timeout_s)
 
     async def _follow(self) -> None:
         """Read changes until this mirror or the client is closed."""
@@ -285,9 +284,10 @@ class MirrorState[W: WatchState, K, V](NotCopied, Mapping[K, V]):
             # One error that many readers raise would collect all their tracebacks.
             raise copy.copy(failure) or ClientError("the mirror was closed before it had contents")
 
-    async def _read(self) -> None:
+    async def _read(self, timeout_s: float | None = None) -> None:
+        """Read from the watch once, and apply the result. `timeout_s` replaces its timeout."""
         watch = self._watch
-        await watch._read()
+        await watch._read(timeout_s)
         if self._update(watch) and self._on_change is not None:
             self._notifier = self._caller()
             try:
@@ -322,11 +322,11 @@ class MirrorState[W: WatchState, K, V](NotCopied, Mapping[K, V]):
         return is_new or bool(changes)
 
 
-async def _current_position(probe: WatchState) -> Position:
+async def _current_position(probe: WatchState, timeout_s: float) -> Position:
     """Ask the leader for the current revision, and return it as a watch position that includes all
     finished writes. Raises ClientError.
     """
-    answer = await probe._ask(ListKeys(probe._progress.prefix, limit=1))
+    answer = await probe._ask(ListKeys(probe._progress.prefix, limit=1), timeout_s)
     if isinstance(answer, ClientError):
         raise answer
     assert isinstance(answer, Listing)
@@ -334,7 +334,9 @@ async def _current_position(probe: WatchState) -> Position:
     return Position(answer.cluster, answer.revision)
 
 
-async def _is_complete(probe: WatchState, shown: Position, wanted: Position) -> bool | None:
+async def _is_complete(
+    probe: WatchState, shown: Position, wanted: Position, timeout_s: float
+) -> bool | None:
     """Whether no key under the prefix has changed between these positions. None if the replica
     that answered does not know that yet.
     """
@@ -342,7 +344,7 @@ async def _is_complete(probe: WatchState, shown: Position, wanted: Position) -> 
         return False
     if shown.revision >= wanted.revision:
         return True
-    answer = await probe._ask(ReadChanges(probe._progress.prefix, *shown, wait_ms=0))
+    answer = await probe._ask(ReadChanges(probe._progress.prefix, *shown, wait_ms=0), timeout_s)
     if not isinstance(answer, Changes) or answer.changes:
         return False  # the mirror's own watch gets these changes, or this error, too
     return answer.revision >= wanted.revision or None
@@ -445,12 +447,7 @@ class ThreadMirror[K, V](MirrorState[Watch, K, V]):
         self._next_load_s = math.inf  # `on_change` may read the mirror
         try:
             self._watch = self._start_watch()
-            usual_s = self._watch._timeout_s
-            self._watch._timeout_s = timeout_s
-            try:
-                run_blocking(self._read_contents)
-            finally:
-                self._watch._timeout_s = usual_s
+            run_blocking(self._read_contents, timeout_s)
         finally:
             self._next_load_s = monotonic_s() + RETRY_S
 

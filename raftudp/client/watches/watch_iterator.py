@@ -40,8 +40,11 @@ class WatchState(NotCopied, ABC):
             raise ClientError(calls.FORKED)
 
     @abstractmethod
-    async def _ask(self, operation: WatchStep) -> Value | ClientError:
+    async def _ask(self, operation: WatchStep, timeout_s: float) -> Value | ClientError:
         """Submit a request and wait for its result. `close` ends the wait with an error."""
+
+    async def _ask_next(self, timeout_s: float) -> Value | ClientError:
+        return await self._ask(self._progress.next_request(timeout_s), timeout_s)
 
     async def _begin(self) -> None:
         """Ask for the initial contents, so that the watch delivers each change from now on.
@@ -54,7 +57,7 @@ class WatchState(NotCopied, ABC):
 
         try:
             self._require_process()
-            result = await self._ask(self._progress.next_request(self._timeout_s))
+            result = await self._ask_next(self._timeout_s)
         except ClientError as error:
             result = error
 
@@ -63,12 +66,16 @@ class WatchState(NotCopied, ABC):
         if self._first_result is None:  # two blocks can begin at once
             self._first_result = result
 
-    async def _read(self) -> None:
+    async def _read(self, timeout_s: float | None = None) -> None:
+        """Ask once for more changes. `timeout_s` replaces the watch's own timeout."""
+        if timeout_s is None:
+            timeout_s = self._timeout_s
+
         self._require_process()
         answer_count = self._answer_count
         value = None
         if self._first_result is None:
-            value = await self._ask(self._progress.next_request(self._timeout_s))
+            value = await self._ask_next(timeout_s)
 
         self._require_process()  # a task or a greenlet can survive a fork
         with self._lock:
@@ -182,7 +189,7 @@ class Watch(WatchState):
 
     def close(self) -> None:
         """End the iteration, even if another thread is waiting for the next change."""
-        self._key.is_closed = True
+        self._key.close()
         if self._fork_count != fork_count():
             return
         for outcome in self._outcomes.copy():
@@ -201,7 +208,7 @@ class Watch(WatchState):
         """Ask once for more changes, and wait for the answer. There may be nothing new."""
         run_blocking(self._read)
 
-    async def _ask(self, operation: WatchStep) -> Value | ClientError:
+    async def _ask(self, operation: WatchStep, timeout_s: float) -> Value | ClientError:
         state_of(self._client).follow_up()
         outcome: ResultQueue = self._thread.new_queue()
         self._outcomes.append(outcome)
@@ -209,8 +216,8 @@ class Watch(WatchState):
             if self._key.is_closed:
                 outcome.put(ClientError(calls.CLOSED))
             else:
-                self._thread.submit(operation, self._timeout_s, outcome)
-            value = self._thread.wait(operation, self._timeout_s, outcome)
+                self._thread.submit(operation, timeout_s, outcome)
+            value = self._thread.wait(operation, timeout_s, outcome)
         except ClientError as error:
             return error  # the operation was not accepted
         except BaseException:  # Ctrl-C, or what another signal's handler raises
