@@ -57,7 +57,7 @@ class GatewayApi(Application):
         """The answer to a request that has failed."""
         if isinstance(error, HttpError):
             if error.status == 507:
-                error.naming_top_token(self.gateway.written_bytes)
+                error.note_top_token(self.gateway.written_bytes)
             if error.status in (401, 403, 429) or error.status >= 500:
                 self.log_refusal(request.scope["state"], address_of(request), error)
             if error.status in TEMPORARY and _is_event_source(request):

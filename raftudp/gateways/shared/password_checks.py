@@ -74,7 +74,7 @@ class _Queue:
     def __init__(self) -> None:
         self.length = 0
         """Number of password attempts that hold this lock or wait for it."""
-        self.wrong: deque[bytes] = deque(maxlen=8)
+        self._wrong: deque[bytes] = deque(maxlen=8)
         """The latest wrong passwords. Repeating one does not count as a new guess, because many
         programs may share one outdated password.
         """
@@ -82,8 +82,30 @@ class _Queue:
         self._waiters: deque[_Waiter] = deque()
         self._numbers = count()
 
-    async def enter(self) -> None:
-        """Acquire the lock. Raises HttpError if `prefer_newest` refuses the attempt."""
+    @asynccontextmanager
+    async def turn(self) -> AsyncIterator[None]:
+        """Hold the lock during an `async with` block."""
+        self.length += 1
+        try:
+            await self._enter()
+            try:
+                yield
+            finally:
+                self._leave()
+        finally:
+            self.length -= 1
+
+    def is_repeated(self, text: bytes) -> bool:
+        """Whether `text` is one of the latest wrong passwords."""
+        return any(hmac.compare_digest(one, text) for one in self._wrong)
+
+    def note_wrong(self, text: bytes) -> None:
+        """Remember a wrong password, and let the newest attempts go first."""
+        self._wrong.append(text)
+        self._prefer_newest()
+
+    async def _enter(self) -> None:
+        """Acquire the lock. Raises HttpError if `_prefer_newest` refuses the attempt."""
         if not self._is_taken:
             self._is_taken = True
             return
@@ -95,10 +117,10 @@ class _Queue:
                 raise HttpError(429, "too many wrong passwords come from this address: try again")
         except asyncio.CancelledError:
             if not turn.cancelled() and turn.result():
-                self.leave()
+                self._leave()
             raise
 
-    def leave(self) -> None:
+    def _leave(self) -> None:
         """Release the lock, and pass it to the next waiting attempt."""
         while self._waiters:
             if not (turn := self._waiters.popleft().turn).done():
@@ -106,7 +128,7 @@ class _Queue:
                 return
         self._is_taken = False
 
-    def prefer_newest(self) -> None:
+    def _prefer_newest(self) -> None:
         """Put the newest attempts first, and refuse those that have waited for `WAIT_S_MAXIMUM`."""
         oldest_s = asyncio.get_running_loop().time() - WAIT_S_MAXIMUM
         for waiter in self._waiters:
@@ -148,9 +170,10 @@ class PasswordChecks:
                     await self._hash(password, password.secret)
         return self._digests[password] if password.is_plain else password.secret
 
-    async def is_right(self, password: Password | None, text: bytes, source: AttemptSource) -> bool:
-        """Whether `text` matches the declared `password`; None matches nothing. The attempt may be
-        delayed by the rate limits. Raises HttpError if it is refused, or ClientDisconnect.
+    async def verify(self, password: Password | None, text: bytes, source: AttemptSource) -> bool:
+        """Count an attempt, and return whether `text` matches the declared `password`; None matches
+        nothing. The attempt may be delayed by the rate limits. Raises HttpError if it is refused,
+        or ClientDisconnect.
         """
         password = password or _NOBODY
         connection = (source.address, source.peer)
@@ -160,13 +183,12 @@ class PasswordChecks:
 
             async with self._turn((source.address, password)) as shared:
                 self._mark(connection, has_failed=True)  # now, because the caller may cancel
-                if any(hmac.compare_digest(one, text) for one in shared.wrong):
+                if shared.is_repeated(text):
                     return False
                 if is_right := await self._attempt(password, text, source):
                     self._mark(connection, has_failed=False)
                 else:
-                    shared.wrong.append(text)
-                    shared.prefer_newest()
+                    shared.note_wrong(text)
                 return is_right
 
     async def _attempt(self, password: Password, text: bytes, source: AttemptSource) -> bool:
@@ -234,14 +256,9 @@ class PasswordChecks:
     @asynccontextmanager
     async def _turn(self, key: Hashable) -> AsyncIterator[_Queue]:
         queue = self._queues.setdefault(key, _Queue())
-        queue.length += 1
         try:
-            await queue.enter()
-            try:
+            async with queue.turn():
                 yield queue
-            finally:
-                queue.leave()
         finally:
-            queue.length -= 1
             if not queue.length:
                 del self._queues[key]

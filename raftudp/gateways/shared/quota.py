@@ -4,6 +4,7 @@ import asyncio
 from collections import Counter, OrderedDict
 from collections.abc import Hashable, Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
 from itertools import count
 from weakref import WeakValueDictionary
 
@@ -56,9 +57,10 @@ class Quota:
         if own_maximum is None:
             own_maximum = self._token_maximum
         if own_maximum is not None and self._by_token[token_name] >= own_maximum:
+            name = token_name or ""
             raise HttpError(
                 429,
-                f"the {self._holder} {token_name!r} has reached its limit of {own_maximum:,}"
+                f"the {self._holder} {name!r} has reached its limit of {own_maximum:,}"
                 f" {self._what} at this gateway: end some of them, or ask the administrator for a"
                 " higher limit",
             )
@@ -69,7 +71,8 @@ class Quota:
                 f"this gateway has reached its limit of {self._maximum:,} {self._what}: try again"
                 " later, or run more gateways",
             )
-            raise error.naming_top_token(self._by_token)
+            error.note_top_token(self._by_token)
+            raise error
 
         self.used += amount
         self._by_token[token_name] += amount
@@ -80,6 +83,18 @@ class Quota:
         self._by_token[token_name] -= amount
         if not self._by_token[token_name]:
             del self._by_token[token_name]
+
+
+@dataclass(slots=True, eq=False)
+class _Claim:
+    """The bytes that a `Reservation` holds in a single pool: the gateway's or its connection's.
+    Only that pool changes the record.
+    """
+
+    token_name: str | None
+    arrival: int
+    """The claim's place in the order in which its pool serves those that wait."""
+    size: int = 0
 
 
 class Memory:
@@ -96,12 +111,7 @@ class Memory:
         """
         self.maximum = maximum
         self._connection_bytes = connection_bytes
-        self._parts_bytes = 0
-        """Total bytes that calls have reserved in the per-connection pools (`_Part`)."""
-        self._blocked: OrderedDict[_Part, None] = OrderedDict()
-        """The per-connection pools in which calls wait for memory, in the order in which they are
-        served.
-        """
+        self._all_parts = _AllParts(maximum, connection_bytes)
         self._parts: WeakValueDictionary[Hashable, Memory] = WeakValueDictionary()
         self.used = 0
         self._waiting: OrderedDict[_Claim, tuple[int, asyncio.Future[None]]] = OrderedDict()
@@ -111,7 +121,7 @@ class Memory:
     def part_of(self, connection: Hashable) -> Memory:
         """The part of the memory from which the calls of one connection reserve."""
         if (part := self._parts.get(connection)) is None:
-            part = self._parts[connection] = _Part(self)
+            part = self._parts[connection] = _Part(self, self._all_parts)
         return part
 
     @property
@@ -125,6 +135,35 @@ class Memory:
         for holder in self._holders:
             used[holder.token_name] += holder.size
         return used
+
+    def new_claim(self, token_name: str | None) -> _Claim:
+        """Create an empty claim for a `Reservation`."""
+        return _Claim(token_name, next(self._arrivals))
+
+    def resize(self, claim: _Claim, size: int) -> bool:
+        """Change a claim to `size` bytes. Returns False if they are not available at once."""
+        more_bytes = size - claim.size
+        if more_bytes > 0 and not self._has_room(claim, more_bytes):
+            return False
+        self._set(claim, size)
+        self._admit()
+        return True
+
+    async def wait_for(self, claim: _Claim, size: int) -> None:
+        """Wait until an empty claim has `size` bytes, or the whole pool if that is less."""
+        size = min(size, self.maximum)
+        claim.arrival = next(self._arrivals)
+        if self.resize(claim, size):
+            return
+
+        turn = asyncio.get_running_loop().create_future()
+        self._waiting[claim] = size, turn
+        self._admit()
+        try:
+            await turn
+        finally:
+            self._waiting.pop(claim, None)
+            self._admit()
 
     def _fits(self, _claim: _Claim, more_bytes: int, /) -> bool:
         return self.used + more_bytes <= self.maximum or self._connection_bytes > 0
@@ -158,6 +197,37 @@ class Memory:
             del self._waiting[first]
 
 
+class _AllParts:
+    """What the connections' shares of one `Memory` have reserved together, and which ones wait."""
+
+    def __init__(self, maximum: int, connection_bytes: int) -> None:
+        self.connection_bytes = connection_bytes
+        """The bytes that each connection may always reserve."""
+        self._maximum = maximum * 3 // 4
+        self._used = 0
+        self._blocked: OrderedDict[_Part, None] = OrderedDict()
+        """The shares in which calls wait for memory, in the order in which they are served."""
+
+    def has_room(self, more_bytes: int) -> bool:
+        """Whether a connection that holds memory already may reserve `more_bytes`."""
+        return self._used + more_bytes <= self._maximum
+
+    def count(self, more_bytes: int) -> None:
+        """Count `more_bytes` as reserved. A negative number gives bytes back."""
+        self._used += more_bytes
+
+    def requeue(self, part: _Part, *, is_blocked: bool) -> None:
+        """Move a share to the end of the queue, or remove it if none of its calls waits."""
+        self._blocked.pop(part, None)
+        if is_blocked:
+            self._blocked[part] = None
+
+    def admit_blocked(self) -> None:
+        """Give free memory to the waiting shares in order, until one of them still waits."""
+        while self._blocked and next(iter(self._blocked)).admit_own():
+            pass
+
+
 class _Part(Memory):
     """One connection's share of a `Memory`.
 
@@ -166,41 +236,37 @@ class _Part(Memory):
     stalled on some connections, other connections still have room for one call at a time.
     """
 
-    def __init__(self, whole: Memory) -> None:
+    def __init__(self, whole: Memory, siblings: _AllParts) -> None:
         super().__init__(whole.maximum // 2)
         self.whole = whole
+        self._siblings = siblings
 
     def _fits(self, claim: _Claim, more_bytes: int, /) -> bool:
-        whole = self.whole
+        siblings = self._siblings
         wanted = self.used + more_bytes
         if self.used == claim.size:
             return True
-        if wanted <= whole._connection_bytes and next(iter(self._waiting), claim) is claim:
+        if wanted <= siblings.connection_bytes and next(iter(self._waiting), claim) is claim:
             return True
-        return wanted <= self.maximum and whole._parts_bytes + more_bytes <= whole.maximum * 3 // 4
+        return wanted <= self.maximum and siblings.has_room(more_bytes)
 
     def _set(self, claim: _Claim, size: int) -> None:
-        self.whole._parts_bytes += size - claim.size
+        self._siblings.count(size - claim.size)
         super()._set(claim, size)
 
     def _admit(self) -> None:
         """Give free memory to this connection's waiting calls, and then to those of other
         connections.
         """
-        blocked = self.whole._blocked
-        if self._waiting or blocked:
-            self._admit_own()
-        while blocked and next(iter(blocked))._admit_own():
-            pass
+        self.admit_own()
+        self._siblings.admit_blocked()
 
-    def _admit_own(self) -> bool:
+    def admit_own(self) -> bool:
         """Give free memory to this connection's waiting calls. Returns True if none is left
         waiting.
         """
         super()._admit()
-        self.whole._blocked.pop(self, None)
-        if self._waiting:
-            self.whole._blocked[self] = None
+        self._siblings.requeue(self, is_blocked=bool(self._waiting))
         return not self._waiting
 
 
@@ -211,12 +277,12 @@ class Reservation:
 
     def __init__(self, memory: Memory, token_name: str | None = None) -> None:
         self.whole = memory.whole if isinstance(memory, _Part) else memory
-        self._claim = _Claim(self.whole, token_name)
-        self._of_part = None if memory is self.whole else _Claim(memory, token_name)
+        self._claim = self.whole.new_claim(token_name)
+        self._of_part = None if memory is self.whole else memory.new_claim(token_name)
         """The claim on the connection's share of the memory, or None if there is no such share. It
         is taken first, so the calls of one connection can't fill the gateway-wide queue.
         """
-        self._part_bytes = memory.maximum
+        self._part = memory
 
     @property
     def size(self) -> int:
@@ -227,12 +293,17 @@ class Reservation:
         """Change the reservation to `size` bytes. Returns False and changes nothing if the bytes
         are not available at once.
         """
-        part = self._of_part
-        if part is not None and not part.resize(min(size, self._part_bytes)):
+        if not self._resize_part(size):
             return False
-        if not (is_done := self._claim.resize(size)) and part is not None:
-            part.resize(min(self.size, self._part_bytes))
+        is_done = self.whole.resize(self._claim, size)
+        if not is_done:
+            self._resize_part(self.size)
         return is_done
+
+    def _resize_part(self, size: int) -> bool:
+        if self._of_part is None:
+            return True
+        return self._part.resize(self._of_part, min(size, self._part.maximum))
 
     def release(self) -> None:
         """Give all bytes back."""
@@ -242,39 +313,5 @@ class Reservation:
         """Give all bytes back, and wait for `size` bytes, or the whole memory if that is less."""
         self.release()
         if self._of_part is not None:
-            await self._of_part.wait_for(size)
-        await self._claim.wait_for(size)
-
-
-class _Claim:
-    """The bytes that a `Reservation` holds in a single pool: the gateway's or its connection's."""
-
-    def __init__(self, memory: Memory, token_name: str | None) -> None:
-        self._memory = memory
-        self.token_name = token_name
-        self.size = 0
-        self.arrival = next(memory._arrivals)
-
-    def resize(self, size: int) -> bool:
-        memory = self._memory
-        more_bytes = size - self.size
-        if more_bytes > 0 and not memory._has_room(self, more_bytes):
-            return False
-        memory._set(self, size)
-        memory._admit()
-        return True
-
-    async def wait_for(self, size: int) -> None:
-        memory = self._memory
-        size = min(size, memory.maximum)
-        self.arrival = next(memory._arrivals)
-        if self.resize(size):
-            return
-        turn = asyncio.get_running_loop().create_future()
-        memory._waiting[self] = size, turn
-        memory._admit()
-        try:
-            await turn
-        finally:
-            memory._waiting.pop(self, None)
-            memory._admit()
+            await self._part.wait_for(self._of_part, size)
+        await self.whole.wait_for(self._claim, size)

@@ -113,7 +113,8 @@ async def _wait_for_memory(request: Request, size_bytes: int) -> None:
             f" this one has waited for {HTTP_TRANSFER_TIMEOUT_S} s: try again later, or run more"
             " gateways",
         )
-        raise error.naming_top_token(memory.by_token()) from None
+        error.note_top_token(memory.by_token())
+        raise error from None
 
 
 async def _receive_in_time(request: Request, timer: StallTimer) -> Message:

@@ -43,14 +43,13 @@ class HttpError(RaftudpError):
         """Whether the request may have been executed."""
         return self.fields["outcome"] == Outcome.UNKNOWN
 
-    def naming_top_token(self, use: Mapping[str, int] | Mapping[str | None, int]) -> HttpError:
-        """Add the token that uses most of an exhausted resource to the log fields, and return this
-        error. `use` has the amounts by token name.
+    def note_top_token(self, use: Mapping[str, int] | Mapping[str | None, int]) -> None:
+        """Add the token that uses most of an exhausted resource to the log fields. `use` has the
+        amounts by token name.
         """
         if use:
             name, amount = max(use.items(), key=itemgetter(1))
             self.log_fields = {"top_token_name": name, "top_token_use": amount} if name else {}
-        return self
 
     def response(self, encode: JsonEncoder = json.dumps) -> Response:
         """The answer to the request."""

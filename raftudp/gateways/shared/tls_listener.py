@@ -99,14 +99,16 @@ class _LatestContext(ssl.SSLContext):
     removed.
     """
 
-    certificate: Certificate
+    def __init__(self, _protocol: int, certificate: Certificate) -> None:
+        # `SSLContext.__new__` has taken the protocol.
+        self._certificate = certificate
 
     def wrap_bio(
         self, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO, *_others: Any, **_options: Any
     ) -> ssl.SSLObject:
         """Create the TLS object of a new connection. The event loop calls this."""
-        tls = self.certificate.context.wrap_bio(incoming, outgoing, server_side=True)
-        vars(tls)["do_handshake"] = _Handshake(self.certificate, tls, incoming, outgoing).step
+        tls = self._certificate.context.wrap_bio(incoming, outgoing, server_side=True)
+        vars(tls)["do_handshake"] = _Handshake(self._certificate, tls, incoming, outgoing).step
         return tls
 
 
@@ -127,8 +129,7 @@ class TlsListener:
         self._new_protocol = new_protocol
         self._refusals = refusals
         self._log = log
-        self._context = _LatestContext(ssl.PROTOCOL_TLS_SERVER)
-        self._context.certificate = certificate
+        self._context = _LatestContext(ssl.PROTOCOL_TLS_SERVER, certificate)
         self._loop = asyncio.get_running_loop()
         self._handshakes: set[asyncio.Task[None]] = set()
         listener.setblocking(False)

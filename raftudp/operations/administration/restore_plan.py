@@ -90,6 +90,11 @@ class RestorePlan(NamedTuple):
     programs: ProgramPlan
 
     @property
+    def backup(self) -> CheckedBackup:
+        """The backup as it is restored: with the plan's edits to the keys of known programs."""
+        return self.programs.backup
+
+    @property
     def preview(self) -> list[str]:
         """The lines of the preview: the heading, the changes and the notes."""
         return [self.heading, *lines_on_changes(self.changes), *self.notes]
@@ -99,7 +104,7 @@ class RestorePlan(NamedTuple):
         """The lines that are shown in place of the preview, if the restore has nothing to
         change.
         """
-        name = self.programs.backup
+        name = self.backup
         if self.changes.keeps_difference:
             heading = f"The cluster differs from {name}, but this restore changes nothing. It must:"
             return [heading, *self.notes]
@@ -118,7 +123,7 @@ class RestorePlan(NamedTuple):
         """The slices to send to the replicas: the edited backup, with the kept access tokens."""
         prefixes = token_prefixes(self.keeping.prefixes)
         kept_tokens = self.changes.skipped.kept_tokens
-        return with_kept_tokens(self.programs.backup.slices(), prefixes, kept_tokens)
+        return with_kept_tokens(self.backup.slices(), prefixes, kept_tokens)
 
 
 class RestorePlanner:

@@ -283,7 +283,7 @@ class RestoreSteps:
         command = self._command._replace(
             expects_empty=expects_empty,
             keeping=plan.keeping,
-            keys=plan.programs.backup.facts.keys,
+            keys=plan.backup.facts.keys,
             memory_bytes=max(self._command.memory_bytes, plan.changes.memory_bytes),
         )
         try:

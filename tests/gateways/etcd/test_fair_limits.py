@@ -133,7 +133,7 @@ def test_unread_events_count(
         world.skip(3 * HTTP_TRANSFER_TIMEOUT_S)
         slow.until(lambda: raw.Error.INTERNAL in [one.reset for one in slow.responses.values()])
         slow.socket.close()
-    world.until(lambda: not served.connections.api.shared.unsent_events.tally.by_reading)
+    world.until(lambda: not served.connections.api.shared.unsent_events._tally.by_reading)
 
 
 @pytest.mark.parametrize("body", [b"", CREATE + CANCEL])

@@ -50,7 +50,7 @@ class Callers:
         self.settle()
 
     def begin(self, text: bytes, address: str = "a", port: int = 0) -> asyncio.Task[bool]:
-        work = self.checks.is_right(PASSWORD, text, AttemptSource(address, port, lambda: True))
+        work = self.checks.verify(PASSWORD, text, AttemptSource(address, port, lambda: True))
         self._tasks.append(self.world.loop.create_task(work))
         return self._tasks[-1]
 
@@ -156,7 +156,7 @@ def test_a_real_user_passes_guessers_at_its_own_address(callers: Callers) -> Non
 def test_callers_that_give_up_leave_the_queue_free(callers: Callers) -> None:
     """Also one that does so just when it gets its turn."""
     first, second, third = (callers.begin(RIGHT, port=port) for port in range(3))
-    leave = password_checks._Queue.leave
+    leave = password_checks._Queue._leave
 
     def leave_and_cancel(queue: password_checks._Queue) -> None:
         leave(queue)
@@ -164,7 +164,7 @@ def test_callers_that_give_up_leave_the_queue_free(callers: Callers) -> None:
             second.cancel()
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(password_checks._Queue, "leave", leave_and_cancel)
+        patch.setattr(password_checks._Queue, "_leave", leave_and_cancel)
         callers.settle()
     assert first.result() and second.cancelled() and third.result()
 

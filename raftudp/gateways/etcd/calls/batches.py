@@ -44,7 +44,7 @@ class Batches:
         first = next(iter(batch.calls), None)
         token = None
         if first is not None and first.method.needs_token:
-            batch.is_checking = True
+            batch.begin_check()
             try:
                 token = await first.caller.identify()
             except Exception as error:
@@ -74,11 +74,15 @@ class _Batch:
     def __init__(self, task: asyncio.Task[None]) -> None:
         self._task = task
         self.calls: dict[UnaryCall, None] = {}
-        self.is_checking = False
+        self._is_checking = False
+
+    def begin_check(self) -> None:
+        """Mark the token check as running, until `take` is called."""
+        self._is_checking = True
 
     def take(self) -> list[UnaryCall]:
         """Mark the token check as finished, and return the calls that have not ended meanwhile."""
-        self.is_checking = False
+        self._is_checking = False
         return list(self.calls)
 
     def remove(self, call: UnaryCall) -> None:
@@ -86,5 +90,5 @@ class _Batch:
         quorum, checks that nobody needs would pile up.
         """
         del self.calls[call]
-        if self.is_checking and not self.calls:
+        if self._is_checking and not self.calls:
             self._task.cancel()

@@ -195,7 +195,7 @@ class EtcdCaller:
         """
         authenticator = self.gateway.authenticator
         token = self.origin.token
-        common_name = self.origin.certificate_name or ""
+        common_name = self.origin.certificate_name or None
         default = self.default_name
 
         if token:

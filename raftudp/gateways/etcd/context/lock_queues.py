@@ -5,7 +5,7 @@ See raftudp/gateways/etcd/README.md#locks-and-elections.
 
 import asyncio
 import heapq
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final, NamedTuple
@@ -116,7 +116,6 @@ class LockQueue(FeedReader):
 
     def __init__(self, queues: KeyQueues, prefix: bytes) -> None:
         super().__init__(queues.feed, (prefix, prefix_end(prefix)), 0)
-        self.user_count = 0
         self._queues = queues
         self._places = QueuePlaces()
         self._waiters: dict[bytes, set[asyncio.Event]] = {}
@@ -241,6 +240,7 @@ class KeyQueues:
         self.waiting_count = 0
         """The number of calls that wait for a lock or for the leadership of an election."""
         self._queues: dict[tuple[bytes | None, bytes], LockQueue] = {}
+        self._user_counts: Counter[LockQueue] = Counter()
 
     @contextmanager
     def use(self, prefix: bytes) -> Iterator[LockQueue]:
@@ -250,12 +250,13 @@ class KeyQueues:
         name = self.gateway.client.cluster_id, prefix
         if (queue := self._queues.get(name)) is None:
             queue = self._queues[name] = LockQueue(self, prefix)
-        queue.user_count += 1
+        self._user_counts[queue] += 1
         try:
             yield queue
         finally:
-            queue.user_count -= 1
-            if not queue.user_count:
+            self._user_counts[queue] -= 1
+            if not self._user_counts[queue]:
+                del self._user_counts[queue]
                 self._queues.pop(name).stop()
 
     async def wait_for_turn(self, prefix: bytes, place: QueuePlace) -> None:

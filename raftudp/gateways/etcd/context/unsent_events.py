@@ -4,8 +4,8 @@ See raftudp/gateways/etcd/README.md#watches.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Hashable
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Hashable, Iterator
+from contextlib import asynccontextmanager, contextmanager
 from typing import Final
 from weakref import WeakValueDictionary
 
@@ -39,8 +39,8 @@ class UnsentEvents:
 
     def __init__(self, maximum: int) -> None:
         self.maximum = maximum
-        self.tally: Final = _Tally()
-        self.waiting: Final[set[asyncio.Event]] = set()
+        self._tally = _Tally()
+        self._waiting: set[asyncio.Event] = set()
         self._parts: WeakValueDictionary[Hashable, ConnectionEvents] = WeakValueDictionary()
 
     def part_of(self, connection: Hashable) -> ConnectionEvents:
@@ -49,14 +49,32 @@ class UnsentEvents:
             part = self._parts[connection] = ConnectionEvents(self)
         return part
 
+    @property
+    def is_full(self) -> bool:
+        """Whether the unsent events of all connections have reached the limit."""
+        return self._tally.size_bytes >= self.maximum
+
+    @contextmanager
+    def waking(self, freed: asyncio.Event) -> Iterator[None]:
+        """During a `with` block, set `freed` whenever the total falls below the limit."""
+        self._waiting.add(freed)
+        try:
+            yield
+        finally:
+            self._waiting.remove(freed)
+
+    def add(self, reading: Reading, size_bytes: int) -> None:
+        """Count `size_bytes` of a replica's answer as unsent."""
+        self._tally.add(reading, size_bytes)
+
     def remove(self, reading: Reading, size_bytes: int) -> None:
         """Stop counting `size_bytes` of a replica's answer as unsent. Wake the waiting connections
         if the total falls below the limit.
         """
-        before = self.tally.size_bytes
-        self.tally.add(reading, -size_bytes)
-        if self.tally.size_bytes < self.maximum <= before:
-            for each in self.waiting:
+        before = self._tally.size_bytes
+        self._tally.add(reading, -size_bytes)
+        if self._tally.size_bytes < self.maximum <= before:
+            for each in self._waiting:
                 each.set()
 
 
@@ -76,8 +94,7 @@ class ConnectionEvents:
 
     @property
     def _is_short(self) -> bool:
-        maximum = self._whole.maximum
-        return self._whole.tally.size_bytes >= maximum or self._tally.size_bytes >= maximum // 2
+        return self._whole.is_full or self._tally.size_bytes >= self._whole.maximum // 2
 
     def has_room(self, reading: Reading | None = None) -> bool:
         """Whether the connection may queue more unsent events. Always True for a replica's answer
@@ -95,7 +112,7 @@ class ConnectionEvents:
         connection.
         """
         self._tally.add(reading, size_bytes)
-        self._whole.tally.add(reading, size_bytes)
+        self._whole.add(reading, size_bytes)
 
     def remove(self, reading: Reading, size_bytes: int) -> None:
         """Undo `add`."""
@@ -121,10 +138,7 @@ class ConnectionEvents:
                 yield True
 
     async def _wait_for_room(self) -> None:
-        self._whole.waiting.add(self._freed)
-        try:
+        with self._whole.waking(self._freed):
             while not self.has_room():
                 self._freed.clear()
                 await self._freed.wait()
-        finally:
-            self._whole.waiting.remove(self._freed)

@@ -3,7 +3,7 @@
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.client.keys import ranges, transactions
 from raftudp.client.keys.failures import error_of
@@ -156,18 +156,24 @@ def transact(caller: EtcdCaller, request: Proto) -> Plan | Later:
     return _plan(caller, txn, request, within, change)
 
 
-def _checked(
-    caller: EtcdCaller, request: Proto, earlier: _Earlier
-) -> tuple[Txn, Prefixes | None, AuditedChange | None]:
-    """Convert a TxnRequest to a `Txn`. Also returns the key prefixes that restrict its use of
-    leases, and its audit record. Raises EtcdError if the transaction is invalid or not allowed.
-    """
+class _CheckedTxn(NamedTuple):
+    """A transaction that is valid, and that its caller may execute."""
+
+    txn: Txn
+    within: Prefixes | None
+    """The key prefixes that restrict its use of leases. None if there is no restriction."""
+    change: AuditedChange | None
+    """What its audit line will record. None if it only reads."""
+
+
+def _checked(caller: EtcdCaller, request: Proto, earlier: _Earlier) -> _CheckedTxn:
+    """Convert a TxnRequest to a `Txn`. Raises EtcdError if it is invalid or not allowed."""
     txn = _transaction(request, earlier)
     parts = list(txn.parts())
     change = change_of(Operation.TRANSACTION, parts)
     if change is not None and len(change[1]) > 1:
         _refuse_duplicates([txn])
-    return txn, _permit(caller, parts), change
+    return _CheckedTxn(txn, _permit(caller, parts), change)
 
 
 def _plan(

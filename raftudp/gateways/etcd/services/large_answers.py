@@ -35,7 +35,7 @@ class LargeAnswer:
     def __init__(self, caller: EtcdCaller) -> None:
         self.caller = caller
         self.format = PROTOBUF if caller.origin.is_grpc else JSON
-        self.size_bytes = 0
+        self._size_bytes = 0
         """The size of the answer so far, in the current attempt to build it. It includes keys that
         were only measured and then dropped.
         """
@@ -63,10 +63,10 @@ class LargeAnswer:
                 if not self.is_measuring:
                     return self._finish(parts)
                 del parts
-                self._needed_bytes = self.size_bytes
+                self._needed_bytes = self._size_bytes
                 self._was_measured = True
 
-            if self.size_bytes > self._maximum:
+            if self._size_bytes > self._maximum:
                 raise AnswerTooLarge(
                     f"the answer needs more than {size_text(self._maximum)} of the gateway's"
                     " memory."
@@ -79,7 +79,7 @@ class LargeAnswer:
             maximum = self._maximum if self._needed_bytes > HTTP_SMALL_BYTES else HTTP_SMALL_BYTES
             await self.caller.wait_for_memory(min(needed, maximum))
 
-            self.size_bytes = 0
+            self._size_bytes = 0
             self._needed_bytes = 0
             self.is_measuring = False
 
@@ -97,19 +97,23 @@ class LargeAnswer:
         """Add `more_bytes` to the answer's size, and try to reserve memory for it and for
         `expected_bytes` still to come. Returns False if this attempt must end for lack of memory.
         """
-        self.size_bytes += more_bytes
-        wanted = self.size_bytes + expected_bytes
-        if self.size_bytes > self._maximum:
+        self._size_bytes += more_bytes
+        wanted = self._size_bytes + expected_bytes
+        if self._size_bytes > self._maximum:
             self._needed_bytes = wanted
         elif wanted > self._maximum and not self._was_measured:
             self.is_measuring = True
         elif wanted > HTTP_SMALL_BYTES and not self.is_measuring:
             reservation = self.caller.reservation
-            wanted = self.size_bytes if self._was_measured else wanted
+            wanted = self._size_bytes if self._was_measured else wanted
             if wanted > reservation.size and not reservation.resize(wanted):
-                if self.size_bytes > reservation.size:
+                if self._size_bytes > reservation.size:
                     self._needed_bytes = wanted
         return not self._needed_bytes
+
+    def remove(self, size_bytes: int) -> None:
+        """Take `size_bytes` off the answer's size, because the read of a range begins again."""
+        self._size_bytes -= size_bytes
 
     def append(self, elements: Parts, part: bytes) -> None:
         """Append `part` to `elements`, and count its size. Ends the attempt if memory is
@@ -141,8 +145,9 @@ class AnswerKeys:
         self._parts: Parts = []
 
     def begin(self) -> None:
-        self._answer.size_bytes -= self._size_bytes
-        self._size_bytes = self._count = 0
+        self._answer.remove(self._size_bytes)
+        self._size_bytes = 0
+        self._count = 0
         self._parts.clear()
 
     def add(self, page: Page) -> bool:
