@@ -4,14 +4,13 @@ import pickle
 import re
 from pathlib import Path
 
-import raftudp
 from raftudp.diagnosis import advice
 from raftudp.diagnosis.causes import Cause
 from raftudp.diagnosis.reports import failure_report
 
 
 def test_the_manual_lists_each_cause() -> None:
-    page = Path(raftudp.__file__).parent / "docs/reference/causes.md"
+    page = Path(__file__).parents[2] / "raftudp/docs/reference/causes.md"
     first_cells = re.findall(r"^\| (`.*?) \|", page.read_text(encoding="utf-8"), re.MULTILINE)
     listed = set(re.findall(r"`(.*?)`", " ".join(first_cells))) - {"cause"}
 

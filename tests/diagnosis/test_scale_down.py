@@ -6,11 +6,12 @@ from dataclasses import replace
 from raftudp.core.consensus.vocabulary import Member, Membership
 from raftudp.diagnosis.cluster_rules.order import diagnose_cluster
 from raftudp.diagnosis.evidence import Evidence
+from raftudp.diagnosis.figures import figures_of
+from raftudp.diagnosis.measurements import Measurements
 from raftudp.diagnosis.places import Places
 from raftudp.diagnosis.reports import ServerReport
 from raftudp.diagnosis.scaled_down import with_missing_pods
-from raftudp.diagnosis.wait_figures import STOP_LEFT
-from raftudp.formats.wire.admin_messages import DiagnosisAnswer, Figure
+from raftudp.formats.wire.admin_messages import DiagnosisAnswer
 from raftudp.formats.wire.client_messages import Follower
 from tests.diagnosis.situation import PODS, Situation
 
@@ -43,7 +44,7 @@ def scaled_down(leaving: Collection[str], ended: Collection[str] = ()) -> Eviden
         else:
             reports.append(ServerReport(member.address, member.name, answer, None))
 
-    waiting = DiagnosisAnswer(1, (), "", (Figure(STOP_LEFT, 200),))
+    waiting = DiagnosisAnswer(1, (), "", figures_of(Measurements(stop_left_s=200)))
     diagnoses = {member.address: waiting for member in MEMBERS if member.name in leaving}
     return with_missing_pods(Evidence(reports, diagnoses=diagnoses), ended)
 

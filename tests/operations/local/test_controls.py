@@ -10,7 +10,7 @@ from raftudp.diagnosis.evidence import Evidence, LocalProcesses
 from raftudp.diagnosis.reports import ServerReport
 from raftudp.errors import RaftudpError
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer, Figure
-from raftudp.formats.wire.recent_figures import ELECTIONS, RECENT_US
+from raftudp.formats.wire.recent_figures import RECENT_US
 from raftudp.operations.local import controls as module
 from raftudp.operations.local.controls import Controls, RunningAction
 
@@ -43,7 +43,7 @@ def evidence(controls: Controls, figure: Figure) -> Evidence:
 
 
 def elections_until_warning(controls: Controls) -> int:
-    counts = (Figure(ELECTIONS, count) for count in range(20))
+    counts = (Figure("elections", count) for count in range(20))
     return next(one.value for one in counts if frequent_elections(evidence(controls, one), "ss-0"))
 
 

@@ -7,8 +7,10 @@ import pytest
 
 from raftudp import LocalCluster
 from raftudp.client.inspection.status_fields import status_fields
+from raftudp.diagnosis.figures import figures_of
+from raftudp.diagnosis.measurements import Measurements
 from raftudp.diagnosis.restore_report import RestoreReport
-from raftudp.formats.wire.admin_messages import DiagnosisAnswer, Figure
+from raftudp.formats.wire.admin_messages import DiagnosisAnswer
 from raftudp.gateways.http.local_gateway import LocalGateway
 from raftudp.gateways.http.routes.openapi import DESCRIPTION
 from tests.suites.integration.http_gateway.callers import TIMEOUT_S, Http
@@ -99,7 +101,7 @@ def test_the_rare_fields_of_a_server(local: LocalCluster) -> None:
     with local.client() as client:
         report = client.status(timeout=TIMEOUT_S)[0]
     restore = RestoreReport("monday", 50, is_interrupted=True, is_closed=False)
-    figures = tuple(map(Figure._make, restore.figures().items()))
+    figures = figures_of(Measurements(restore=restore))
     removed = report._replace(answer=report.answer._replace(is_dismissed=True))
 
     rare = status_fields(removed, DiagnosisAnswer(1, (), "", figures))
