@@ -6,6 +6,7 @@ from random import Random
 import pytest
 
 from raftudp.client.session.leadership import ASKED_AT_A_TIME, MANY_FORMER_ADDRESSES, LeaderSearch
+from raftudp.client.session.link_facts import LinkFacts
 from raftudp.client.session.roster import AnswerSource, KnownServer, Roster
 from raftudp.client.session.timers import Timers
 from raftudp.core.consensus.vocabulary import ServerId
@@ -273,9 +274,11 @@ def test_a_refusal_counts_at_both_addresses_of_a_server() -> None:
 
 
 def test_a_longer_form_of_a_given_name_is_the_same_server() -> None:
-    roster = Roster(("ss-0.ss-service:6000",))
+    short = "ss-0.ss-service:6000"
+    problems: dict[str, str] = {}
+    roster = Roster((short,), link_facts=LinkFacts(resolution_problem=problems.get))
     long = "ss-0.ss-service.raft.svc:6000"
     server = roster.locate(LeaderHint("ss-0", long))
     assert list(roster.servers.values()) == [server] and server.member_address == long
-    roster.resolution_problem = lambda _: "DNS does not know it"
+    problems[short] = "DNS does not know it"
     assert roster.locate(LeaderHint("ss-0", long)).address == long

@@ -271,9 +271,8 @@ def test_a_new_client_does_not_adopt_another_cluster_at_a_members_address() -> N
 
 def test_a_single_round_waits_for_dns_if_a_listed_name_is_a_short_form() -> None:
     """In a copy of the cluster, `host-0` would give its own address for the original's name."""
-    world = SessionWorld(1)
+    world = SessionWorld(1, waits_for_dns=False)
     requests = world.session.address_requests
-    requests.waits_for_dns = False
     roster = world.session.roster
 
     def ask(server: str) -> list[str]:

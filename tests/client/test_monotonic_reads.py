@@ -217,7 +217,7 @@ def test_after_a_command_no_query_searches_for_lost_log_indexes() -> None:
 def test_the_term_is_known_before_the_result() -> None:
     """Also if the same leader was elected again while the client was idle."""
     world = SessionWorld(delay_us=(200, 200))
-    world.session.terms.is_followed = True
+    world.session.terms.follow()
     for term in (3, 4, 5):
         report(world, "ss-0", term=term)
         for _ in range(3):
@@ -230,7 +230,7 @@ def test_the_term_is_known_before_the_result() -> None:
 def test_the_term_never_falls() -> None:
     """A candidate's term does not count, and a recovery raises it."""
     world = opened()
-    world.session.terms.is_followed = True
+    world.session.terms.follow()
     for fields, wanted in (
         ({"term": 7}, 7),
         ({"term": 6}, 7),
@@ -245,7 +245,7 @@ def test_the_term_never_falls() -> None:
 def test_a_replica_of_an_earlier_term_is_the_last_choice() -> None:
     """Otherwise its data would be shown with the latest term."""
     world = SessionWorld(delay_us=(200, 200))
-    world.session.terms.is_followed = True
+    world.session.terms.follow()
     world.state.machine = opened().state.machine
     report(world, "ss-0", term=2)
     world.ask(Question(Status(0), world["ss-0"].address))
@@ -257,7 +257,7 @@ def test_a_replica_of_an_earlier_term_is_the_last_choice() -> None:
 
 def test_an_empty_replica_has_no_term() -> None:
     world = opened()
-    world.session.terms.is_followed = True
+    world.session.terms.follow()
     report(world, "ss-1", cluster=None, term=9)
     world.ask(Question(Status(0), world["ss-1"].address))
     assert 9 not in world.session.terms.latest.values()

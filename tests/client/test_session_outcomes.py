@@ -11,6 +11,7 @@ import pytest
 from raftudp.client import calls
 from raftudp.client.requests import Get, Question
 from raftudp.client.results import Found, Written
+from raftudp.client.session.link_facts import LinkFacts
 from raftudp.client.session.refusals import TEXTS
 from raftudp.client.session.roster import AnswerSource, Condition, Roster
 from raftudp.core.consensus.vocabulary import Cluster, Member, Membership, ServerId
@@ -93,16 +94,17 @@ def test_what_was_never_sent_is_not_done() -> None:
 
 def test_a_name_that_can_not_be_resolved_is_reported() -> None:
     """It is the most likely reason, and the first thing to correct."""
-    world = SessionWorld()
+    problems: dict[str, str] = {}
+    world = SessionWorld(link_facts=LinkFacts(resolution_problem=problems.get))
     world.stop_all()
     first, second, *_ = world.session.roster.servers
-    world.session.roster.resolution_problem = lambda server: "unknown" if server == first else ""
+    problems[first] = "unknown"
     assert ". Can't resolve host-0 (unknown). Check " in str(outcome_of(world))
     assert str(world.ask(Question(Status(0), first), SECOND)).startswith(
         "can't resolve host-0 (unknown)."
     )
     assert "did not answer" in str(world.ask(Question(Status(0), second), SECOND))
-    world.session.roster.resolution_problem = lambda _: "DNS did not answer"
+    problems.update(dict.fromkeys(world.by_address, "DNS did not answer"))
     assert "no server could be asked: can't resolve host-0 (DNS did" in str(outcome_of(world))
 
 
@@ -484,9 +486,8 @@ def test_servers_that_lost_their_data_after_a_refusal_are_empty() -> None:
 
 def test_a_missing_key_is_named() -> None:
     """Most servers don't answer a client without one."""
-    roster = Roster(("host-0", "host-1"))
     for has_key in (True, False):
-        roster.has_key = has_key
+        roster = Roster(("host-0", "host-1"), link_facts=LinkFacts(has_key=has_key))
         for failure in (roster.explain(0), roster.explain_silence("host-0")):
             assert ("no key was given" in str(failure)) is not has_key
 

@@ -14,6 +14,7 @@ import pytest
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.inspection import explanation
 from raftudp.client.methods import survey
+from raftudp.client.session.link_facts import LinkFacts
 from raftudp.client.session.roster import AnswerSource, Roster
 from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.diagnosis.commands import Site
@@ -53,10 +54,10 @@ SHORT = {
 
 def error_of(situation: Situation) -> str:
     """The error of a read that each server refused or did not answer."""
-    roster = Roster(tuple(situation.addresses.values()), situation.places)
+    unresolved = {ADDRESSES[name]: "unknown" for name in situation.having("unresolved")}
+    facts = LinkFacts(resolution_problem=unresolved.get)
+    roster = Roster(tuple(situation.addresses.values()), situation.places, link_facts=facts)
     roster.cluster = CLUSTER if situation.cluster_id else None
-    unresolved = [ADDRESSES[name] for name in situation.having("unresolved")]
-    roster.resolution_problem = lambda server: "unknown" if server in unresolved else ""
     for name, server in zip(situation.servers, roster.servers.values(), strict=True):
         if answer := situation.answer(name):
             roster.admit(

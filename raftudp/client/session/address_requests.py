@@ -40,7 +40,7 @@ class AddressRequests:
         self._asked_us: OrderedDict[str, int] = OrderedDict()
         """When each server's IP address was last requested, by the server's `host:port`."""
         self._reported: list[ReportedAddress] = []
-        self.waits_for_dns = waits_for_dns
+        self.waits_for_dns: Final = waits_for_dns
         """Whether a new session gives DNS time before it asks servers that it has not tried yet. A
         session for a single round of questions has no such time.
         """
