@@ -50,8 +50,8 @@ class OrderedRecords:
 
         self.key_count = 0
         self.size_bytes = 0
-        """The total size of all keys and records. It includes those removed by `cut`, until the
-        caller subtracts them.
+        """The total size of all keys and records. It includes those removed by `cut`, until
+        `uncount_cut_bytes` subtracts them.
         """
 
     def __len__(self) -> int:
@@ -189,6 +189,10 @@ class OrderedRecords:
         self._drop_empty(first + 1, first)
         taken._drop_empty(last - first, 0)
         return taken
+
+    def uncount_cut_bytes(self, size_bytes: int) -> None:
+        """Subtract from `size_bytes` the size of keys and records that `cut` has removed."""
+        self.size_bytes -= size_bytes
 
     def with_same_blocks(self) -> OrderedRecords:
         """Return a shallow copy that shares the dicts in `blocks`. Neither object may then modify a

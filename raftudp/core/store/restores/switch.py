@@ -140,14 +140,14 @@ class Switch:
         # All times begin again. An expiry from before the switch then deletes no key.
         if self._keeping.leases is not LeaseRule.NONE:
             for leases in (yield from restore.slices_of(LeasesSlice)):
-                times = new.leases.times.restarted(leases.records, self._index, has_windows=False)
-                new.leases.times.records.append(leases.names, times)
+                new.leases.times.load_restarted(
+                    leases.names, leases.records, self._index, has_windows=False
+                )
                 yield 1 + len(leases.names) // 2
 
         times_to_live = yield from restore.slices_of(TtlsSlice)
         for own in times_to_live:
-            times = new.ttls.restarted(own.records, self._index, has_windows=new.has_windows)
-            new.ttls.records.append(own.keys, times)
+            new.ttls.load_restarted(own.keys, own.records, self._index, has_windows=new.has_windows)
             yield 1 + len(own.keys) // 2
 
         for one in restore.take_slices():
