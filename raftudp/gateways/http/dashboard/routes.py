@@ -92,9 +92,8 @@ async def _act(controls: Controls, request: Request, caller: Caller) -> Response
     try:
         await asyncio.to_thread(controls.run, action, names)
     except (RaftudpError, OSError) as error:
-        caller.audit(
-            action, Outcome.UNKNOWN, servers=names
-        )  # the action may be done for some servers
+        # The action may be done for some servers.
+        caller.audit(action, Outcome.UNKNOWN, servers=names)
         raise HttpError(409, str(error), outcome=Outcome.UNKNOWN) from error
     caller.audit(action, servers=names)
     return json_response({"outcome": Outcome.DONE})

@@ -15,7 +15,7 @@ from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.voters import Voters
 from raftudp.formats.wire.replica_states import ReplicaRole
 from raftudp.gateways.http.dashboard.recorder import role_of
-from raftudp.operations.local.controls import Faults, RunningAction
+from raftudp.operations.local.controls import ControlAction, Faults, RunningAction
 from raftudp.timeline.lanes import STARTING
 
 _ROLES: Final[dict[ReplicaRole, str]] = {"blank": "empty", "learner": "catching up"}
@@ -26,8 +26,8 @@ leader, because a server that still claims to lead will step down.
 _PASSING: Final = {"catching-up", "members-catching-up"}
 _MAJORITY_GONE: Final = Finding("members-down", "Too few members are left for a majority.")
 _PROGRESS: Final = {
-    "recover": "The cluster is being recovered with the data of {servers}.",
-    "init": "A new cluster is being created.",
+    ControlAction.RECOVER: "The cluster is being recovered with the data of {servers}.",
+    ControlAction.INIT: "A new cluster is being created.",
 }
 """The summary while one of these actions runs. The diagnosis can't tell that from an interruption.
 """
@@ -132,24 +132,24 @@ def _button(finding: Finding, faults: Faults) -> JsonObject:
     they lose no data.
     """
     if faults.paused:
-        action = "resume"
+        action = ControlAction.RESUME
         names = Names(faults.paused)
     elif faults.cut_off:
-        action = "heal"
+        action = ControlAction.HEAL
         names = Names(faults.cut_off)
     elif finding.survivor is not None and finding.command == f"recover {finding.survivor}":
-        action = "recover"
+        action = ControlAction.RECOVER
         names = Names([finding.survivor])
     elif faults.stopped and finding.command is not None:
-        action = "start"
+        action = ControlAction.START
         names = Names(faults.stopped)
     elif finding.command == INIT:
-        action = "init"
+        action = ControlAction.INIT
         names = Names(())
     else:
         return {}
 
-    button = {"action": action, "servers": names}
+    button = {"action": action.value, "servers": names}
     return {"step": finding.step.strip(), "command": None, "button": button}
 
 
