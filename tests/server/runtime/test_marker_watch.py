@@ -50,7 +50,7 @@ def test_a_marker_shows_that_a_cluster_exists(tmp_path: Path) -> None:
     assert watch.tells_of_cluster
     nowhere = MarkerWatch(None, lambda: 0)
     nowhere.check(telemetry, CREATED.cluster)
-    assert (nowhere.tells_of_cluster, nowhere.problem) == (False, "")
+    assert (nowhere.tells_of_cluster, nowhere.problem) == (False, None)
 
 
 def test_a_config_map_is_read_on_another_thread() -> None:
@@ -110,7 +110,7 @@ def test_a_damaged_file_is_logged(tmp_path: Path, text: bytes, why: str) -> None
     assert why in watch.problem
     path.unlink()
     watch.check(telemetry, None)
-    assert watch.problem == ""
+    assert watch.problem is None
 
 
 @pytest.mark.parametrize(
@@ -134,7 +134,7 @@ def test_the_marker_of_another_cluster_or_epoch_is_logged(
     watch.check(telemetry, cluster)
     now[0] += MISMATCH_US - 1
     watch.check(telemetry, cluster)
-    assert watch.problem == ""
+    assert watch.problem is None
     now[0] += 1
     watch.check(telemetry, cluster)
     assert told in watch.problem
@@ -142,7 +142,7 @@ def test_the_marker_of_another_cluster_or_epoch_is_logged(
     far.content = CREATED._replace(cluster=cluster)
     now[0] += INTERVAL_US
     watch.check(telemetry, cluster)
-    assert watch.problem == ""
+    assert watch.problem is None
 
 
 def test_a_marker_may_be_ahead_of_its_replica() -> None:
@@ -157,4 +157,4 @@ def test_a_marker_may_be_ahead_of_its_replica() -> None:
         for _ in range(3):
             watch.check(Telemetry("ss-0"), cluster)
             now[0] += MISMATCH_US
-        assert watch.problem == ""
+        assert watch.problem is None

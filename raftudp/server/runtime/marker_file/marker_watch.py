@@ -47,7 +47,7 @@ class MarkerWatch:
         self._start = start
 
         self._read_us = clock() - INTERVAL_US
-        self._logged = ""
+        self._logged: str | None = None
         self._matched_us: int | None = None
         """When the marker last matched this replica's cluster, or the replica had no cluster
         yet.
@@ -57,13 +57,14 @@ class MarkerWatch:
         """The content of the marker; None if there is no marker or it can't be read. Like
         `_unreadable`, it may be written by another thread.
         """
-        self._unreadable = ""
+        self._unreadable: str | None = None
+        """The error of the latest read; None if it succeeded."""
         self.is_known = marker is None
         """Whether the first attempt to read the marker has ended, even with an error, or no marker
         is configured.
         """
-        self.problem = ""
-        """What is wrong with the marker and what to do, in one line; empty if nothing is wrong."""
+        self.problem: str | None = None
+        """What is wrong with the marker and what to do, in one line; None if nothing is wrong."""
 
     @property
     def tells_of_cluster(self) -> bool:
@@ -91,7 +92,7 @@ class MarkerWatch:
             self._start(lambda: self._read(marker))
 
         self.problem = self._unreadable or self._mismatch(marker, cluster, now_us)
-        if self.problem and self.problem != self._logged:
+        if self.problem is not None and self.problem != self._logged:
             telemetry.log_event(
                 logging.WARNING,
                 "marker_is_wrong",
@@ -107,16 +108,16 @@ class MarkerWatch:
             self._unreadable = str(error)
             self.content = None
         else:
-            self._unreadable = ""
+            self._unreadable = None
             self.content = content
         self.is_known = True
 
-    def _mismatch(self, marker: Marker, cluster: Cluster | None, now_us: int) -> str:
+    def _mismatch(self, marker: Marker, cluster: Cluster | None, now_us: int) -> str | None:
         content = self.content
         if self._matched_us is None or cluster is None or _is_of(content, cluster):
             self._matched_us = now_us
         if cluster is None or now_us - self._matched_us < MISMATCH_US:
-            return ""
+            return None
         facts = {"file": marker, "epoch": cluster.epoch, "ours": cluster.cluster_id.hex()}
         if content is None:
             return OWN_MARKER_MISSING.format(**facts)
