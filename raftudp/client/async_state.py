@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Any, Final
 from raftudp.client import calls
 from raftudp.client.async_waits import AsyncWaits
 from raftudp.client.change_scope import CURRENT_SCOPE
-from raftudp.client.connection.destination import Destination
 from raftudp.client.connection.link import Link
 from raftudp.client.contention import CallQueues
+from raftudp.client.destination import Destination
 from raftudp.client.inspection.directory import Directory
 from raftudp.client.keys.keyspace import Keyspace
 from raftudp.client.locks.keeper_job import KeeperJob
@@ -32,7 +32,7 @@ from raftudp.formats.wire.forks import PerProcess, keep_inherited
 from raftudp.limits import LONG_CALLS_AT_A_TIME
 
 if TYPE_CHECKING:
-    from raftudp.client.connection.cluster_moves import ClusterMoves
+    from raftudp.client.cluster_moves import ClusterMoves
 
 TIMER_S_MINIMUM: Final = 0.001
 """Shortest delay of a timer, in seconds. Some event loops round delays to milliseconds, so a

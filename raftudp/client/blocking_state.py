@@ -9,9 +9,9 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from raftudp.client.change_scope import CURRENT_SCOPE
-from raftudp.client.connection.destination import Destination
 from raftudp.client.connection.session_thread import ResultQueue, SessionThread
 from raftudp.client.contention import CallQueues
+from raftudp.client.destination import Destination
 from raftudp.client.inspection.directory import Directory
 from raftudp.client.keys.keyspace import Keyspace
 from raftudp.client.locks.own_locks import OwnLocks
@@ -26,7 +26,7 @@ from raftudp.errors import ClientError
 from raftudp.formats.wire.forks import PerProcess, fork_count
 
 if TYPE_CHECKING:
-    from raftudp.client.connection.cluster_moves import ClusterMoves
+    from raftudp.client.cluster_moves import ClusterMoves
     from raftudp.client.connection.link import Link
     from raftudp.common.connection import ConnectionSettings
 

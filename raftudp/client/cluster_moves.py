@@ -5,14 +5,24 @@ the test cluster under pytest, or the new cluster of a restarted `raftudp up`.
 import sys
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
+from raftudp.client.destination import Destination
+from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.common.connection import ConnectionSettings, find_connection, is_found_up
 
 if TYPE_CHECKING:
-    from raftudp.client.client_base import ClientState
     from raftudp.client.connection.followed_up import FollowedUp
     from raftudp.client.connection.pytest_run import FollowedRun, Syncable
+
+
+class _Client(Protocol):
+    """The part of a `ClientState` that a move uses."""
+
+    destination: Destination
+    own_locks: OwnLocks
+
+    def begin_anew(self) -> None: ...
 
 
 class ClusterMoves:
@@ -46,7 +56,7 @@ class ClusterMoves:
         if self._followed_run is not None:
             self._followed_run.add_mirror(mirror)
 
-    def follow(self, state: ClientState) -> None:
+    def follow(self, state: _Client) -> None:
         """Move the client to another cluster before a request, if necessary.
 
         Under pytest, the client moves to the test cluster. A client that uses `raftudp up` moves to
@@ -58,11 +68,11 @@ class ClusterMoves:
         if self._followed_up is not None and not state.own_locks.has_blocks:
             self._followed_up.follow(partial(self._move, state))
 
-    def _move_to_tests(self, state: ClientState, shared: ConnectionSettings) -> None:
+    def _move_to_tests(self, state: _Client, shared: ConnectionSettings) -> None:
         self._followed_up = None
         self._move(state, shared)
 
-    def _move(self, state: ClientState, local: ConnectionSettings) -> None:
+    def _move(self, state: _Client, local: ConnectionSettings) -> None:
         state.destination.move_to(local, is_found_up=self.follows_up)
         state.begin_anew()
 
