@@ -114,8 +114,8 @@ def lease_run(
             Client(addresses, key_file=key_file, marker=marker, timeout=timeout) as client,
             client.lease(ttl) as lease,
         ):
-            status = supervisor.run(lease.id, _end_of(lease))
-            if supervisor.has_stopped_command:
+            ended = supervisor.run(lease.id, _end_of(lease))
+            if ended.was_stopped:
                 lease.check()
                 text = "the lease was not renewed in time. To see the reason, run:\nraftudp why"
                 raise LeaseNotFound(for_same_cluster(text))
@@ -128,7 +128,7 @@ def lease_run(
         click.echo(f"{_NAME}: {message}", err=True)
         sys.exit(FAILED)
 
-    sys.exit(status)
+    sys.exit(ended.status)
 
 
 def _typed(**options: object) -> dict[str, str]:

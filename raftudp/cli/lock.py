@@ -132,7 +132,7 @@ def lock_command(
             connect() as client,
             client.lock(name, ttl=ttl, timeout=wait or TIMEOUT_S, wait=wait > 0, hold=hold) as held,
         ):
-            status = supervisor.run(held.token, partial(_until_us, held))
+            ended = supervisor.run(held.token, partial(_until_us, held))
     except (ConfigurationError, InvalidRequest) as error:
         raise WrongSettings(str(error)) from error
     except LockHeld as error:
@@ -142,7 +142,7 @@ def lock_command(
     except RaftudpError as error:
         _refuse(error, FAILED)
 
-    sys.exit(status)
+    sys.exit(ended.status)
 
 
 def _run_forever(
@@ -173,9 +173,9 @@ def _run_forever(
             cluster_id = client.cluster_id
             if not quiet:
                 _say(f"got the lock {name!r}; starting the command")
-            status = supervisor.run(held.token, partial(_until_us, held))
+            status, was_stopped = supervisor.run(held.token, partial(_until_us, held))
 
-        if supervisor.is_asked_to_end or not supervisor.has_stopped_command:
+        if supervisor.is_asked_to_end or not was_stopped:
             return status
         earlier = supervisor
 

@@ -114,6 +114,15 @@ class SupervisedCommand(NamedTuple):
             sys.exit(_cannot_run(self, errno.EACCES if is_there else errno.ENOENT))
 
 
+class CommandEnd(NamedTuple):
+    """How a supervised command has ended."""
+
+    status: int
+    """The exit status, as a shell would report it."""
+    was_stopped: bool
+    """Whether the command was stopped, or never started, because the lock or lease was ending."""
+
+
 class _Kind(IntEnum):
     """The kind of a message from the holder to the supervisor. Each message also has a number."""
 
@@ -144,10 +153,6 @@ class Supervisor:
         command.
         """
         self._job = job
-        self.has_stopped_command = False
-        """Whether the command was stopped, or never started, because the lock or lease was ending.
-        It is set when `run` returns.
-        """
         self.is_asked_to_end = False
         """Whether this process has received SIGTERM, SIGINT or SIGQUIT since `run` started the
         command.
@@ -163,7 +168,7 @@ class Supervisor:
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # if it is ignored, there is no exit status
         self._channel, channel = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         self._report = mmap.mmap(-1, 1)
-        """One byte of shared memory, in which the supervisor reports `has_stopped_command`."""
+        """One byte of shared memory, in which the supervisor reports `CommandEnd.was_stopped`."""
 
         blocked = {*PASSED_ON, *_OF_TERMINALS}
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, blocked)
@@ -185,8 +190,8 @@ class Supervisor:
             if signal.getsignal(number) is not signal.SIG_IGN:  # as by `nohup`
                 signal.signal(number, self._pass_on)
 
-    def run(self, number: int, until_us: Callable[[], int]) -> int:
-        """Have the supervisor run the command, wait for it, and return the command's exit status.
+    def run(self, number: int, until_us: Callable[[], int]) -> CommandEnd:
+        """Have the supervisor run the command, and wait for its end.
 
         `number` is the fencing token or lease ID. `until_us` returns the time at which the lock or
         lease ends, on the boot clock.
@@ -199,8 +204,7 @@ class Supervisor:
                 self._tell_end(until_us())
         finally:
             status = self._end()
-        self.has_stopped_command = bool(self._report[0])
-        return status if status >= 0 else SIGNALLED - status
+        return CommandEnd(_as_in_shells(status), was_stopped=bool(self._report[0]))
 
     def _pass_on(self, number: int, _frame: FrameType | None) -> None:
         """Forward a signal to the command.
@@ -240,6 +244,11 @@ class Supervisor:
         except OSError:
             return False
         return True
+
+
+def _as_in_shells(status: int) -> int:
+    """Convert an exit status of Python, which is -N after signal N, to that of a shell."""
+    return status if status >= 0 else SIGNALLED - status
 
 
 def _supervise(begin: Callable[[], _Supervision], report: mmap.mmap) -> NoReturn:
@@ -294,7 +303,7 @@ class _Supervision:
             self._wait(self._stop_in_time(self._processes))
         status = self._processes.status
         assert status is not None, "the command itself has ended too"
-        return status if status >= 0 else SIGNALLED - status
+        return _as_in_shells(status)
 
     def _wait(self, timeout_s: float) -> None:
         """Wait up to `timeout_s` for a child process to end or a message from the parent process to

@@ -32,7 +32,7 @@ def fork():
 os.fork = fork
 job = lock.SupervisedCommand(("true",), "holder", "the lock", 600, lambda _: {}, True)
 try:
-    sys.exit(lock.Supervisor(job).run(1, lambda: boot_us() + 600_000_000))
+    sys.exit(lock.Supervisor(job).run(1, lambda: boot_us() + 600_000_000).status)
 except lock.RaftudpError as error:
     sys.exit(f"holder: {error}")
 """

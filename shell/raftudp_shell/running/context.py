@@ -133,8 +133,11 @@ class CommandContext(NamedTuple):
         asked, the error offers `command` with --yes or, if `command` is None, says to add that
         option.
         """
-        if not is_given:
-            require_confirmation(warning, self.say, self.ask, command and self.to_copy(command))
+        if is_given:
+            return
+
+        offered = None if command is None else self.to_copy(command)
+        require_confirmation(warning, self.say, self.ask, offered)
 
 
 class CommandCode(NamedTuple):

@@ -392,7 +392,7 @@ def test_the_command_does_not_start_after_the_lock_has_ended() -> None:
     program = """
 from raftudp.cli.supervisor import SupervisedCommand, Supervisor
 job = SupervisedCommand(("echo", "ran"), "raftudp lock", "the lock", 1.0, lambda _: {}, True)
-print(Supervisor(job).run(1, lambda: 1))
+print(Supervisor(job).run(1, lambda: 1).status)
 """
     done = run_program([sys.executable, "-c", program], check=True)
     assert done.stdout == "125\n" and "not started" in done.stderr

@@ -37,8 +37,8 @@ job = SupervisedCommand(
     command, "holder", "the lease", TTL_S, lambda _: {}, waits_for_background=False
 )
 supervisor = Supervisor(job)
-supervisor.run(1, until_us)
-assert supervisor.has_stopped_command
+ended = supervisor.run(1, until_us)
+assert ended.was_stopped
 """
 """A program that loses its lease once the command's child has started."""
 

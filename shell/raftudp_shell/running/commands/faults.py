@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from raftudp.common.sentences import Names
 from raftudp.errors import NotDone
-from raftudp.operations.local.controls import Controls
+from raftudp.operations.local.controls import ControlAction, Controls
 from raftudp_shell.printing.command_results import DONE, CommandResult, failed_action
 from raftudp_shell.running.commands.stop import after_stop, confirm_stop
 from raftudp_shell.running.context import CommandCode, CommandContext
@@ -15,14 +15,14 @@ def kill(context: CommandContext, *typed_names: str, yes: bool = False) -> Comma
     assert context.processes is not None
     names = _running(context, typed_names)
     confirm_stop(context, names, () if context.processes.has_disks else names, is_given=yes)
-    _controls(context).run("kill", names)
+    _controls(context).run(ControlAction.KILL, names)
     return _done(context, names, f"{names:was|were} killed{after_stop(context, names)}")
 
 
 def pause(context: CommandContext, *typed_names: str) -> CommandResult:
     """Run `pause NAME...`, which suspends the servers' processes."""
     names = _running(context, typed_names)
-    _controls(context).run("pause", names)
+    _controls(context).run(ControlAction.PAUSE, names)
     undo = f"'resume {' '.join(names)}' lets {names:it|them} continue"
     return _done(context, names, f"{names:is|are} paused; {undo}")
 
@@ -32,14 +32,14 @@ def resume(context: CommandContext, *typed_names: str) -> CommandResult:
     continue.
     """
     names = _with_fault(context, typed_names, _controls(context).faults().paused, "paused")
-    _controls(context).run("resume", names)
+    _controls(context).run(ControlAction.RESUME, names)
     return _done(context, names, f"{names:runs|run} again")
 
 
 def cut(context: CommandContext, *typed_names: str) -> CommandResult:
     """Run `cut NAME...`, which cuts each named server off from the other servers."""
     names = _resolved(context, typed_names)
-    _controls(context).run("cut_off", names)
+    _controls(context).run(ControlAction.CUT_OFF, names)
     undo = f"'heal {' '.join(names)}' connects {names:it|them} again"
     return _done(context, names, f"{names:is|are} cut off from the other servers; {undo}")
 
@@ -47,7 +47,7 @@ def cut(context: CommandContext, *typed_names: str) -> CommandResult:
 def heal(context: CommandContext, *typed_names: str) -> CommandResult:
     """Run `heal [NAME...]`, which reconnects the named servers, or else all that are cut off."""
     names = _with_fault(context, typed_names, _controls(context).faults().cut_off, "cut off")
-    _controls(context).run("heal", names)
+    _controls(context).run(ControlAction.HEAL, names)
     return _done(context, names, f"{names:is|are} connected again")
 
 
