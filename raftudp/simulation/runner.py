@@ -42,6 +42,14 @@ class RunFailure(IntEnum):
     CRASH = 3
 
 
+class Cause(NamedTuple):
+    """Why a run failed."""
+
+    failure: RunFailure
+    check: str
+    message: str
+
+
 class Failed(NamedTuple):
     """A failed run."""
 
@@ -72,22 +80,23 @@ def run_world(world: World) -> RunResult | Failed:
         return world.run()
     except Exception as error:  # every failure of a run is a result here
         recent_events = tuple(map(line, list(world.recent_events)[-LAST_EVENTS:]))
-        return Failed(world.seed, *describe(error), recent_events)
+        failure, check, message = describe(error)
+        return Failed(world.seed, failure, check, message, recent_events)
 
 
-def describe(error: Exception) -> tuple[RunFailure, str, str]:
+def describe(error: Exception) -> Cause:
     """The kind of failure, the check and the message for an exception.
 
     Assertions of the core count as safety violations.
     """
     if isinstance(error, Violation):
-        return RunFailure.VIOLATION, error.check, str(error)
+        return Cause(RunFailure.VIOLATION, error.check, str(error))
     if isinstance(error, Stuck):
-        return RunFailure.STUCK, "progress", str(error)
+        return Cause(RunFailure.STUCK, "progress", str(error))
     where = "".join(traceback.format_exception(error)[-4:])
     if isinstance(error, AssertionError):
-        return RunFailure.VIOLATION, "assertion", where
-    return RunFailure.CRASH, type(error).__name__, where
+        return Cause(RunFailure.VIOLATION, "assertion", where)
+    return Cause(RunFailure.CRASH, type(error).__name__, where)
 
 
 def run_seeds(

@@ -1,5 +1,6 @@
 """Formats the events of a run as lines: time, process, event, term and index."""
 
+from enum import StrEnum, auto
 from typing import NamedTuple
 
 from raftudp.core.consensus.messages import AddressedMessage
@@ -9,13 +10,25 @@ from raftudp.simulation.network.network import EncryptedPacket
 from raftudp.simulation.network.transport import RequestPacket
 
 
+class IncidentKind(StrEnum):
+    """The kinds of incidents. The values are names of events in a timeline."""
+
+    STARTED = auto()
+    CRASHED = auto()
+    STOPPED = auto()
+    COMMIT = auto()
+    LOST = auto()
+    """The network lost a message."""
+    BROKEN = auto()
+    """A safety rule was broken."""
+    ACTION = auto()
+    """An operator did something that a script had planned."""
+
+
 class Incident(NamedTuple):
     """An event of a simulated process that the Raft core does not report in its own trace."""
 
-    name: str
-    """The kind of incident: started, crashed, stopped, commit, lost (a message) or broken (a safety
-    rule).
-    """
+    kind: IncidentKind
     text: str
     log_index: int = -1
 
@@ -58,7 +71,7 @@ def lost_message(destination: str, packet: object) -> Incident:
     """The event for a packet that the network has lost."""
     content = packet.content if isinstance(packet, EncryptedPacket) else packet
     what = _tell_message(content) if isinstance(content, AddressedMessage) else "a message"
-    return Incident("lost", f"lost on the way to {destination}: {what}")
+    return Incident(IncidentKind.LOST, f"lost on the way to {destination}: {what}")
 
 
 def _tell_message(addressed: AddressedMessage) -> str:

@@ -102,7 +102,7 @@ def test_exit_statuses_tell_a_stuck_run_from_a_crash_of_the_program(
     assert run("--seeds", "1").exit_code == 2
     monkeypatch.setattr(runner.World, "run", crash)
     assert run("--seeds", "1").exit_code == 3
-    assert runner.describe(AssertionError("x"))[0] is runner.RunFailure.VIOLATION
+    assert runner.describe(AssertionError("x")).failure is runner.RunFailure.VIOLATION
 
 
 def test_an_interruption_is_no_violation(monkeypatch: pytest.MonkeyPatch) -> None:

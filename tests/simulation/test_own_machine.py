@@ -14,7 +14,7 @@ from raftudp.client.requests import AskMachine
 from raftudp.client.results import Replied
 from raftudp.core.store.commands import Call, CallStatus
 from raftudp.simulation.checks.violations import Violation
-from raftudp.simulation.clients.clients import Done
+from raftudp.simulation.clients.clients import CallOutcome, Done
 from raftudp.simulation.servers.tested_machine import find_tested_machine
 from raftudp.simulation.settings import Fault, Settings
 from raftudp.simulation.state_machines.machine_replay import MachineReplay
@@ -192,7 +192,7 @@ def test_most_mistakes_are_found_without_a_cluster(machine: type[Counter], told:
 def answered(operation: Call | AskMachine, data: bytes, revision: int, before: int = 0) -> Done:
     """An operation that ran while the entries after `before` and up to 2 were committed."""
     value = Replied(data, CallStatus.DONE, revision)
-    return Done("client", operation, "done", value, 0, 1, before, 2, None)
+    return Done("client", operation, CallOutcome.DONE, value, 0, 1, before, 2, None)
 
 
 @pytest.mark.parametrize(

@@ -59,7 +59,7 @@ class Contest:
 
     def jump(self) -> None:
         """Let a server's clock jump."""
-        self.checks.clock_jumped_us = self.schedule.now_us
+        self.checks.note_clock_jump(self.schedule.now_us)
         self.wait(STEP_US)
 
     def grant_to_second(self) -> None:

@@ -11,9 +11,9 @@ from raftudp.core.store.commands import Command, CompareAndSet, OpenSession, Ope
 from raftudp.formats.encoding.records import encode_command
 from raftudp.limits import CLIENT_ID_BYTES_SHOWN
 from raftudp.simulation.applications.checks import check_service
-from raftudp.simulation.applications.records import COUNTER, Addition, Records
+from raftudp.simulation.applications.records import COUNTER, Addition, CounterMethod, Records
 from raftudp.simulation.checks.violations import Violation
-from raftudp.simulation.clients.clients import Done
+from raftudp.simulation.clients.clients import CallOutcome, Done
 from raftudp.simulation.clients.watchers import Watched
 from raftudp.simulation.environment.event_queue import EventQueue
 from raftudp.simulation.models.witness import Model, check_history, check_watch
@@ -34,7 +34,7 @@ def model(opened_at: int = 1) -> Model:
 
 
 def written(client: str) -> Done:
-    return Done(client, PUT, "done", Written(2, REQUEST_ID), 0, 1, 1, 2, CLUSTER)
+    return Done(client, PUT, CallOutcome.DONE, Written(2, REQUEST_ID), 0, 1, 1, 2, CLUSTER)
 
 
 def test_one_entry_is_the_result_of_one_write() -> None:
@@ -69,7 +69,9 @@ def log_of(*steps: Cluster | Operation) -> Model:
 
 
 def refused_addition() -> Records:
-    return Records(additions={5: Addition("update", is_refused=True, refused_in=CLUSTER)})
+    return Records(
+        additions={5: Addition(CounterMethod.UPDATE, is_refused=True, refused_in=CLUSTER)}
+    )
 
 
 def test_a_refused_call_may_count_if_a_recovery_lost_its_conflict() -> None:
@@ -95,7 +97,7 @@ def test_a_refused_call_counts_in_no_other_case(logs: list[tuple[Any, ...]]) -> 
 
 
 def test_a_write_that_was_not_done_runs_only_if_its_refusal_was_lost() -> None:
-    not_done = [written("one")._replace(operation=ADD, outcome="not done", cluster=None)]
+    not_done = [written("one")._replace(operation=ADD, outcome=CallOutcome.NOT_DONE, cluster=None)]
     models = {CLUSTER: log_of(), RECOVERED: log_of(ADD, RECOVERED)}
     with pytest.raises(Violation, match="reported as not done"):
         check_history(models, not_done)

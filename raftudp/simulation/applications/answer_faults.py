@@ -5,6 +5,7 @@ Ordinary runs hardly cover these cases. The network's duplicates rarely arrive w
 next request is its only pending one, and no run is long enough for a replica to forget a receipt.
 """
 
+from enum import Enum, auto
 from random import Random
 from typing import Final
 
@@ -12,7 +13,19 @@ from raftudp.formats.wire.client_messages import Called, CalledBatch, ReadAnswer
 from raftudp.simulation.network.transport import AnswerPacket
 from raftudp.simulation.servers.pods import Pods
 
-KINDS: Final = ("late", "repeated", "forgotten")
+FAULTY_SHARE: Final = 0.2
+"""The probability that the answer to a read or write gets a fault."""
+
+
+class AnswerFault(Enum):
+    """What happens to an answer."""
+
+    LATE = auto()
+    """It arrives only after its client has begun another operation."""
+    REPEATED = auto()
+    """It arrives now, and again later."""
+    FORGOTTEN = auto()
+    """It arrives late, and the replicas forget its receipt."""
 
 
 class AnswerFaults:
@@ -27,10 +40,15 @@ class AnswerFaults:
         """The answers that will be delivered late or a second time, by the ID of the client's
         process.
         """
-        self.share = 0.0
-        """The probability that the answer to a read or write gets one of the faults in `KINDS`. 0
-        turns these faults off.
-        """
+        self._is_active = False
+
+    def start(self) -> None:
+        """Give some answers a fault, until `stop`."""
+        self._is_active = True
+
+    def stop(self) -> None:
+        """Let all further answers pass."""
+        self._is_active = False
 
     def lets_pass(self, packet: AnswerPacket) -> bool:
         """Choose at random whether an answer gets a fault, and return whether the client receives
@@ -38,16 +56,16 @@ class AnswerFaults:
         """
         answer = packet.answer
         is_result = isinstance(answer, Called | CalledBatch | ReadAnswer | WriteAnswer)
-        if not (self.share and is_result and self._random.random() < self.share):
+        if not (self._is_active and is_result and self._random.random() < FAULTY_SHARE):
             return True
-        kind = self._random.choice(KINDS)
+        kind = self._random.choice(tuple(AnswerFault))
         self._kept.setdefault(packet.receiver, []).append(packet)
-        if kind == "forgotten":
+        if kind is AnswerFault.FORGOTTEN:
             answers = answer.answers if isinstance(answer, CalledBatch) else (answer,)
             for one in answers:
                 if isinstance(one, Called):
                     self._forget_receipt(one)
-        return kind == "repeated"
+        return kind is AnswerFault.REPEATED
 
     def take_kept(self, process: bytes) -> list[AnswerPacket]:
         """Remove and return the delayed and duplicated answers for the client with this process

@@ -30,16 +30,36 @@ class JobKind(StrEnum):
     FAILS = auto()
 
 
+class CounterMethod(StrEnum):
+    """The client's method with which a producer adds to the counter."""
+
+    INCREMENT = auto()
+    UPDATE = auto()
+
+    def __repr__(self) -> str:
+        """The quoted value, for the messages of checks."""
+        return repr(self.value)
+
+
 @dataclass
 class Addition:
     """One call of `increment` or `update`."""
 
-    method: str
+    method: CounterMethod
     result: int | None = None
     is_refused: bool = False
     """Whether the call has raised `NotDone`."""
     refused_in: Cluster | None = None
     """The recovery epoch that the client knew when the call raised `NotDone`."""
+
+    def note_result(self, number: int) -> None:
+        """Record that the call has returned `number` as the counter's new value."""
+        self.result = number
+
+    def note_refusal(self, cluster: Cluster | None) -> None:
+        """Record that the call has raised `NotDone` while the client knew the epoch `cluster`."""
+        self.is_refused = True
+        self.refused_in = cluster
 
 
 @dataclass
@@ -58,3 +78,9 @@ class Records:
     """The calls that add to the counter, by amount. All amounts differ, so each change of the
     counter identifies its call.
     """
+
+    def begin_addition(self, method: CounterMethod) -> tuple[int, Addition]:
+        """Record a new call that adds to the counter. Returns the amount to add, and the record."""
+        amount = len(self.additions) + 1
+        self.additions[amount] = Addition(method)
+        return amount, self.additions[amount]

@@ -21,7 +21,7 @@ from raftudp.simulation.applications.records import (
     RESULTS,
     RUNNING,
     WAITING,
-    Addition,
+    CounterMethod,
     JobKind,
     Records,
 )
@@ -46,7 +46,6 @@ INTERVAL_S_MAXIMUM: Final = 1.2
 again.
 """
 FAULT_INTERVAL_US_MAXIMUM: Final = 4_000_000
-FAULTY_ANSWERS_SHARE: Final = 0.2
 _KINDS: Final = (*JobKind, *2 * (JobKind.FINISHES, JobKind.RETURNS))
 
 type _Program = Callable[[ClientProcess], Coroutine[Any, Any, None]]
@@ -103,9 +102,9 @@ class Service:
         """Whether all running jobs are kept from finishing. Their functions wait until the flag is
         cleared.
         """
-        self.held_job = ""
-        """The ID of a single job that is kept from finishing, as `holds_jobs` does for all. Empty
-        for none.
+        self.held_job: str | None = None
+        """The ID of a single job that is kept from finishing, as `holds_jobs` does for all. None
+        if no job is held.
         """
         self.running: dict[AsyncJob[str], ClientProcess] = {}
         """Maps each job that is running now to its worker process, in the order in which the jobs
@@ -163,7 +162,7 @@ class Service:
         """Delay and duplicate some answers, and drop some receipts at the replicas, until `heal`.
         Also starts a producer that increments the counter with one request at a time.
         """
-        self._answer_faults.share = FAULTY_ANSWERS_SHARE
+        self._answer_faults.start()
         self._producers.append(self._start("producer", partial(self._repeat, self._add_in_a_row)))
 
     def start_with_faults(self) -> None:
@@ -196,7 +195,7 @@ class Service:
         release its job claims, which would hide a claim that the worker has leaked.
         """
         self._has_faults = False
-        self._answer_faults.share = 0
+        self._answer_faults.stop()
         self.stop_producers()
 
     @property
@@ -311,24 +310,23 @@ class Service:
         """
         for _ in range(ADDITIONS_IN_A_ROW):
             if self._is_producing:
-                await self._add(process, "increment")
+                await self._add(process, CounterMethod.INCREMENT)
 
-    async def _add(self, process: ClientProcess, method: str = "") -> None:
-        method = method or process.random.choice(("increment", "update"))
+    async def _add(self, process: ClientProcess, method: CounterMethod | None = None) -> None:
+        """Add to the counter with `method`, or with a random one."""
+        if method is None:
+            method = process.random.choice(tuple(CounterMethod))
         client = process.client
-        additions = self.records.additions
-        amount = len(additions) + 1
-        addition = additions[amount] = Addition(method)
+        amount, addition = self.records.begin_addition(method)
 
         try:
-            if method == "increment":
-                addition.result = await client.increment(COUNTER, amount)
+            if method is CounterMethod.INCREMENT:
+                addition.note_result(await client.increment(COUNTER, amount))
             else:
                 item = await client.update(COUNTER, lambda old: b"%d" % (int(old or 0) + amount))
                 assert item is not None, "the function has returned a value"
-                addition.result = int(item.value)
+                addition.note_result(int(item.value))
         except NotDone:
-            addition.is_refused = True
-            addition.refused_in = client.cluster
+            addition.note_refusal(client.cluster)
         except ClientError:
             pass  # the outcome is unknown

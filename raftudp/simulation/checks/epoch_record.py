@@ -172,14 +172,20 @@ class EpochRecord:
         membership_index, membership_term, membership = next(places, nothing)
         opened = next((c for i, c in reversed(self.openings) if i <= index), None)
         return SnapshotHead(
-            index,
-            self.committed[index - 1].term,
-            membership,
-            membership_index,
-            membership_term,
-            opened,
-            max((level for i, level in self.levels if i <= index), default=0),
+            index=index,
+            term=self.committed[index - 1].term,
+            membership=membership,
+            membership_index=membership_index,
+            membership_term=membership_term,
+            opened=opened,
+            level=max((level for i, level in self.levels if i <= index), default=0),
         )
+
+    def note_revision(self, revision: int, *, is_leader: bool) -> None:
+        """Record that a replica's store has reached `revision` at the serving level."""
+        self.applied_revision = max(self.applied_revision, revision)
+        if is_leader:
+            self.leader_revision = max(self.leader_revision, revision)
 
     def next_epoch(self, cluster: Cluster, committed: Index, last_index: Index) -> EpochRecord:
         """Create the record of the next epoch, which a surviving replica has started.

@@ -92,7 +92,16 @@ class History:
         """
         invoked = self._tick(now)
         self._recorded.append(
-            Recorded(process, operation, key, argument, None, invoked, None, KnownEffect.UNKNOWN)
+            Recorded(
+                process=process,
+                operation=operation,
+                key=key,
+                argument=argument,
+                result=None,
+                invoked=invoked,
+                returned=None,
+                outcome=KnownEffect.UNKNOWN,
+            )
         )
         return len(self._recorded) - 1
 
@@ -113,10 +122,10 @@ class History:
     def _end(
         self, number: int, result: CallResult, now: int, outcome: KnownEffect, revision: int | None
     ) -> None:
-        process, operation, key, argument, _, invoked, returned, _, _ = self._recorded[number]
-        assert returned is None, "an operation ends once"
-        self._recorded[number] = Recorded(
-            process, operation, key, argument, result, invoked, self._tick(now), outcome, revision
+        begun = self._recorded[number]
+        assert begun.returned is None, "an operation ends once"
+        self._recorded[number] = begun._replace(
+            result=result, returned=self._tick(now), outcome=outcome, revision=revision
         )
 
     def _tick(self, now: int) -> int:

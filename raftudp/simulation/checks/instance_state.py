@@ -72,6 +72,60 @@ class InstanceState:
     durable_base: Index = 0
     durable: list[Entry] = field(default_factory=list)
 
+    def advance(self) -> None:
+        """Record the role, term and indexes after a step. Raises Violation if the term, the commit
+        index or a match index has decreased.
+        """
+        state = self.state
+        if state.current_term < self.term:
+            raise Violation("monotonic", f"{state.identity}: the term {self.term} decreased")
+        if state.commit_index < self.commit_index:
+            raise Violation(
+                "monotonic", f"{state.identity}: the commit index {self.commit_index} decreased"
+            )
+
+        if state.role is Role.LEADER:
+            known = self.match_indexes
+            if self.role is not Role.LEADER or self.term != state.current_term:
+                known.clear()
+            for follower, progress in state.as_leader.progress.items():
+                before = known.get(follower)
+                if before is not None and before[0] is progress:
+                    if progress.match_index == before[1]:
+                        continue
+                    if progress.match_index < before[1]:
+                        raise Violation(
+                            "monotonic",
+                            f"{state.identity}: the match index of {follower} decreased",
+                        )
+                known[follower] = (progress, progress.match_index)
+
+        self.role = state.role
+        self.term = state.current_term
+        self.commit_index = state.commit_index
+
+    def bind(self, cluster: Cluster) -> None:
+        """Record that the instance has joined this cluster and recovery epoch."""
+        self.cluster = cluster
+
+    def move_base(self, base: SnapshotHead) -> None:
+        """Record that the instance's log now begins after the snapshot `base`."""
+        self.base = base
+
+    def deliver_up_to(self, index: Index) -> None:
+        """Record that the instance's store has got the log up to `index`, as entries or as a
+        snapshot.
+        """
+        self.delivered_index = index
+
+    def begin_read(self, token: Hashable, moment: Moment) -> None:
+        """Record that the read `token` was requested at this moment."""
+        self.reads[token] = moment
+
+    def lose_entries_after(self, index: Index) -> None:
+        """Record that the instance's disk has lost the entries after `index`."""
+        del self.durable[index - self.durable_base :]
+
     def holds(self, index: Index, term: Term) -> bool:
         """Whether the instance's durable log has an entry of this term at `index`, or a snapshot
         that includes it.
@@ -138,6 +192,7 @@ class InstanceState:
     def restart(self, state: State) -> None:
         """Reset the record of the instance's volatile state after a restart of its process."""
         self.state = state
+        self.level = max(self.level, state.configuration.level)
         self.role = Role.EMPTY
         self.term = state.current_term
         self.cluster = state.cluster

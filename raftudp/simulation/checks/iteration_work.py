@@ -1,6 +1,6 @@
 """Checks that each event-loop iteration of a replica stays within its work budget."""
 
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.core.store.work import STEP_WORK
 from raftudp.server.replica.scheduling.budget import WorkBudget
@@ -22,23 +22,31 @@ accepts a small request at once, even if the budget for requests is used up.
 """
 
 
+class _Excess(NamedTuple):
+    """The units of work by which one kind of work has exceeded its share."""
+
+    name: str
+    work: int
+    allowed: int = OTHER_STEP_WORK
+
+
 def check_iteration(server: str, budget: WorkBudget, datagrams: int) -> None:
     """Check the work of one iteration. `datagrams` is the number of datagrams that it has read."""
-    excesses = {
-        "requests": -budget.requests - budget.share - DATAGRAM_WORK * datagrams,
-        "commands": -budget.commands,
-        "answers": -budget.answers,
-        "reads": -budget.reads,
-        "expiry": budget.expiry - budget.share // 2,
-        "housekeeping": -budget.housekeeping,
-    }
-
     # A slice of a snapshot is loaded in one step, which is as large as the step that made it.
     command_step = min(max(COMMAND_STEP_WORK, budget.loading), OTHER_STEP_WORK)
-    for name, excess in excesses.items():
-        if excess > (command_step if name == "commands" else OTHER_STEP_WORK):
-            raise Violation("budget", f"{server} exceeds the share for {name} by {excess} keys")
+    excesses = (
+        _Excess("requests", -budget.requests - budget.share - DATAGRAM_WORK * datagrams),
+        _Excess("commands", -budget.commands, allowed=command_step),
+        _Excess("answers", -budget.answers),
+        _Excess("reads", -budget.reads),
+        _Excess("expiry", budget.expiry - budget.share // 2),
+        _Excess("housekeeping", -budget.housekeeping),
+    )
 
-    last_steps = sum(max(0, each) for each in excesses.values())
+    for name, work, allowed in excesses:
+        if work > allowed:
+            raise Violation("budget", f"{server} exceeds the share for {name} by {work} keys")
+
+    last_steps = sum(max(0, excess.work) for excess in excesses)
     if budget.work > SHARES * budget.share + last_steps + DATAGRAM_WORK * datagrams:
         raise Violation("budget", f"{server} does {budget.work} keys of work in one iteration")

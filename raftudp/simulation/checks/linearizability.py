@@ -101,20 +101,29 @@ def check(operations: Iterable[Recorded], *, states_maximum: int = STATES_MAXIMU
     return verdict
 
 
-def _judge(operations: Sequence[Recorded], states_maximum: int) -> tuple[SearchResult, int, str]:
+class _KeyVerdict(NamedTuple):
+    """The result of the search for one key, with the number of states that it visited."""
+
+    answer: SearchResult
+    states: int
+    complaint: str | None = None
+    """Why the key is violated or undecided. None if it is linearizable."""
+
+
+def _judge(operations: Sequence[Recorded], states_maximum: int) -> _KeyVerdict:
     complaint = revisions_violated(operations)
     if complaint is not None:
-        return SearchResult.VIOLATED, 0, complaint
+        return _KeyVerdict(SearchResult.VIOLATED, 0, complaint)
     search = _Search(operations, states_maximum)
     answer = search.run()
     if answer is SearchResult.LINEARIZABLE:
-        return answer, search.states, ""
+        return _KeyVerdict(answer, search.states)
     lines = search.complaint()
     if answer is SearchResult.VIOLATED:
         core = shrink(operations)
         lines.append("these operations alone are not linearizable (unknown: any outcome fails)")
         lines += [f"  {describe(recorded)}" for recorded in core[:LINES_MAXIMUM]]
-    return answer, search.states, "\n".join(lines)
+    return _KeyVerdict(answer, search.states, "\n".join(lines))
 
 
 # ---- the search

@@ -9,14 +9,19 @@ class Violation(Exception):
     def __init__(self, check: str, message: str) -> None:
         super().__init__(f"{check}: {message}")
         self.check = check
-        self.server = ""
-        """The name of the server in whose Raft step the violation was found. Empty if it was found
+        self.server: str | None = None
+        """The name of the server in whose Raft step the violation was found. None if it was found
         elsewhere.
         """
         self.trace: Sequence[object] = ()
         """The trace events of the step that broke the rule. The outputs of that step are never
         processed.
         """
+
+    def locate(self, server: str, trace: Sequence[object]) -> None:
+        """Record the server and the trace events of the Raft step that broke the rule."""
+        self.server = server
+        self.trace = trace
 
 
 class Stuck(Exception):

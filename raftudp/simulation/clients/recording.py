@@ -24,7 +24,7 @@ from raftudp.simulation.checks.history import (
     OperationKind,
     Recorded,
 )
-from raftudp.simulation.clients.clients import LEASED_PREFIX, Done
+from raftudp.simulation.clients.clients import LEASED_PREFIX, CallOutcome, Done
 
 
 def recorded(done: Iterable[Done]) -> list[Recorded]:
@@ -35,7 +35,7 @@ def recorded(done: Iterable[Done]) -> list[Recorded]:
     return [
         each
         for one in done
-        if one.outcome != "failed"
+        if one.outcome is not CallOutcome.FAILED
         for each in _recorded(one, clients.setdefault(one.client, len(clients)))
         if not each.key.startswith(LEASED_PREFIX)
     ]
@@ -43,20 +43,20 @@ def recorded(done: Iterable[Done]) -> list[Recorded]:
 
 def _recorded(done: Done, process: int) -> Iterator[Recorded]:
     result, revision = _answered(done)
-    outcome = KnownEffect(done.outcome)
+    outcome = KnownEffect(done.outcome.value)
     returned = None if outcome is KnownEffect.UNKNOWN else done.returned_us
     for key, kind, argument in _asked(done):
         is_told = kind is not OperationKind.DELETE or isinstance(done.operation, Delete)
         yield Recorded(
-            process,
-            kind,
-            key,
-            argument,
-            result if is_told else None,
-            done.invoked_us,
-            returned,
-            outcome,
-            revision,
+            process=process,
+            operation=kind,
+            key=key,
+            argument=argument,
+            result=result if is_told else None,
+            invoked=done.invoked_us,
+            returned=returned,
+            outcome=outcome,
+            revision=revision,
         )
 
 

@@ -131,7 +131,14 @@ class Watcher(SimulatedCaller):
         else:
             self._is_recording = True
             before = self._committed_before if cluster == self._cluster else 0
-            started = Watched(self.name, self._prefix, cluster, before, revision, taken)
+            started = Watched(
+                watcher=self.name,
+                prefix=self._prefix,
+                cluster=cluster,
+                committed_before=before,
+                begun_at=revision,
+                contents=taken,
+            )
             self.watched.append(started)
 
         self.watched[-1].up_to = revision

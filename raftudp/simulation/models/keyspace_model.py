@@ -126,7 +126,14 @@ class KeyspaceModel:
             )
             if not self._keeps_version:
                 version += 1
-            self.keys[key] = KeyValue(key, value, created, revision, version, self._lease)
+            self.keys[key] = KeyValue(
+                key=key,
+                value=value,
+                create_revision=created,
+                mod_revision=revision,
+                version=version,
+                lease=self._lease,
+            )
             self._written_at[key] = index
         self.events.append((revision, key, self.keys.get(key), before))
         self.note_moment(index)
@@ -278,7 +285,14 @@ class KeyspaceModel:
             return
         modified = min(kept or now, now)
         self._change(key, index, value)
-        self.keys[key] = KeyValue(key, value, min(created, modified), modified, version, lease)
+        self.keys[key] = KeyValue(
+            key=key,
+            value=value,
+            create_revision=min(created, modified),
+            mod_revision=modified,
+            version=version,
+            lease=lease,
+        )
         self.events[-1] = (now, key, self.keys[key], before)
         self.note_moment(index)
 
@@ -363,6 +377,6 @@ def _holds(compare: commands.Compare, keys: ModelKeys) -> bool:
     name = _FIELDS[compare.target]
     relates = _RELATIONS[compare.relation]
     fields = [getattr(item, name) for item in select(keys, compare.key, compare.end)]
-    if not fields and name == "value":
+    if not fields and compare.target == commands.Target.VALUE:
         return False
     return all(relates(field, compare.operand) for field in fields or [0])

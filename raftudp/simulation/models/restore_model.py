@@ -178,7 +178,7 @@ class RestoreModel:
         only when the flag changes.
         """
 
-        self.has_machine = False
+        self._has_machine = False
         self.switches: list[Switched] = []
         self.outcomes: list[tuple[int, RestoreOperation, Outcome]] = []
         """The executed restore commands, as `(log index, command, outcome)`."""
@@ -241,6 +241,10 @@ class RestoreModel:
         by_clock = clock + 2**20 * (begin.epoch + 1)
         return advance._replace(minimum=max(advance.minimum, stepped, by_clock))
 
+    def note_machine_use(self) -> None:
+        """Record that the cluster runs a user's state machine, so that it can restore one."""
+        self._has_machine = True
+
     def execute(self, index: int, operation: RestoreOperation) -> None:
         """Apply a restore command to the model, and record its outcome. The caller filters out
         duplicates of earlier commands.
@@ -277,7 +281,7 @@ class RestoreModel:
         return Outcome.DONE
 
     def _begin(self, index: int, begin: BeginRestore) -> Outcome:
-        if begin.machine and not self.has_machine:
+        if begin.machine and not self._has_machine:
             return Outcome.WRONG_MACHINE
         kept = RESERVED if begin.source is Source.ETCD else NO_DATA
         is_empty = all(key.startswith(kept) for key in self._keys)

@@ -96,7 +96,8 @@ class RunRecorder:
     def violated(self, violation: Violation) -> None:
         """Record the step in which a safety check failed, and the state of that step's server."""
         self._faults += violation_events(self._schedule.now_us, violation)
-        self.observe(violation.server)
+        if violation.server is not None:
+            self.observe(violation.server)
 
     def _observe_faults(self) -> None:
         now_us = self._schedule.now_us

@@ -7,7 +7,7 @@ from raftudp.core.consensus.trace import TraceEvent
 from raftudp.server.runtime.log.log_messages import message_of
 from raftudp.server.runtime.log.telemetry import LEVELS, snake_case
 from raftudp.simulation.checks.violations import Violation
-from raftudp.simulation.trace_lines import Incident, TracedEvent
+from raftudp.simulation.trace_lines import Incident, IncidentKind, TracedEvent
 from raftudp.timeline import events as timeline
 
 
@@ -20,19 +20,21 @@ def timeline_events(events: Iterable[TracedEvent]) -> list[timeline.Event]:
         if isinstance(what, TraceEvent):
             found.append(
                 timeline.Event(
-                    at_us,
-                    server,
-                    snake_case(what.action),
-                    message_of(what, server),
-                    what.term,
-                    what.index,
-                    "" if what.other is None else what.other.name,
+                    at_us=at_us,
+                    server=server,
+                    name=snake_case(what.action),
+                    text=message_of(what, server),
+                    term=what.term,
+                    log_index=what.index,
+                    other="" if what.other is None else what.other.name,
                     is_warning=LEVELS.get(what.action, logging.INFO) > logging.INFO,
                 )
             )
-        elif isinstance(what, Incident) and what.name != "lost":
+        elif isinstance(what, Incident) and what.kind is not IncidentKind.LOST:
             text = f"{what.text[:1].upper()}{what.text[1:]}."
-            found.append(timeline.Event(at_us, server, what.name, text, log_index=what.log_index))
+            found.append(
+                timeline.Event(at_us, server, what.kind.value, text, log_index=what.log_index)
+            )
     return found
 
 
@@ -40,7 +42,10 @@ def violation_events(at_us: int, violation: Violation) -> list[timeline.Event]:
     """The timeline events of the step in which a check failed, followed by an event for the
     failure. Empty if the violation names no server.
     """
-    if not violation.server:
+    if violation.server is None:
         return []
-    happened = (*violation.trace, Incident("broken", f"the check “{violation.check}” fails"))
+    happened = (
+        *violation.trace,
+        Incident(IncidentKind.BROKEN, f"the check “{violation.check}” fails"),
+    )
     return timeline_events((at_us, violation.server, each) for each in happened)

@@ -130,16 +130,17 @@ class Traffic:
             again = " It repeats an earlier message." if "again" in journey.marks else ""
             text = f"{sender.name} to {receiver.name}: {message_text(message)}.{again}"
             for copy, ended_us in enumerate(journey.ends_us):
+                fate = "The network delivered it again." if copy else journey.fate
                 found.append(
                     Arrow(
-                        journey.sent_us,
-                        ended_us,
-                        sender.name,
-                        receiver.name,
-                        journey.kind,
-                        tuple(journey.marks),
-                        f"copy: {journey.label}" if copy else journey.label,
-                        f"{text} {'The network delivered it again.' if copy else journey.fate}",
+                        sent_us=journey.sent_us,
+                        ended_us=ended_us,
+                        sender=sender.name,
+                        receiver=receiver.name,
+                        kind=journey.kind,
+                        marks=tuple(journey.marks),
+                        label=f"copy: {journey.label}" if copy else journey.label,
+                        text=f"{text} {fate}",
                     )
                 )
         return sorted(found, key=attrgetter("sent_us"))

@@ -107,16 +107,19 @@ def run_planted_bug(
     with planted(planted_bug):
         for seeds in range(1, seeds_maximum + 1):
             seed = first_seed + seeds - 1
-            check, message = _run(planted_bug, seed)
+            failure = _run(planted_bug, seed)
+            if failure is None:
+                continue
+
+            check, message = failure
             if check in planted_bug.caught_by:
                 return Caught(check, seed, seeds, message)
-            if check:
-                otherwise[check] += 1
+            otherwise[check] += 1
     return Missed(seeds_maximum, tuple(sorted(otherwise.items())))
 
 
-def _run(planted_bug: PlantedBug, seed: int) -> tuple[str, str]:
-    """The name and the message of the check that stopped the run. Both are empty if none did."""
+def _run(planted_bug: PlantedBug, seed: int) -> tuple[str, str] | None:
+    """The name and the message of the check that stopped the run, or None if none did."""
     try:
         if planted_bug.script is None:
             World(planted_bug.settings, seed).run()
@@ -130,7 +133,7 @@ def _run(planted_bug: PlantedBug, seed: int) -> tuple[str, str]:
         return ASSERTION, str(error)
     except Exception as error:  # a bug may break anything
         return CRASH, repr(error)
-    return "", ""
+    return None
 
 
 # ---- defining a bug

@@ -155,18 +155,21 @@ def _without_revision_of_etcd(one: Recorded) -> Recorded:
 def _switch_of(command: RestoreCommand, process: int, keys: list[bytes]) -> Iterator[Recorded]:
     for sent in command.sent:
         is_done = sent.outcome is Outcome.DONE
-        if isinstance(sent.operation, SwitchRestore) and (is_done or sent.returned_us is None):
-            end = (
-                sent.invoked_us,
-                sent.returned_us,
-                KnownEffect.DONE if is_done else KnownEffect.UNKNOWN,
+        may_be_done = is_done or sent.returned_us is None
+        if not (isinstance(sent.operation, SwitchRestore) and may_be_done):
+            continue
+
+        for key in keys:
+            if key.startswith(command.options.kept_prefixes):
+                continue
+            item = command.file.contents.keys.get(key)
+            yield Recorded(
+                process=process,
+                operation=OperationKind.DELETE if item is None else OperationKind.WRITE,
+                key=key,
+                argument=None if item is None else item.value,
+                result=True if is_done and item is not None else None,
+                invoked=sent.invoked_us,
+                returned=sent.returned_us,
+                outcome=KnownEffect.DONE if is_done else KnownEffect.UNKNOWN,
             )
-            for key in keys:
-                if key.startswith(command.options.kept_prefixes):
-                    continue
-                if (item := command.file.contents.keys.get(key)) is None:
-                    yield Recorded(process, OperationKind.DELETE, key, None, None, *end)
-                else:
-                    yield Recorded(
-                        process, OperationKind.WRITE, key, item.value, is_done or None, *end
-                    )

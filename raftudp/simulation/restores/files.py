@@ -77,7 +77,20 @@ def _shortened(one: Slice) -> Iterator[Slice]:
 
 def etcd_snapshot(random: Random) -> SimulatedBackup:
     """Generate a random etcd snapshot, in the decoded form that a restore reads."""
-    facts = _facts(random)._replace(etcd=EtcdFacts(True, (), 1, 0, 0, False, (), (), 3, (), ""))
+    etcd = EtcdFacts(
+        has_checksum=True,
+        largest_keys=(),
+        keys_with_lease=1,
+        keys_with_missing_lease=0,
+        earlier_changes=0,
+        is_auth_enabled=False,
+        users=(),
+        roles=(),
+        members=3,
+        alarms=(),
+        refusal="",
+    )
+    facts = _facts(random)._replace(etcd=etcd)
     return _invented(f"{ETCD_NAME}-{facts.revision}", facts, {}, random)
 
 
@@ -103,7 +116,16 @@ def empty_backup(random: Random) -> SimulatedBackup:
 def _facts(random: Random) -> BackupFacts:
     cluster = Cluster(random.randbytes(16), FIRST_EPOCH, bytes(16))
     revision = random.randint(*_REVISIONS)
-    return BackupFacts("", "", cluster, revision, 1, 0, 0, revision=revision)
+    return BackupFacts(
+        made_at="",
+        made_by="",
+        cluster=cluster,
+        index=revision,
+        term=1,
+        keys=0,
+        size_bytes=0,
+        revision=revision,
+    )
 
 
 def _invented(
@@ -123,7 +145,14 @@ def _invented(
         modified = random.randint(2, random.choice((200, facts.revision)))
         created, version = random.choice(((modified, 1), (modified - 1, 2)))
         lease = LEASE if key == LEASED_KEY else 0
-        item = KeyValue(key, values[key], created, modified, version, lease)
+        item = KeyValue(
+            key=key,
+            value=values[key],
+            create_revision=created,
+            mod_revision=modified,
+            version=version,
+            lease=lease,
+        )
         records.append(record_of(1 if facts.etcd else modified, item))
 
     slices: list[Slice] = [RecordsSlice(keys, records)]

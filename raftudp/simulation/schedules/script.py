@@ -6,7 +6,7 @@ See raftudp/simulation/schedules/README.md#commands.
 from collections.abc import Callable, Iterator, Sequence
 from itertools import groupby
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.core.congestion.runs import cut_runs
 from raftudp.core.consensus import inputs, messages
@@ -112,18 +112,25 @@ def read_script(name: str) -> str:
     return (SCRIPTS / f"{name}.txt").read_text("utf-8")
 
 
-def selection(*words: str) -> tuple[str, str, MessageType]:
-    """Parse the optional words with which a script selects messages, such as `a->b AppendEntries`,
-    into senders, receivers and message type.
-    """
-    sender = receiver = ""
+class Selection(NamedTuple):
+    """The messages that a script's command selects. See `ScriptedCluster.find_messages`."""
+
+    sender: str | None = None
+    receiver: str | None = None
     kind: MessageType = object
+
+
+def selection(*words: str) -> Selection:
+    """Parse a script's optional words that select messages, such as `a->b AppendEntries`."""
+    selected = Selection()
     for word in words:
         if "->" in word:
             sender, receiver = word.replace("*", "").split("->")
+            selected = selected._replace(sender=sender or None, receiver=receiver or None)
         else:
             kind = Election if word == "votes" else getattr(messages, word)
-    return sender, receiver, kind
+            selected = selected._replace(kind=kind)
+    return selected
 
 
 class Script:
@@ -185,7 +192,7 @@ class Script:
         for count in range(REPETITIONS_MAXIMUM):
             if verb == "repeat" and count == int(words[0]):
                 return
-            if verb == "until" and not self._difference(*words):
+            if verb == "until" and self._difference(*words) is None:
                 return
             for command in body.split(";"):
                 yield from self._run_line(command)
@@ -210,9 +217,9 @@ class Script:
                 lines += [f"  {transcript.render_addressed(each)}" for each in sent]
         return lines
 
-    def _difference(self, names: str, *facts: str) -> str:
+    def _difference(self, names: str, *facts: str) -> str | None:
         """Describe the first `fact=value` expectation that fails for one of the comma-separated
-        servers in `names`. Returns an empty string if all hold.
+        servers in `names`. Returns None if all hold.
         """
         for name in names.split(","):
             for fact, expected in (word.split("=", 1) for word in facts):
@@ -223,7 +230,7 @@ class Script:
                     value = ",".join(map(str, value)) or "none"
                 if str(value) != expected:
                     return f"{name} has {fact}={value}, but must have {fact}={expected}"
-        return ""
+        return None
 
     def _do_expect(self, *words: str) -> None:
         condition, _, check = " ".join(words).partition(" else ")
@@ -265,20 +272,18 @@ class Script:
         self.cluster.restart(name, self._disks.pop(name, self.cluster.disk(name)))
 
     def _do_write_slowly(self, name: str) -> None:
-        self.cluster.machines[name].persists_at_once = False
+        self.cluster.machines[name].write_slowly()
 
     def _do_pause(self, name: str, duration_ms: str) -> None:
-        self.cluster.machines[name].clock_ahead_us -= int(duration_ms) * 1_000
+        self.cluster.machines[name].shift_clock(-int(duration_ms) * 1_000)
 
     def _do_wait(self, name: str, duration_ms: str) -> None:
-        self.cluster.machines[name].clock_ahead_us += int(duration_ms) * 1_000
+        self.cluster.machines[name].shift_clock(int(duration_ms) * 1_000)
         self.cluster.step(name)
 
     def _do_elect(self, name: str) -> None:
-        cluster = self.cluster
-        cluster.win(name)
-        term = cluster.status(name).term
-        cluster.in_flight = [m for m in cluster.in_flight if getattr(m.message, "term", 0) == term]
+        self.cluster.win(name)
+        self.cluster.keep_messages_of_term(self.cluster.status(name).term)
 
     # ---- messages
 
@@ -288,18 +293,13 @@ class Script:
         self.cluster.deliver(receiver, sender, kind)
 
     def _do_deliver_first(self, *which: str) -> None:
-        self.cluster.deliver_messages([self._take_first(*which)])
+        self.cluster.deliver_messages([self.cluster.take_first(*selection(*which))])
 
     def _do_duplicate_first(self, *which: str) -> None:
         self.cluster.deliver_messages(self.cluster.find_messages(*selection(*which))[:1])
 
     def _do_drop_first(self, *which: str) -> Iterator[str]:
-        yield f"lost: {transcript.render_addressed(self._take_first(*which))}"
-
-    def _take_first(self, *which: str) -> AddressedMessage:
-        first = self.cluster.find_messages(*selection(*which))[0]
-        self.cluster.in_flight = [sent for sent in self.cluster.in_flight if sent is not first]
-        return first
+        yield f"lost: {transcript.render_addressed(self.cluster.take_first(*selection(*which)))}"
 
     def _do_drop(self, *which: str) -> Iterator[str]:
         for sent in self.cluster.take(*selection(*which)):
@@ -314,10 +314,7 @@ class Script:
         if not held:
             raise Violation("script", f"no message is held as `{label}`")
         end = len(held) if count is None else int(count)
-        cut = self.cluster.cut_links
-        self.cluster.cut_links = set()
-        self.cluster.deliver_messages(held[:end])
-        self.cluster.cut_links = cut
+        self.cluster.deliver_despite_cuts(held[:end])
         del held[:end]
 
     # ---- requests
@@ -326,8 +323,8 @@ class Script:
         pairs = [text.partition("*") for text in texts]
         self.cluster.propose(name, *(text * int(times or 1) for text, _, times in pairs))
 
-    def _do_propose_large(self, name: str, text: str, size_bytes: str = "") -> None:
-        if size_bytes:
+    def _do_propose_large(self, name: str, text: str, size_bytes: str | None = None) -> None:
+        if size_bytes is not None:
             self.cluster.propose(name, enlarged(text.encode(), int(size_bytes)))
         else:
             self.cluster.propose(name, text.ljust(LARGE_COMMAND_BYTES))

@@ -22,7 +22,7 @@ from raftudp.simulation.pictures.timeline_events import timeline_events
 from raftudp.simulation.pictures.traffic import Traffic
 from raftudp.simulation.schedules.script import Script, read_script
 from raftudp.simulation.schedules.scripted_cluster import Machine, ScriptedCluster
-from raftudp.simulation.trace_lines import Incident
+from raftudp.simulation.trace_lines import Incident, IncidentKind
 from raftudp.timeline.details import Details
 from raftudp.timeline.events import Event
 from raftudp.timeline.page import Note, Timeline
@@ -98,13 +98,13 @@ class _RecordedCluster(ScriptedCluster):
 
     def start(self, name: str, beside: bool = False) -> Machine:
         self._recording.now_us += ACTION_US
-        self._recording.add(name, Incident("started", "starts without data"))
+        self._recording.add(name, Incident(IncidentKind.STARTED, "starts without data"))
         return super().start(name, beside)
 
     def crash(self, name: str, with_messages: bool = False) -> None:
         recording = self._recording
         recording.now_us += ACTION_US
-        recording.add(name, Incident("crashed", "crashes and loses its data"))
+        recording.add(name, Incident(IncidentKind.CRASHED, "crashes and loses its data"))
         self.observe()
         recording.samples.end(recording.now_us, name, keeps_log=False)
         super().crash(name, with_messages)
@@ -154,7 +154,9 @@ class _RecordedCluster(ScriptedCluster):
             recording.add(name, *outputs.trace)
             if outputs.committed:
                 index = outputs.first_committed + len(outputs.committed) - 1
-                recording.add(name, Incident("commit", f"commits up to index {index}", index))
+                recording.add(
+                    name, Incident(IncidentKind.COMMIT, f"commits up to index {index}", index)
+                )
         self._steps_recorded = len(self.history)
         self.observe()
 
@@ -162,7 +164,7 @@ class _RecordedCluster(ScriptedCluster):
             views = {name: _view_of(machine) for name, machine in self.machines.items()}
             if breach := self._figure_3.breach(views):
                 recording.breach = breach
-                recording.add(breach.server, Incident("broken", breach.fact))
+                recording.add(breach.server, Incident(IncidentKind.BROKEN, breach.fact))
 
     def observe(self) -> None:
         """Record the timers and logs of all servers."""

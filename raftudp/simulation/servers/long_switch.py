@@ -17,10 +17,13 @@ _STEP_WORK: Final = 256
 class LongSwitchState(ReplicatedState):
     """The real state machine, with additional work in each switch to a restored store."""
 
-    switch_work = 0
-    """The units of work (one unit corresponds to one key) that are added to each switch to a
-    restored store. A scripted scenario may change the value during a switch.
-    """
+    _switch_work = 0
+
+    def prolong_switches(self, work: int) -> None:
+        """Add `work` units of work (one unit corresponds to one key) to each switch to a restored
+        store, in place of an earlier amount. This also applies to a switch that has begun.
+        """
+        self._switch_work = work
 
     @property
     def is_switching(self) -> bool:
@@ -37,7 +40,7 @@ class LongSwitchState(ReplicatedState):
         try:
             while True:
                 yield next(steps)
-                while self.is_switching and added < self.switch_work:
+                while self.is_switching and added < self._switch_work:
                     added += _STEP_WORK
                     yield _STEP_WORK
         except StopIteration as end:

@@ -6,7 +6,7 @@ state of the simulated processes.
 
 from collections.abc import Callable
 from random import Random
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftudp.core.consensus.vocabulary import Cluster, ServerId
 from raftudp.errors import ConfigurationError
@@ -342,7 +342,15 @@ class Administrators:
                 raise Violation("recovery", f"{before.cluster} has not lost its quorum")
 
 
-def _log_of(process: Process) -> tuple[int, int, int]:
+class _LogEnd(NamedTuple):
+    """The end of a server's log. The log with the greater end is the newer one."""
+
+    epoch: int
+    term: int
+    last_index: int
+
+
+def _log_of(process: Process) -> _LogEnd:
     state = process.state
     epoch = 0 if state.cluster is None else state.cluster.epoch
-    return epoch, state.log.last_term, state.log.last_index
+    return _LogEnd(epoch, state.log.last_term, state.log.last_index)

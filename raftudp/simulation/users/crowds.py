@@ -166,7 +166,14 @@ class Crowd(SimulatedCaller):
                 after = random.choice((b"", b"", *KEYS))
                 limit = random.choice((None, None, 5))
                 is_one_page = random.random() < 0.5
-                yield ListKeys(b"c", after, limit, server is not None, server, is_one_page)
+                yield ListKeys(
+                    prefix=b"c",
+                    after=after,
+                    limit=limit,
+                    stale=server is not None,
+                    server=server,
+                    is_one_page=is_one_page,
+                )
                 continue
             fetch = GetRange(*random.choice(RANGES), random.choice((None, 2)), True)
             revision = random.choice((0, max(0, latest - random.randrange(40))))

@@ -114,8 +114,8 @@ class KeyspaceUser(CoroutineCaller):
         """The epoch that answered each request since the latest `_observe` began, in order. An item
         is None if the request ended without an answer.
         """
-        self._request_id = ""
-        """The request ID of the latest write that was executed since `_observe` last began. Empty
+        self._request_id: str | None = None
+        """The request ID of the latest write that was executed since `_observe` last began. None
         if there is none.
         """
         self._count = 0
@@ -170,7 +170,7 @@ class KeyspaceUser(CoroutineCaller):
         began = self._checks.moment()
         highest = dict(self._seen.highest)
         self._answered_by = []
-        self._request_id = ""
+        self._request_id = None
         invoked_us = self._schedule.now_us
         result = await call
 
@@ -266,11 +266,11 @@ class KeyspaceUser(CoroutineCaller):
         txn = self._draw_txn(keys, is_nested=False)
         if txn.may_write and self._random.random() < 0.25:
             txn = self._with_ttl(txn)
-        request_id = ""
+        request_id: str | None = None
 
         def check(model: KeyspaceModel, result: TxnResult, before: int, after: int) -> None:
             told = Execution(result.outcomes, tuple(_reads(txn, result)))
-            if request_id:
+            if request_id is not None:
                 possible = [model.executions.get(model.indexes.get(request_id, 0))]
             else:
                 possible = [model.transact(txn, m.keys, 0) for m in model.between(before, after)]
@@ -437,7 +437,15 @@ class KeyspaceWatcher(KeyspaceUser):
 def _check_of(key_range: tuple[bytes, bytes], after: int, batch: Changes) -> _Check:
     def check(model: KeyspaceModel) -> None:
         made = [
-            (item or KeyValue(key, b"", 0, revision, 0, 0), item is None, revision, previous)
+            (
+                item
+                or KeyValue(
+                    key=key, value=b"", create_revision=0, mod_revision=revision, version=0, lease=0
+                ),
+                item is None,
+                revision,
+                previous,
+            )
             for revision, key, item, previous in model.events
             if after < revision <= batch.revision
         ]

@@ -17,7 +17,7 @@ from raftudp.simulation.network.transport import address_of
 from raftudp.simulation.results import Counts
 from raftudp.simulation.servers.process import Environment, Process
 from raftudp.simulation.settings import DrawnFaults
-from raftudp.simulation.trace_lines import Incident
+from raftudp.simulation.trace_lines import Incident, IncidentKind
 from raftudp.simulation.world import SLICE_US
 from tests.simulation.planned_actions.expiry_probe import ExpiryProbe
 from tests.simulation.planned_actions.stateful_set import (
@@ -184,7 +184,9 @@ class PlannedWorld(ScriptedWorld):
             self.pods.start(name)
 
     def _note_action(self, text: str) -> None:
-        self.recent_events.append((self.schedule.now_us, "operator", Incident("action", text)))
+        self.recent_events.append(
+            (self.schedule.now_us, "operator", Incident(IncidentKind.ACTION, text))
+        )
 
     # ---- the end of a run
 

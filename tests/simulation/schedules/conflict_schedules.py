@@ -7,7 +7,7 @@ from raftudp.core.consensus.vocabulary import Role
 from raftudp.errors import ClientError, NotDone
 from raftudp.formats.wire.client_messages import Read
 from raftudp.simulation.applications.client_process import ClientProcess
-from raftudp.simulation.applications.records import COUNTER, Addition
+from raftudp.simulation.applications.records import COUNTER, Addition, CounterMethod
 from raftudp.simulation.environment.simulated_clock import MILLION
 from raftudp.simulation.network.transport import RequestPacket
 from raftudp.simulation.users.operators import recovery
@@ -26,7 +26,7 @@ class ConflictWorld(ScriptedWorld):
     4. The caller's next read gets no answer.
     """
 
-    method = "update"
+    method = CounterMethod.UPDATE
 
     def __init__(self, seed: int, timeout_s: float = 60) -> None:
         super().__init__(3, seed)
@@ -84,7 +84,7 @@ class ConflictWorld(ScriptedWorld):
         await self._increment(process.client, 1)
 
     async def _increment(self, client: AsyncClient, amount: int) -> None:
-        addition = self.service.records.additions[amount] = Addition("increment")
+        addition = self.service.records.additions[amount] = Addition(CounterMethod.INCREMENT)
         addition.result = await client.increment(COUNTER, amount)
 
     def _is_lost(self, _source: str, _destination: str, packet: object) -> bool:
@@ -119,7 +119,7 @@ class RefusedIncrementWorld(ConflictWorld):
     `increment` turns to its loop of a read and a compare-and-set.
     """
 
-    method = "increment"
+    method = CounterMethod.INCREMENT
 
     async def _add_amount(self, client: AsyncClient) -> int:
         self._cut_off_with_leader()

@@ -79,7 +79,7 @@ class HolderWorld(RestoreWorld):
 
         replicas = [one.state_machine for one in self.pods.running()]
         for replica in replicas:
-            replica.switch_work = ENDLESS
+            replica.prolong_switches(ENDLESS)
         self.restores.restore(self.restores.file_from(Source.SAME_CLUSTER), leases=leases)
         self.run_until(lambda: all(one.is_switching for one in replicas), step_us=1_000)
 
@@ -88,7 +88,7 @@ class HolderWorld(RestoreWorld):
         given.
         """
         for process in processes or self.pods.running():
-            process.state_machine.switch_work = 0
+            process.state_machine.prolong_switches(0)
 
     def require_holding(self, seconds: int) -> None:
         """Run the simulation for `seconds`. Raises Violation if a lock holder loses its lock, or

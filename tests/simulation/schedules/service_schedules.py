@@ -152,7 +152,7 @@ def late_removal(seed: int) -> RunResult:
         world.run_s(1)
         if not get(running) or get(CLAIMS + job_id) != claim:
             raise Violation("claim", f"{held[0].source} has ended another worker's {claim}")
-        service.held_job = ""
+        service.held_job = None
         return world.result()
 
 
