@@ -428,12 +428,22 @@ def _print_failure(failed: Failed, settings: Settings) -> None:
 def replay_command(settings: Settings, seed: int) -> str:
     """The shortest command that runs this seed again."""
     options = [f"raftudp simulate --replay {seed}"]
-    for name in ("servers", "seconds", "rate", "faults", "machine"):
-        value = getattr(settings, name)
-        if value != getattr(Settings(), name):
-            text = (",".join(value) or "none") if name == "faults" else value
-            options.append(f"--{name} {text}")
+    defaults = _option_values(Settings())
+    for name, value in _option_values(settings).items():
+        if value != defaults[name]:
+            options.append(f"{name} {value}")
     return " ".join(options)
+
+
+def _option_values(settings: Settings) -> dict[str, object]:
+    """The value of each option that gives a run these settings."""
+    return {
+        "--servers": settings.servers,
+        "--seconds": settings.seconds,
+        "--rate": settings.rate,
+        "--faults": ",".join(settings.faults) or "none",
+        "--machine": settings.machine,
+    }
 
 
 def _replay(
