@@ -109,7 +109,7 @@ def completed(evidence: Evidence) -> Evidence:
             evidence = replace(evidence, marker_problem=str(error))
     if evidence.marker is None and evidence.processes is None:
         unused = unused_marker(place, evidence.places.key_file)
-        evidence = replace(evidence, unused_marker=unused or None)
+        evidence = replace(evidence, unused_marker=unused)
     return _with_pods(evidence)
 
 

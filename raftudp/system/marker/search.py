@@ -18,10 +18,10 @@ def markers_nearby(key_file: str | Path | None, *, also_here: bool = True) -> li
     return [path.absolute() for path in found if os.path.isfile(path)]  # noqa: PTH113  # see above
 
 
-def unused_marker(named: str | None, key_file: str | Path | None, *, also_here: bool = True) -> str:
-    """The path of the first file from `markers_nearby` that is not `named`. Empty if there is
-    none.
-    """
+def unused_marker(
+    named: str | None, key_file: str | Path | None, *, also_here: bool = True
+) -> str | None:
+    """The path of the first file from `markers_nearby` that is not `named`. None if there is none."""
     used = None if named is None else Path(named).absolute()
     nearby = markers_nearby(key_file, also_here=also_here)
-    return next((str(path) for path in nearby if path != used), "")
+    return next((str(path) for path in nearby if path != used), None)

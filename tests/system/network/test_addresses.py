@@ -97,10 +97,12 @@ def test_what_is_no_place_to_listen_is_refused(text: str) -> None:
         (("10.0.0.1", 6000), "10.0.0.1:6000"),
         (("::ffff:10.0.0.1", 6000, 0, 0), "10.0.0.1:6000"),
         (("2001:db8::1", 6000, 0, 0), "[2001:db8::1]:6000"),
-        (("fe80::1", 6000, 0, 2), ""),
+        (("fe80::1", 6000, 0, 2), None),
     ],
 )
-def test_an_address_is_written_for_another_machine(address: SocketAddress, text: str) -> None:
+def test_an_address_is_written_for_another_machine(
+    address: SocketAddress, text: str | None
+) -> None:
     """IPv4 as itself, and nothing where only this machine knows the interface."""
     assert numeric_host_port(address) == text
 
@@ -229,12 +231,12 @@ def test_a_name_that_does_not_resolve_is_asked_again_later(names: Names, book: A
 def test_a_name_that_does_not_resolve_is_told(names: Names, book: AddressBook) -> None:
     """But not while it is looked up, and not if the server was heard all the same."""
     book.learn([("a", "a.example:6000")], 0)
-    assert book.unresolved() == ""
+    assert book.unresolved() is None
     names.run()
     book.refresh(1)
     assert book.unresolved() == "a.example:6000"
     book.heard(A, FIRST, 2)
-    assert book.unresolved() == ""
+    assert book.unresolved() is None
 
 
 def test_a_slow_look_up_is_not_asked_twice(names: Names, book: AddressBook) -> None:
@@ -421,7 +423,7 @@ def test_a_client_can_ask_for_a_member_by_a_shorter_name() -> None:
     book.learn([("ss-1", "ss-1.ss-service.raft.svc:6000")], 0)
     book.heard(ServerId("ss-1", bytes(16)), ("10.0.0.7", 6000), 0)
     assert book.numeric_address_of("ss-1.ss-service:6000") == "10.0.0.7:6000"
-    assert book.numeric_address_of("ss-1.other:6000") == ""
+    assert book.numeric_address_of("ss-1.other:6000") is None
 
 
 def test_a_short_name_that_fits_several_members_means_none_of_them() -> None:
@@ -429,5 +431,5 @@ def test_a_short_name_that_fits_several_members_means_none_of_them() -> None:
     book.learn([("fra", "kv.fra.example:6000"), ("test", "kv.fra:6000")], 0)
     for number, name in enumerate(("fra", "test")):
         book.heard(ServerId(name, bytes(16)), (f"10.0.0.{number}", 6000), 0)
-    assert book.numeric_address_of("kv:6000") == ""
+    assert book.numeric_address_of("kv:6000") is None
     assert book.numeric_address_of("kv.fra:6000") == "10.0.0.1:6000"
