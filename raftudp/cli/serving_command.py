@@ -32,6 +32,7 @@ from raftudp.gateways.shared.settings import (
     require_cluster_key,
 )
 from raftudp.server.runtime.configuration import LOG_FORMATS, LOG_LEVELS
+from raftudp.server.runtime.setting import LogFormat
 from raftudp.system.kubernetes.config_map_names import METAVAR
 from raftudp.system.network.addresses import HostPort, parse_host_port
 from raftudp_shell.program.options import WrongSettings, client_addresses
@@ -145,7 +146,7 @@ def run_gateway(settings: GatewaySettings, api: Api, options: dict[str, Any]) ->
     with loading():
         from raftudp.gateways.shared.running import run, serve  # noqa: PLC0415  # it needs the extra
     address = parse_host_port(options["listen"])
-    log = GatewayLog(options["log_format"], options["log_level"])
+    log = GatewayLog(LogFormat(options["log_format"]), options["log_level"])
     logging.getLogger(key_file.__name__).disabled = True  # the log has `key_file_invalid`
     gc.freeze()  # a collection need not scan the loaded modules
     with _listen(address) as listener:

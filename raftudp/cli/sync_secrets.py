@@ -8,6 +8,7 @@ import click
 from raftudp.common.program import examples
 from raftudp.errors import ConfigurationError
 from raftudp.server.runtime.log.loggers import configure_logging
+from raftudp.server.runtime.setting import LogFormat
 from raftudp.system.kubernetes.api import KubernetesApi
 from raftudp.system.kubernetes.secret_fields import SecretName
 from raftudp.system.kubernetes.secret_sync import SecretSync
@@ -51,7 +52,7 @@ def sync_secrets(cluster_key: str, application_key: tuple[str, ...], token: str 
     if api is None:
         raise click.UsageError("Secrets can be changed only from a pod with a service account")
 
-    configure_logging("json", "info")
+    configure_logging(LogFormat.JSON, "info")
     try:
         sync = SecretSync(api, source, targets, token_secret)
     except ConfigurationError as error:

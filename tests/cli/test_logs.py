@@ -23,11 +23,12 @@ from raftudp.cli.log_places import has_up_moved
 from raftudp.cli.main import main
 from raftudp.common.connection import recorded
 from raftudp.server.runtime.log.loggers import new_logger
+from raftudp.server.runtime.setting import LogFormat
 from tests.timeline.example_logs import line
 
 
-@pytest.mark.parametrize("log_format", ["json", "text"])
-def test_files_are_merged(tmp_path: Path, log_format: str) -> None:
+@pytest.mark.parametrize("log_format", [LogFormat.JSON, LogFormat.TEXT])
+def test_files_are_merged(tmp_path: Path, log_format: LogFormat) -> None:
     new = tmp_path / "new"
     old = tmp_path / "old.gz"
     with new.open("wb") as file:

@@ -16,6 +16,7 @@ from raftudp.gateways.etcd.loading import etcd_api
 from raftudp.gateways.shared.gateway import Gateway
 from raftudp.gateways.shared.gateway_log import GatewayLog
 from raftudp.gateways.shared.settings import GatewaySettings
+from raftudp.server.runtime.setting import LogFormat
 from tests.gateways.http.world import ADMINISTRATOR_TOKEN, GATEWAY_API
 from tests.in_memory_async_client import InMemoryAsyncClient
 from tests.in_memory_cluster import InMemoryCluster
@@ -57,7 +58,7 @@ class Run:
         token_file = self._directory / "token"
         token_file.write_text(ADMINISTRATOR_TOKEN)
         file = self.stack.enter_context((self._directory / "log").open("a"))
-        log = GatewayLog("json", "info", file.fileno())
+        log = GatewayLog(LogFormat.JSON, "info", file.fileno())
         gateway = Gateway(GatewaySettings((), None, token_file), self.one, log)
         self.stack.push_async_callback(gateway.close)
         connections = api(gateway)

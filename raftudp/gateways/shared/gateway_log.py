@@ -18,6 +18,7 @@ from raftudp.server.runtime.log.key_fields import (
     split_lists,
 )
 from raftudp.server.runtime.log.loggers import new_logger, standard_output
+from raftudp.server.runtime.setting import LogFormat
 
 OTHER_BYTES_MAXIMUM: Final = 128 * KIB
 """Size of the unwritten log output at or above which new lines are dropped, except for audit
@@ -72,7 +73,9 @@ class _AuditLines:
 class GatewayLog:
     """A logger with the methods of structlog's, which also writes audit lines."""
 
-    def __init__(self, log_format: str, log_level: str, descriptor: int | None = None) -> None:
+    def __init__(
+        self, log_format: LogFormat, log_level: str, descriptor: int | None = None
+    ) -> None:
         """Log to `descriptor`, or by default to standard output."""
         descriptor = standard_output() if descriptor is None else descriptor
         self._backlog = backlog = LogBacklog(descriptor, log_format)

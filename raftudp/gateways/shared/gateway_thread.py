@@ -72,6 +72,7 @@ class GatewayThread:
 
         from raftudp.gateways.shared.gateway_log import GatewayLog  # noqa: PLC0415  # likewise
         from raftudp.gateways.shared.running import run, serve  # noqa: PLC0415  # likewise
+        from raftudp.server.runtime.setting import LogFormat  # noqa: PLC0415  # likewise
 
         def on_start(gateway: Gateway) -> None:
             loop = asyncio.get_running_loop()
@@ -81,7 +82,7 @@ class GatewayThread:
                 action(gateway)
 
         with self._listener, self._log:
-            log = GatewayLog("json", "info", self._log.fileno())
+            log = GatewayLog(LogFormat.JSON, "info", self._log.fileno())
             try:
                 run(serve(self._settings, self._api, self._listener, log, on_start))
             except Exception:

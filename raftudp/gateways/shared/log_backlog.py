@@ -13,6 +13,7 @@ from raftudp.common.system import IS_LINUX
 from raftudp.limits import MIB
 from raftudp.server.runtime.log.line_writer import encoded
 from raftudp.server.runtime.log.loggers import line_writer
+from raftudp.server.runtime.setting import LogFormat
 
 POLL_MS: Final = 50
 """Interval at which the writing thread, while the output is blocked, checks whether `finish` was
@@ -32,7 +33,7 @@ class LogBacklog:
     answered. Otherwise the lines wait in memory, and a thread writes them.
     """
 
-    def __init__(self, descriptor: int, log_format: str) -> None:
+    def __init__(self, descriptor: int, log_format: LogFormat) -> None:
         self._descriptor = descriptor
         self._output = line_writer(log_format, descriptor)
         # Other processes share the file, so it can't be made non-blocking.

@@ -21,7 +21,7 @@ def markers_nearby(key_file: str | Path | None, *, also_here: bool = True) -> li
 def unused_marker(
     named: str | None, key_file: str | Path | None, *, also_here: bool = True
 ) -> str | None:
-    """The path of the first file from `markers_nearby` that is not `named`. None if there is none."""
+    """The path of the first file from `markers_nearby` that is not `named`, or None."""
     used = None if named is None else Path(named).absolute()
     nearby = markers_nearby(key_file, also_here=also_here)
     return next((str(path) for path in nearby if path != used), None)

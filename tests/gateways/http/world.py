@@ -28,6 +28,7 @@ from raftudp.gateways.shared.gateway import Gateway
 from raftudp.gateways.shared.gateway_log import GatewayLog
 from raftudp.gateways.shared.running import Api
 from raftudp.gateways.shared.settings import GatewaySettings
+from raftudp.server.runtime.setting import LogFormat
 from tests.in_memory_async_client import InMemoryAsyncClient
 from tests.in_memory_cluster import InMemoryCluster, one_replica
 from tests.simulated_time import simulated_time
@@ -79,7 +80,9 @@ class GatewayWorld:
         self.loop.time = lambda: START_S + selector.waited_s + self.skipped_s
         self.store = store or one_replica()
         self.log_file = directory / "log"
-        self.log = GatewayLog("json", "info", stack.enter_context(self.log_file.open("a")).fileno())
+        self.log = GatewayLog(
+            LogFormat.JSON, "info", stack.enter_context(self.log_file.open("a")).fileno()
+        )
         self.loop.set_exception_handler(lambda _, told: self.log.error("http_failed", told=told))
 
     def _now_s(self) -> float:

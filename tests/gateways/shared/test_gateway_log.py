@@ -14,6 +14,7 @@ from raftudp.gateways.shared.audit_words import Operation, Outcome
 from raftudp.gateways.shared.gateway_log import GatewayLog
 from raftudp.gateways.shared.probes import Answers
 from raftudp.server.runtime.log.key_fields import key_text
+from raftudp.server.runtime.setting import LogFormat
 
 KEYS = (b"", b'a"\\\n\0\x7f', "é\u2028𝄞".encode(), b"\xff\xfe")
 
@@ -22,7 +23,7 @@ def test_the_audit_line_of_a_change(tmp_path: Path) -> None:
     """No key and no address can end the line or add a field."""
     address = '::1", "a": "\n'
     with (tmp_path / "log").open("w") as file:
-        log = GatewayLog("json", "info", file.fileno())
+        log = GatewayLog(LogFormat.JSON, "info", file.fileno())
         log.audit_change(("app", address, Operation.PUT, Outcome.NOT_DONE), KEYS, 7)
 
     line = json.loads((tmp_path / "log").read_text())
@@ -60,7 +61,7 @@ def test_many_keys_are_spread_over_whole_lines(tmp_path: Path, filler: bytes, co
     """Their size in JSON counts, and the size of the write is logged once."""
     keys = [b"%d" % number + filler * 25 for number in range(count)]
     with (tmp_path / "log").open("w") as file:
-        log = GatewayLog("json", "info", file.fileno())
+        log = GatewayLog(LogFormat.JSON, "info", file.fileno())
         log.audit_change(("app", "::1", Operation.TRANSACTION, Outcome.DONE), keys, 7)
 
     texts = (tmp_path / "log").read_bytes().splitlines()

@@ -19,6 +19,7 @@ from raftudp.gateways.shared.audit_words import Operation, Outcome
 from raftudp.gateways.shared.gateway_log import STALLED, GatewayLog
 from raftudp.gateways.shared.log_backlog import LogBacklog
 from raftudp.limits import MIB
+from raftudp.server.runtime.setting import LogFormat
 from tests.gateways.etcd.lock_calls import begin, error
 from tests.gateways.etcd.raw_http2 import RawClient, reset, serve
 from tests.gateways.http.world import GatewayWorld, Served
@@ -62,7 +63,7 @@ def reader(world: GatewayWorld) -> Iterator[Reader]:
     for descriptor in (reading, writing):
         world.stack.callback(os.close, descriptor)
     os.set_blocking(reading, False)
-    world.log = GatewayLog("json", "info", writing)
+    world.log = GatewayLog(LogFormat.JSON, "info", writing)
     world.store.write(GrantLease(1, 60_000))
     reader = Reader(world, reading)
     yield reader
@@ -227,7 +228,7 @@ def test_a_stop_leaves_the_last_lines_in_a_hung_socket(monkeypatch: pytest.Monke
     journal, output = socket.socketpair()
     with journal, output, journal.makefile() as received:
         output.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 8 * MIB)  # as systemd does
-        backlog = LogBacklog(output.fileno(), "json")
+        backlog = LogBacklog(output.fileno(), LogFormat.JSON)
         while not backlog.size_bytes:
             backlog.write("early\n")
         for _ in range(50):

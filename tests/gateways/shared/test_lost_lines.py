@@ -14,6 +14,7 @@ from raftudp.gateways.shared.audit_words import Operation, Outcome
 from raftudp.gateways.shared.gateway_log import GatewayLog
 from raftudp.server.runtime.file_worker import FileWorker
 from raftudp.server.runtime.log.loggers import configure_logging, new_logger
+from raftudp.server.runtime.setting import LogFormat
 
 
 @contextmanager
@@ -28,14 +29,14 @@ def full_disk(size_bytes: int) -> Iterator[None]:
 
 
 def gateway(descriptor: int) -> Callable[[str], None]:
-    log = GatewayLog("json", "info", descriptor)
+    log = GatewayLog(LogFormat.JSON, "info", descriptor)
     return lambda key: log.audit_change(
         ("app", "::1", Operation.PUT, Outcome.DONE), [key.encode()], 1
     )
 
 
 def replica(descriptor: int) -> Callable[[str], None]:
-    log = new_logger("json", "info", descriptor)
+    log = new_logger(LogFormat.JSON, "info", descriptor)
     return lambda key: log.info("audit", keys=[key])
 
 
@@ -67,7 +68,7 @@ def test_a_full_disk(
 
 def test_a_replica_counts_the_lines_that_could_not_wait(capfd: pytest.CaptureFixture[str]) -> None:
     worker = Mock(FileWorker)
-    configure_logging("json", "info", worker, server="ss-0")
+    configure_logging(LogFormat.JSON, "info", worker, server="ss-0")
     try:
         for number in range(8):
             structlog.get_logger().info("audit", number=number)

@@ -11,6 +11,7 @@ import pytest
 from raftudp.errors import ConfigurationError
 from raftudp.gateways.shared.gateway_log import GatewayLog
 from raftudp.gateways.shared.watched_files import WatchedFiles
+from raftudp.server.runtime.setting import LogFormat
 
 
 class Reader:
@@ -41,7 +42,7 @@ class Reader:
 def reader(tmp_path: Path) -> Iterator[Reader]:
     """It has read `one.`"""
     with (tmp_path / "log").open("wb") as log:
-        yield Reader(tmp_path, GatewayLog("json", "info", log.fileno()))
+        yield Reader(tmp_path, GatewayLog(LogFormat.JSON, "info", log.fileno()))
 
 
 def overwrite(path: Path, text: str) -> None:

@@ -17,6 +17,7 @@ from raftudp.server.runtime.log.log_messages import message_of
 from raftudp.server.runtime.log.loggers import LogOutput, configure_logging, line_writer, new_logger
 from raftudp.server.runtime.log.silent_members import SILENT_US
 from raftudp.server.runtime.log.telemetry import LINES_PER_SECOND, Telemetry, request_id
+from raftudp.server.runtime.setting import LogFormat
 from raftudp.server.runtime.status import health
 from raftudp.system.network.paths import PathChange
 from raftudp.system.network.udp import GsoRefusal
@@ -256,7 +257,7 @@ def test_lines_are_json_and_written_at_once(capfd: pytest.CaptureFixture[str]) -
 
     Lines below the level are left out. A person can read only the beginnings: time and event.
     """
-    configure_logging("json", "info")
+    configure_logging(LogFormat.JSON, "info")
     telemetry = Telemetry("ss-0")
     telemetry.log_event(logging.INFO, "started", durability="memory")
     telemetry.log_event(logging.DEBUG, "unheard")
@@ -269,7 +270,7 @@ def test_lines_are_json_and_written_at_once(capfd: pytest.CaptureFixture[str]) -
 
 def test_at_a_terminal_a_line_begins_with_the_message(capfd: pytest.CaptureFixture[str]) -> None:
     """Then comes what to do, if there is something. A file gets no colours."""
-    configure_logging("console", "info")
+    configure_logging(LogFormat.CONSOLE, "info")
     telemetry = Telemetry("ss-0")
     telemetry.log_event(
         logging.WARNING, "state", message="No leader.", what_to_do="start ss-1", state="x"
@@ -286,7 +287,7 @@ def test_a_closed_output_is_ignored(tmp_path: Path) -> None:
     reader, writer = os.pipe()
     os.close(reader)
     try:
-        output = line_writer("json", writer)
+        output = line_writer(LogFormat.JSON, writer)
         LogOutput(output).write("a line\n")
     finally:
         os.close(writer)
@@ -353,7 +354,7 @@ def test_text_has_routine_only_for_debugging(
     capfd: pytest.CaptureFixture[str], level: str, count: int
 ) -> None:
     """An instance ID and the advice in a normal state are routine."""
-    log = new_logger("text", level, 1).bind(server="ss-0")
+    log = new_logger(LogFormat.TEXT, level, 1).bind(server="ss-0")
     log.info("incarnation", message="Routine.")
     log.info("state", message="ss-0 is catching up.", what_to_do="wait")
     assert len(capfd.readouterr().out.splitlines()) == count

@@ -21,6 +21,7 @@ from raftudp.operations.administration.administrative_command import CommandSett
 from raftudp.operations.administration.cluster_creation import create_cluster
 from raftudp.server.runtime import replica_process
 from raftudp.server.runtime.configuration import configuration_from
+from raftudp.server.runtime.setting import LogFormat
 from raftudp.system.marker.file_marker import FileMarker
 from raftudp.system.network.udp import UdpSocket
 from tests.suites.calls.scheduler import Thread, scheduler
@@ -102,7 +103,7 @@ class Cluster:
         with LocalSocket(socket.AF_UNIX) as listener:
             SOCKET_FILE.unlink(missing_ok=True)
             listener.bind(str(SOCKET_FILE))
-            serving = serve(settings, api, listener, GatewayLog("json", "info"), on_start)
+            serving = serve(settings, api, listener, GatewayLog(LogFormat.JSON, "info"), on_start)
             thread = _start("front", partial(asyncio.run, serving))
             time.sleep(0.05)
             yield

@@ -9,6 +9,7 @@ import pytest
 
 from raftudp.server.runtime.file_worker import FileWorker
 from raftudp.server.runtime.log.loggers import LOG_LINES_WAITING_MAXIMUM, LogOutput, line_writer
+from raftudp.server.runtime.setting import LogFormat
 
 WAIT_S = 60
 
@@ -35,7 +36,7 @@ def test_a_log_that_nobody_reads_does_not_block() -> None:
     """The lines that wait are written when the reader continues. Further ones are lost."""
     reader, writer = os.pipe()
     worker = FileWorker("test", LOG_LINES_WAITING_MAXIMUM)
-    output = LogOutput(line_writer("json", writer), worker)
+    output = LogOutput(line_writer(LogFormat.JSON, writer), worker)
     for _ in range(2 * LOG_LINES_WAITING_MAXIMUM):
         output.write("x" * 999 + "\n")
     with os.fdopen(reader, "rb") as log:

@@ -63,19 +63,19 @@ class LogOutput:
 
 
 def configure_logging(
-    log_format: str, log_level: str, worker: FileWorker | None = None, **fields: object
+    log_format: LogFormat, log_level: str, worker: FileWorker | None = None, **fields: object
 ) -> None:
     """Configure structlog. The output is JSON, unless `is_console`. `fields` are as for
     `line_writer`.
     """
     descriptor = standard_output()
     output: Any = LogOutput(line_writer(log_format, descriptor, **fields), worker)
-    settings = _logging_settings(LogFormat(log_format), log_level, descriptor)
+    settings = _logging_settings(log_format, log_level, descriptor)
     structlog.configure(logger_factory=structlog.WriteLoggerFactory(output), **settings)
 
 
 def new_logger(
-    log_format: str, log_level: str, descriptor: int, output: Any = None
+    log_format: LogFormat, log_level: str, descriptor: int, output: Any = None
 ) -> structlog.typing.FilteringBoundLogger:
     """Create a logger that formats lines like `configure_logging`, without changing global
     settings. It writes to the file `descriptor`.
@@ -86,16 +86,16 @@ def new_logger(
         output = LogOutput(line_writer(log_format, descriptor))
 
     writer = structlog.WriteLogger(output)
-    settings = _logging_settings(LogFormat(log_format), log_level, descriptor)
+    settings = _logging_settings(log_format, log_level, descriptor)
     logger: structlog.typing.FilteringBoundLogger = structlog.wrap_logger(writer, **settings).bind()
     return logger
 
 
-def line_writer(log_format: str, descriptor: int, **fields: object) -> LineWriter:
+def line_writer(log_format: LogFormat, descriptor: int, **fields: object) -> LineWriter:
     """Create the writer for a log file. It reports lost lines at any log level, in a line with the
     additional `fields`.
     """
-    settings = _logging_settings(LogFormat(log_format), "error", descriptor)
+    settings = _logging_settings(log_format, "error", descriptor)
     log = structlog.wrap_logger(structlog.ReturnLogger(), **settings).bind(**fields)
 
     def loss_line(count: int) -> str:

@@ -16,6 +16,7 @@ from raftudp.gateways.shared.gateway_log import GatewayLog
 from raftudp.gateways.shared.settings import GatewaySettings
 from raftudp.gateways.shared.tls_listener import TlsListener
 from raftudp.gateways.shared.tls_refusals import TlsRefusals
+from raftudp.server.runtime.setting import LogFormat
 from tests.gateways.shared.authority import Authority
 from tests.suites.integration.http_gateway.callers import TIMEOUT_S
 
@@ -94,7 +95,7 @@ def test_each_refusal_has_its_reason(
         assert counted == dict.fromkeys(cases, 2)
 
     with log_file.open("wb") as file:
-        run(serve(GatewayLog("json", "info", file.fileno())))
+        run(serve(GatewayLog(LogFormat.JSON, "info", file.fileno())))
     lines = list(map(json.loads, log_file.read_text().splitlines()))
     assert sorted(line["reason"] for line in lines) == sorted(cases)
     assert {line["address"] for line in lines} == {"127.0.0.1"}
