@@ -5,7 +5,8 @@ from a peer that sent bytes that are not a valid message. Decoding an invalid da
 raises only a `RemoteError`.
 """
 
-from typing import Protocol, Self
+import copy
+from typing import Final, NamedTuple, Protocol, Self
 
 
 class Diagnosis(Protocol):
@@ -22,6 +23,18 @@ class Diagnosis(Protocol):
     @property
     def command(self) -> str | None:
         """The command that the user should run next; None if no command helps."""
+
+
+class Route(NamedTuple):
+    """What a client knows about the way to one server."""
+
+    send_error: str | None = None
+    """The kernel's error, if no datagram could be sent to the server."""
+    aliases: frozenset[str] = frozenset()
+    """The other known `host:port` with the same IP address."""
+
+
+UNKNOWN_ROUTE: Final = Route()
 
 
 class RaftudpError(Exception):
@@ -41,10 +54,22 @@ class RaftudpError(Exception):
     """
     is_overload = False
     """Whether the error was caused by too many requests."""
-    _is_final = False
+    is_final = False
     """Whether every retry of the call by this client would fail in the same way. Read this flag
     through the function `is_passing`.
     """
+
+    def __init__(
+        self,
+        *arguments: object,
+        finding: Diagnosis | None = None,
+        is_overload: bool = False,
+        is_final: bool = False,
+    ) -> None:
+        super().__init__(*arguments)
+        self.finding = finding
+        self.is_overload = is_overload
+        self.is_final = is_final
 
     def __reduce__(self) -> tuple[object, ...]:
         # By default, pickle calls the class with `args`. That fails for errors whose constructor
@@ -66,9 +91,15 @@ class RaftudpError(Exception):
             self.finding = why.finding
             self.outcome = f"{self}{why.outcome}"
             self.is_overload = why.is_overload
-            self._is_final = why._is_final
+            self.is_final = why.is_final
         self.args = (f"{self}{why}",)
         return self
+
+    def introduced_by(self, beginning: str) -> Self:
+        """Return a copy of this error, whose message has `beginning` in front."""
+        error = copy.copy(self)
+        error.args = (beginning,)
+        return error.because(self)
 
     @property
     def without_advice(self) -> str:
@@ -193,6 +224,10 @@ class Compacted(NotDone):
     revision = 0
     """The first revision at which a watch can start, if a watch raised the error; otherwise 0."""
 
+    def __init__(self, *arguments: object, revision: int = 0) -> None:
+        super().__init__(*arguments)
+        self.revision = revision
+
 
 class FutureRevision(NotDone):
     """The revision is higher than the current one."""
@@ -253,21 +288,37 @@ class NoAnswer(ClientError):
     (a majority lost its data) and `total-loss` (all servers did).
     """
 
-    _send_error = ""
-    """After a request to one server, the kernel's error if no datagram could be sent there."""
-    _aliases: frozenset[str] = frozenset()
-    """After a request to one server, the other known `host:port` with the same IP address."""
+    route = UNKNOWN_ROUTE
+    """After a request to one server, what is known about the way there."""
 
-    def __init__(self, message: str, reason: str) -> None:
-        super().__init__(message)
+    def __init__(
+        self,
+        message: str,
+        reason: str,
+        *,
+        finding: Diagnosis | None = None,
+        is_overload: bool = False,
+        is_final: bool = False,
+        route: Route = UNKNOWN_ROUTE,
+    ) -> None:
+        super().__init__(message, finding=finding, is_overload=is_overload, is_final=is_final)
         self.reason = reason
+        self.route = route
 
 
 class NameNotResolved(NoAnswer):
     """The name of a server can't be resolved. `reason` is `silent`."""
 
-    def __init__(self, message: str, name: str) -> None:
-        super().__init__(message, "silent")
+    def __init__(
+        self,
+        message: str,
+        name: str,
+        *,
+        finding: Diagnosis | None = None,
+        is_final: bool = False,
+        route: Route = UNKNOWN_ROUTE,
+    ) -> None:
+        super().__init__(message, "silent", finding=finding, is_final=is_final, route=route)
         self.name = name
         """A text that lists each host name that can't be resolved, with the reason in parentheses.
         """
@@ -283,6 +334,10 @@ class ChangesLost(ClientError):
     """The revision at which the available history begins: a replica still had all later changes.
     None if the watch failed for a reason other than missing history.
     """
+
+    def __init__(self, *arguments: object, begins_after: int | None = None) -> None:
+        super().__init__(*arguments)
+        self.begins_after = begins_after
 
 
 class BackupGone(ClientError):

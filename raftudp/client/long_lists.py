@@ -42,6 +42,11 @@ class ListCursor:
         if self.more:
             self.after = page.items[-1].key
 
+    def skip_past(self, key: bytes) -> None:
+        """Leave out the keys up to and including `key`, unless the list is beyond it already."""
+        if self.after is None or self.after < key:
+            self.after = key
+
     def next_prefix(self) -> None:
         """Continue with another prefix, at the same revision."""
         # With a key to start after, a read continues a list, so a compaction does not refuse it.

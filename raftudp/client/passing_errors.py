@@ -9,4 +9,4 @@ def is_passing(error: ClientError) -> bool:
     This includes errors that last until an administrator acts, such as a lost quorum or a full
     store: the client continues afterwards. Any other error needs a new client or another program.
     """
-    return isinstance(error, NoAnswer | NotDone | OutcomeUnknown) and not error._is_final
+    return isinstance(error, NoAnswer | NotDone | OutcomeUnknown) and not error.is_final

@@ -81,6 +81,13 @@ class LockTaken(Swapped):
     value: bytes
     """The value of the lock's key: the fencing token, a space and the owner."""
 
+    @classmethod
+    def of(cls, value: bytes, revision: int, request_id: str) -> LockTaken:
+        """The result of the write that has given the lock's key this value."""
+        taken = cls(True, revision, request_id)
+        taken.value = value
+        return taken
+
 
 class LockUnwanted(Transacted):
     """The result of a release, if the leader knows of no other client that wants the lock."""

@@ -16,10 +16,10 @@ class ReplicaAddress(str):
     their overrides in subclasses.
     """
 
-    name: str
+    name: str | None
 
-    def __new__(cls, address: str, name: str = "") -> Self:
-        """Create the address. If `name` is empty, any replica may answer."""
+    def __new__(cls, address: str, name: str | None = None) -> Self:
+        """Create the address. If `name` is None, any replica may answer."""
         created = super().__new__(cls, address)
         created.name = name
         return created

@@ -8,7 +8,7 @@ from raftudp.common.python_advice import NEW_CLIENT
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.diagnosis.causes import Cause
 from raftudp.diagnosis.places import Places
-from raftudp.errors import Diagnosis, NameNotResolved, NoAnswer
+from raftudp.errors import UNKNOWN_ROUTE, Diagnosis, NameNotResolved, NoAnswer, Route
 from raftudp.formats.wire.client_messages import LeaderHint
 
 
@@ -155,13 +155,15 @@ class FailedRequest(NamedTuple):
         """The hosts that can't be resolved, each with its reason."""
         return ", ".join(f"{at.rpartition(':')[0]} ({why})" for at, why in self.unresolved.items())
 
-    def error(self, found: Diagnosis) -> NoAnswer:
+    def error(
+        self, found: Diagnosis, *, is_final: bool = False, route: Route = UNKNOWN_ROUTE
+    ) -> NoAnswer:
         """Build the exception for this failed request, with `found` as its message and
         `finding`.
         """
         reason = _REASONS[self.condition]
         text = f"{found}{_BEGIN_ANEW if self.condition is Condition.OTHER_CLUSTER else ''}"
-        is_name = self.is_directed and found.cause == Cause.NAME_NOT_RESOLVED
-        error = NameNotResolved(text, self.unresolved_hosts) if is_name else NoAnswer(text, reason)
-        error.finding = found
-        return error
+        if self.is_directed and found.cause == Cause.NAME_NOT_RESOLVED:
+            hosts = self.unresolved_hosts
+            return NameNotResolved(text, hosts, finding=found, is_final=is_final, route=route)
+        return NoAnswer(text, reason, finding=found, is_final=is_final, route=route)

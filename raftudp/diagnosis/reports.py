@@ -55,7 +55,7 @@ def failure_report(
     """The report about a server that did not answer."""
     if isinstance(error, ClientError) and error.finding is not None:
         cause = error.finding.cause
-    send_error = error._send_error if isinstance(error, NoAnswer) else None
+    send_error = error.route.send_error if isinstance(error, NoAnswer) else None
 
     text = _ErrorText(error, cause=cause, send_error=send_error)
     return ServerReport(server, name, None, text)

@@ -266,17 +266,16 @@ class Directory:
 
 def address_of_sender(report: ServerReport) -> ReplicaAddress:
     """The address for further requests to the replica that answered in `report`."""
-    return ReplicaAddress(report.server, report.answer.name if report.answer else "")
+    return ReplicaAddress(report.server, report.answer.name if report.answer else None)
 
 
 def _foreign_error(address: str) -> NoAnswer:
-    error = NoAnswer(HINT_FOREIGN.format(address=address), Cause.OTHER_CLUSTER.value)
-    error.finding = Finding.of(Cause.OTHER_CLUSTER, str(error))
-    return error
+    text = HINT_FOREIGN.format(address=address)
+    return NoAnswer(text, Cause.OTHER_CLUSTER.value, finding=Finding.of(Cause.OTHER_CLUSTER, text))
 
 
 def _aliases_in(outcome: Value | ClientError) -> frozenset[str]:
-    return outcome._aliases if isinstance(outcome, NoAnswer) else frozenset()
+    return outcome.route.aliases if isinstance(outcome, NoAnswer) else frozenset()
 
 
 def numbers_in_order(name: str) -> tuple[str, int, str]:

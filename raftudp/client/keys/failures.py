@@ -26,7 +26,6 @@ class ReservedKey(NotDone):
 
 
 _ERRORS: Final[dict[Failure, tuple[type[NotDone], str]]] = {
-    Failure.COMPACTED: (Compacted, "the revision was compacted"),
     Failure.FUTURE_REVISION: (FutureRevision, "the revision is in the future"),
     Failure.LEASE_NOT_FOUND: (LeaseNotFound, "there is no such lease. It may have expired"),
     Failure.LEASE_EXISTS: (LeaseExists, "the lease exists already. Choose another ID"),
@@ -45,8 +44,8 @@ def error_of(failure: Failure, revision: int = 0) -> ClientError:
     if failure is Failure.TOO_LARGE:
         text = "the transaction compares too many keys, or keeps too many large values"
         return InvalidRequest(f"{text}. Nothing was changed. Divide it")
+    if failure is Failure.COMPACTED:
+        return Compacted("not done: the revision was compacted", revision=revision)
+
     kind, text = _ERRORS[failure]
-    error = kind(f"not done: {text}")
-    if isinstance(error, Compacted):
-        error.revision = revision
-    return error
+    return kind(f"not done: {text}")

@@ -777,6 +777,6 @@ def _changes_lost(
             f" {mine.cluster_id.hex()}, and the servers belong to {theirs.cluster_id.hex()}"
         )
 
-    lost = ChangesLost(f"{why}. {START_AGAIN}")
-    lost.begins_after = begins_after if theirs is None else None
-    return lost
+    if theirs is not None:
+        begins_after = None  # their revisions mean nothing to this watch
+    return ChangesLost(f"{why}. {START_AGAIN}", begins_after=begins_after)

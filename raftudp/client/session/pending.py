@@ -229,7 +229,7 @@ class PendingRequest(PendingOperation):
         self.directed_to = server
         """The address of the only server that is asked, if the caller named one."""
         if isinstance(server, ReplicaAddress):
-            self.replica_name = server.name or None
+            self.replica_name = server.name
             self.directed_to = str(server)  # the roster must not pass the name on to other requests
         self.is_for_leader = kind.receiver is Receiver.LEADER and server is None and not stale
 

@@ -220,9 +220,9 @@ class AdministrativeCommand:
         outcomes = self._replicas.ask_status([a for _, a in servers], timeout=timeout_s)
         self._note_unresolved(outcomes.values())
         self._send_errors = {
-            address: outcome._send_error
+            address: outcome.route.send_error
             for address, outcome in outcomes.items()
-            if isinstance(outcome, NoAnswer) and outcome._send_error
+            if isinstance(outcome, NoAnswer) and outcome.route.send_error
         }
 
         answers: dict[str, StatusAnswer] = {}
