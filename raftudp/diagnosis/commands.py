@@ -73,6 +73,11 @@ class CommandLine(str):
         command.note = note
         return command
 
+    @property
+    def runs_raftudp(self) -> bool:
+        """Whether the program is `raftudp` itself, on the user's machine."""
+        return self.program == "raftudp"
+
     def with_placeholder(self, placeholder: str, meaning: str) -> CommandLine:
         """Return this command with a further note on what to write in place of `placeholder`."""
         note = f"{self.note} Replace {placeholder} by {meaning}.".lstrip()
@@ -87,7 +92,7 @@ class CommandLine(str):
         line = str(self)
         if places.prompt is Prompt.TERMINAL or self.program is None:
             return Remedy(text, line, self.note)
-        if places.programs is not None and self.program == "raftudp":
+        if places.programs is not None and self.runs_raftudp:
             line = f"{shlex.quote(f'{places.programs}/raftudp')} {self.arguments}"
         return Remedy(f"{text}, run this {ANOTHER_TERMINAL}", line, self.note, needs_terminal=True)
 

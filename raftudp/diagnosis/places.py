@@ -44,8 +44,8 @@ class Places(NamedTuple):
     """The directory of the `raftudp` program, for commands to run in a new terminal whose PATH
     lacks it. If None, commands use the bare name.
     """
-    servers_option: str = ""
-    """The value of a shell's --servers option. Empty under `raftudp up`, whose cluster is found
+    servers_option: str | None = None
+    """The value of a shell's --servers option. None under `raftudp up`, whose cluster is found
     without it.
     """
     is_found_up: bool = False

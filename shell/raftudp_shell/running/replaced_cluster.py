@@ -24,7 +24,8 @@ def places_after_restart(client: Client, places: Places) -> Places:
     if not places.is_found_up:
         return places
 
-    if (up := up_at(places.servers_option)) is not None:
+    servers = places.servers_option
+    if servers is not None and (up := up_at(servers)) is not None:
         if state_of(client).is_unrelated_up(up):
             raise NotDone(
                 "`raftudp up` now runs another cluster, because its --data-directory has changed."

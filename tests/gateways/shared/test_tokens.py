@@ -11,6 +11,7 @@ from raftudp.errors import ConfigurationError, NotDone
 from raftudp.formats.encoding.stored_tokens import TokenHash
 from raftudp.gateways.shared.access import management
 from raftudp.gateways.shared.access.management import (
+    Expiry,
     add_token,
     list_tokens,
     remove_one_token,
@@ -68,7 +69,7 @@ def test_a_name_is_added_and_removed_once(client: Any) -> None:
 def test_a_rotation_has_two_tokens_and_leaves_one(client: Any, is_old: bool) -> None:
     """An expired token does not count."""
     add_token(client, "app", RIGHTS, expires_s=1)
-    old, new = (hash_of(rotate_token(client, "app", "never")[0]) for _ in range(2))
+    old, new = (hash_of(rotate_token(client, "app", Expiry.NEVER)[0]) for _ in range(2))
     with pytest.raises(NotDone, match="two tokens already"):
         rotate_token(client, "app")
     assert hashes(client) == [old, new]

@@ -255,18 +255,18 @@ class EtcdCaller:
                     raise
             await asyncio.sleep(RETRY_S)
 
-    def may_read(self, key: bytes, end: bytes) -> None:
+    def require_read_right(self, key: bytes, end: bytes) -> None:
         """Refuse the call unless the token may read the whole range."""
         if not covers(self.known.identity.rights.read, key, end):
             raise EtcdError(*failures.DENIED) from self._denial(KeyRight.READ, key, end)
 
-    def may_write(self, key: bytes, end: bytes) -> None:
+    def require_write_right(self, key: bytes, end: bytes) -> None:
         """Refuse the call unless the token may write the whole range."""
         if not covers(self.known.identity.rights.write, key, end):
             raise EtcdError(*failures.DENIED) from self._denial(KeyRight.WRITE, key, end)
 
-    def may_watch(self, key: bytes, end: bytes) -> None:
-        """Like `may_read`, but also log the refusal, because it does not end the call."""
+    def require_watch_right(self, key: bytes, end: bytes) -> None:
+        """Like `require_read_right`, but also log the refusal, because it does not end the call."""
         if not covers(self.token.rights.read, key, end):
             denial = self._denial(KeyRight.READ, key, end)
             address = self.origin.address

@@ -110,7 +110,7 @@ async def hash_keys(caller: EtcdCaller, request: Proto) -> Proto:
     """Maintenance.HashKV: return the checksum of all keys at a revision. Unlike etcd's, it covers
     no earlier versions, so compactions don't change it.
     """
-    caller.may_read(b"", NO_END)
+    caller.require_read_right(b"", NO_END)
     found, current = await caller.shared.key_hashes.at(max(request.revision, 0))
     response = caller.response(pb.HashKVResponse, current)
     response.hash = found.value
@@ -121,7 +121,7 @@ async def hash_keys(caller: EtcdCaller, request: Proto) -> Proto:
 
 async def hash_all(caller: EtcdCaller, _request: Proto) -> Proto:
     """Maintenance.Hash: the hash of `hash_keys` at the current revision."""
-    caller.may_read(b"", NO_END)
+    caller.require_read_right(b"", NO_END)
     found, _ = await caller.shared.key_hashes.at(0)
     response = caller.response(pb.HashResponse, found.revision)
     response.hash = found.value

@@ -66,7 +66,7 @@ def read_range(caller: EtcdCaller, request: Proto) -> Plan | Later:
     """KV.Range: check the caller's rights, and plan the read of a key or a range of keys."""
     wanted = range_of(request)
     stale = request.serializable
-    caller.may_read(wanted.key, wanted.end)
+    caller.require_read_right(wanted.key, wanted.end)
     if wanted.end and (wanted.limit != 1 or ranges.needs_all(wanted)):
         return Later(read_many, caller, wanted, stale=stale)
     read = caller.space.range_request(wanted, stale=stale)
@@ -116,7 +116,7 @@ def put(caller: EtcdCaller, request: Proto) -> Plan:
     if has_options or not USER_KEYS.shows(key):
         steps = _put(request)
         return _plan(caller, Txn((), steps), request, _permit(caller, steps), change)
-    caller.may_write(key, b"")
+    caller.require_write_right(key, b"")
     return Plan(PlainPut(key, value), partial(_written, caller), change)
 
 
@@ -242,7 +242,7 @@ async def compact(caller: EtcdCaller, request: Proto) -> Proto:
     """KV.Compact: compact the history up to a revision. That can end other callers' watches, so the
     token must be able to write all keys.
     """
-    caller.may_write(b"", NO_END)
+    caller.require_write_right(b"", NO_END)
     async with caller.known.audited(Operation.COMPACT):
         revision = await caller.space.compact(max(request.revision, 0))
     return caller.response(pb.CompactionResponse, revision)
@@ -387,10 +387,10 @@ def _permit(caller: EtcdCaller, parts: Iterable[Compare | Step]) -> Prefixes | N
     has_lease = False
     for part in parts:
         if isinstance(part, PutKey):
-            caller.may_write(part.key, b"")
+            caller.require_write_right(part.key, b"")
             has_lease = has_lease or bool(part.lease)
         elif isinstance(part, DeleteRange):
-            caller.may_write(*part)
+            caller.require_write_right(*part)
         elif not isinstance(part, Refuse):
-            caller.may_read(part.key, part.end)
+            caller.require_read_right(part.key, part.end)
     return caller.lease_prefixes() if has_lease else None

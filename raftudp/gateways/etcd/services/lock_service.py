@@ -187,7 +187,7 @@ async def _send_leader(
     try:
         await caller.share.take(work_of(len(item.value)))
         await caller.confirm_with_patience()
-        caller.may_read(item.key, b"")
+        caller.require_read_right(item.key, b"")
         await stream.send(_leader_response(caller, item, revision))
     finally:
         unsent.remove(reading, reading.size_bytes)
@@ -233,7 +233,7 @@ async def _wait_until_first(
         await _as_stream(caller, caller.shared.lock_queues.wait_for_turn(prefix, entry.place))
         await caller.share.take(CALL_WORK)
         await caller.confirm()
-        caller.may_write(entry.item.key, b"")
+        caller.require_write_right(entry.item.key, b"")
         item, revision = await _read(caller, entry.place)  # the queue may be behind
     if item is None:
         raise EtcdError(*failures.SESSION_EXPIRED)
@@ -326,7 +326,7 @@ def _prefix_of(caller: EtcdCaller, name: bytes) -> bytes:
     if len(name) >= KEY_BYTES_MAXIMUM:
         raise EtcdError(*failures.TOO_LARGE)
     prefix = name + b"/"
-    caller.may_read(prefix, prefix_end(prefix))
+    caller.require_read_right(prefix, prefix_end(prefix))
     return prefix
 
 
@@ -335,7 +335,7 @@ def _check_key(caller: EtcdCaller, key: bytes) -> None:
         raise EtcdError(Code.UNKNOWN, failures.EMPTY_KEY[1])
     if len(key) > KEY_BYTES_MAXIMUM:
         raise EtcdError(*failures.TOO_LARGE)
-    caller.may_write(key, b"")
+    caller.require_write_right(key, b"")
 
 
 def _leader_test(caller: EtcdCaller, request: Proto) -> Compare:
@@ -343,7 +343,7 @@ def _leader_test(caller: EtcdCaller, request: Proto) -> Compare:
         raise EtcdError(*failures.NO_LEADER_FIELD)
     key = request.leader.key
     _check_key(caller, key)
-    caller.may_read(key, b"")
+    caller.require_read_right(key, b"")
     return Compare(key, b"", Target.CREATE, Relation.EQUAL, request.leader.rev)
 
 

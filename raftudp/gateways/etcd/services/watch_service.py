@@ -410,7 +410,7 @@ class _Watches:
             return failures.COMPACTED[1]
 
         try:
-            self.caller.may_watch(key, end)
+            self.caller.require_watch_right(key, end)
             # A range can begin or end just after the longest key.
             bytes_maximum = KEY_BYTES_MAXIMUM + 1 if end else KEY_BYTES_MAXIMUM
             if max(len(key), len(end)) > bytes_maximum:

@@ -7,6 +7,7 @@ from typing import Final
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.common.sentences import Names
 from raftudp.diagnosis.advice import ELECTION, WORKS
+from raftudp.diagnosis.causes import Cause
 from raftudp.diagnosis.cluster_rules.local_processes import add_process_problems
 from raftudp.diagnosis.cluster_rules.order import diagnose_cluster
 from raftudp.diagnosis.commands import INIT
@@ -19,12 +20,12 @@ from raftudp.operations.local.controls import ControlAction, Faults, RunningActi
 from raftudp.timeline.lanes import STARTING
 
 _ROLES: Final[dict[ReplicaRole, str]] = {"blank": "empty", "learner": "catching up"}
-_WITHOUT_MAJORITY: Final = {"members-down", "members-catching-up", "quorum-lost"}
+_WITHOUT_MAJORITY: Final = {Cause.MEMBERS_DOWN, Cause.MEMBERS_CATCHING_UP, Cause.QUORUM_LOST}
 """The values of `Finding.cause` which mean that there is no majority. The page then shows no
 leader, because a server that still claims to lead will step down.
 """
-_PASSING: Final = {"catching-up", "members-catching-up"}
-_MAJORITY_GONE: Final = Finding("members-down", "Too few members are left for a majority.")
+_PASSING: Final = {Cause.CATCHING_UP, Cause.MEMBERS_CATCHING_UP}
+_MAJORITY_GONE: Final = Finding.of(Cause.MEMBERS_DOWN, "Too few members are left for a majority.")
 _PROGRESS: Final = {
     ControlAction.RECOVER: "The cluster is being recovered with the data of {servers}.",
     ControlAction.INIT: "A new cluster is being created.",
@@ -71,7 +72,7 @@ def cluster_view(
 
     if severity is _Severity.ERROR and running is not None and running.action in _PROGRESS:
         problem = _PROGRESS[running.action].format(servers=Names(running.names))
-        why = _why(Finding("catching-up", problem))
+        why = _why(Finding.of(Cause.CATCHING_UP, problem))
     else:
         why = _why(finding) | ({} if faults is None else _button(finding, faults))
 
@@ -102,7 +103,7 @@ def _while_starting(names: Names, evidence: Evidence, *, works: bool) -> Finding
     problem = f"{names} {names:is|are} starting."
     if works:
         problem = f"The cluster works, and {problem}"
-    return add_process_problems(Finding("catching-up", problem), evidence)
+    return add_process_problems(Finding.of(Cause.CATCHING_UP, problem), evidence)
 
 
 def _why(finding: Finding) -> JsonObject:

@@ -6,7 +6,8 @@ import time
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import Final, Literal
+from enum import StrEnum
+from typing import Final
 
 from raftudp.client.blocking_client import Client
 from raftudp.core.store.keys.visibility import USER_KEYS
@@ -32,12 +33,17 @@ from raftudp.limits import (
     TOKEN_RECORD_PREFIX,
 )
 
-NEVER: Final = "never"
 ALL_RIGHTS_ADVICE: Final = (
     "After a loss of the cluster's data, that includes names that had limited rights. Declare the"
     " certificates in --users-file, and don't use --anonymous-token administrator: see"
     " raftudp/docs/reference/access.md#who-gets-in"
 )
+
+
+class Expiry(StrEnum):
+    """An end of a token that is not a time. Its value is the word after `--expires`."""
+
+    NEVER = "never"
 
 
 def rights_from(read: Sequence[str], write: Sequence[str], others: Iterable[Right]) -> Rights:
@@ -109,7 +115,7 @@ def _mark(client: Client, name: str) -> None:
 
 
 def rotate_token(
-    client: Client, name: str, expires_s: int | Literal["never"] | None = None
+    client: Client, name: str, expires_s: int | Expiry | None = None
 ) -> tuple[str, tuple[TokenHash, ...]]:
     """Add a token with the same rights. An earlier one stays, unless it has expired. Without
     `expires_s`, the new token gets the lifetime of the latest one.
@@ -133,7 +139,7 @@ def rotate_token(
         if expires_s is None:
             added = _with_same_lifetime(token, record)
         else:
-            added = _ending_at(token, None if expires_s == NEVER else expires_s)
+            added = _ending_at(token, None if expires_s is Expiry.NEVER else expires_s)
         hashes = (*valid, added)
         return encode_record(replace(record, hashes=hashes))
 
