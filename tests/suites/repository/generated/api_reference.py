@@ -161,14 +161,16 @@ def members(kind: type) -> dict[str, tuple[str, str]]:
         if is_elsewhere or not base.__module__.startswith("raftudp."):
             continue
         body = definition(base).body
-        found |= {name: (text, docstring) for name, text, docstring in attributes(body)}
+        declared = {name: (text, docstring) for name, text, docstring in attributes(body)}
+        found |= declared
         overloads: dict[str, list[str]] = {}
         for node in body:
             if not isinstance(node, Function):
                 continue
             name = kind.__name__ if node.name == "__init__" else node.name
             if node.name == "__init__":
-                found |= {name: (text, about) for name, text, about in attributes(node.body)}
+                assigned = {name: (text, about) for name, text, about in attributes(node.body)}
+                found |= assigned | declared
             if node.name != "__init__" or name in CREATED_BY_USERS:
                 declaration = with_values(signature(node, name), base)
                 if "Mirror" in kind.__name__:
