@@ -22,7 +22,7 @@ class _Cause(NamedTuple):
 
     name: Name
     """The name of the causing events."""
-    candidate: str
+    candidate: str | None
     needed_count: int
     """How many such events must have happened."""
 
@@ -33,7 +33,7 @@ def in_causal_order(events: Sequence[Event], servers: int, tolerance_us: int) ->
     """
     ordered = list(events)
     for _ in range(_LINKS):
-        times_us: dict[tuple[str, str, int], list[int]] = defaultdict(list)
+        times_us: dict[tuple[str, str | None, int], list[int]] = defaultdict(list)
         for event in ordered:
             candidate = event.other if event.name == Name.GRANT_VOTE else event.server
             times_us[event.name, candidate, event.term].append(event.at_us)

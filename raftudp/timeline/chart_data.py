@@ -18,6 +18,10 @@ def chart_data(
     """
     lane = {server: place for place, server in enumerate(servers)}
     sentences, outages = story(events, end_us)
+
+    def other_lane(event: Event) -> int:
+        return -1 if event.other is None else lane.get(event.other, -1)
+
     return {
         "duration": end_us + margin_us - zero_us,
         "servers": servers,
@@ -32,7 +36,7 @@ def chart_data(
         "events": [
             (
                 *(event.at_us - zero_us, lane[event.server], kind_of(event), event.term),
-                *(event.log_index, lane.get(event.other, -1), event.text),
+                *(event.log_index, other_lane(event), event.text),
             )
             for event in events
             if event.name != OBSERVED

@@ -98,7 +98,7 @@ def _last_signs_us(
     for leader, term, _, events in leaderships:
         for event in events:
             is_leaders = event.server == leader and event.name not in {*ROLES, *BEFORE_STARTED}
-            is_leading = is_leaders and records[leader].at(event.at_us - 1).role is Role.LEADS
+            is_leading = is_leaders and records[event.server].at(event.at_us - 1).role is Role.LEADS
             if event.name in {Name.FOLLOW, Name.BECOME_LEADER}:
                 signs_us[event.term] = event.at_us
             elif is_leading or event.name.startswith(ABOUT_MEMBER):
@@ -128,7 +128,7 @@ def _vacancies(records: Mapping[str, Record], leaderships: list[Leadership]) -> 
         if leaderships[-1].events[-1].at_us < noticed_us:
             continue  # the logs end before a leader would have reported the server
 
-        leader = records.get(current.leader) if current else None
+        leader = records.get(current.leader) if current and current.leader else None
         pause = leader.at(at_us).absence(Name.PAUSED) if leader else None
         sign_us = max(signs_us.get(campaign.term, -NEVER), unknown_leader_us)
         if sign_us >= at_us and not (pause and pause.to_us > noticed_us):
@@ -183,7 +183,7 @@ def _unnoticed_crash(
     current = leaderships[bisect_right(leaderships, unnoticed_us, key=attrgetter("from_us")) - 1]
 
     # A leader that ran before and after the restart would have reported a longer silence.
-    if leader := records.get(current.leader):
+    if current.leader is not None and (leader := records.get(current.leader)):
         statuses = leader.during(unnoticed_us, end.start_us)
         has_led = all(one.role is Role.LEADS and not one.absences for one in statuses)
         later = record.during(end.start_us, current.events[-1].at_us)
@@ -196,5 +196,5 @@ def _crashed(end: _End, at_us: int, *, is_earliest: bool) -> Event:
     when = " at this time or later" if is_earliest else ""
     text = f"{end.last.server} ended without a log line{when}: killed, crashed, paused or cut off."
     return end.last._replace(
-        at_us=at_us, name=Name.CRASHED, text=text, other="", state="", is_earliest=is_earliest
+        at_us=at_us, name=Name.CRASHED, text=text, other=None, state=None, is_earliest=is_earliest
     )

@@ -1,10 +1,27 @@
 """The timeline data that only a simulation has: messages, election timers and Raft logs."""
 
 from collections.abc import Sequence
-from typing import Literal, NamedTuple
+from enum import StrEnum, auto
+from typing import NamedTuple
 
-type MessageKind = Literal["election", "entries", "heartbeat", "membership"]
-type Mark = Literal["answer", "refusal", "lost", "again"]
+
+class MessageKind(StrEnum):
+    """What a message between servers is for."""
+
+    ELECTION = auto()
+    ENTRIES = auto()
+    HEARTBEAT = auto()
+    MEMBERSHIP = auto()
+
+
+class Mark(StrEnum):
+    """A property of a message that changes how its arrow is drawn."""
+
+    ANSWER = auto()
+    REFUSAL = auto()
+    LOST = auto()
+    AGAIN = auto()
+    """The message repeats an earlier one."""
 
 
 class Arrow(NamedTuple):

@@ -9,7 +9,7 @@ from raftudp.timeline.timing import Timing
 NOTHING: Final = -1
 """The value of `Event.term` or `Event.log_index` for an event that has no term or log index."""
 OBSERVED: Final = "observed"
-"""The name of an event that records a server's role in `Event.state`, as seen by the dashboard or
+"""The name of an event that records a server's role in `Event.role`, as seen by the dashboard or
 the simulator. The chart shows the role, but draws no symbol for the event.
 """
 ABOUT_MEMBER: Final = "member_"
@@ -70,6 +70,21 @@ class Name(StrEnum):
     WIPED = auto()
 
 
+class LaneRole(StrEnum):
+    """The role that the chart shows for a server. The page selects its colour by this."""
+
+    LEADER = "leader"
+    CANDIDATE = "candidate"
+    PRE_CANDIDATE = "pre-candidate"
+    """The server asks for pre-votes, and is still in its old term."""
+    FOLLOWER = "follower"
+    JOINING = "joining"
+    """The server is empty or catches up, and is not yet known to be a voting member."""
+    STARTING = "starting"
+    """The server's process has begun, and may still read its data directory."""
+    DOWN = "down"
+
+
 class Event(NamedTuple):
     """Something that happened on one server."""
 
@@ -81,12 +96,14 @@ class Event(NamedTuple):
     """What happened, in a sentence."""
     term: int = NOTHING
     log_index: int = NOTHING
-    other: str = ""
+    other: str | None = None
     """The name of a second server that the event concerns, such as the candidate that got a vote or
-    the leader that is followed. Empty if there is none.
+    the leader that is followed. None if there is none.
     """
-    state: str = ""
-    """The server's new state in the event `state`, or its role in an `OBSERVED` event."""
+    state: str | None = None
+    """The server's new state in the event `state`. A log may have states of other releases."""
+    role: LaneRole | None = None
+    """The server's role in an `OBSERVED` event."""
     is_warning: bool = False
     duration_us: int = 0
     """How long the process was paused before the event `stood_still`."""

@@ -4,40 +4,27 @@ from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
 from raftudp.formats.wire.replica_states import READY
-from raftudp.timeline.events import NOTHING, OBSERVED, Event, Name
+from raftudp.timeline.events import NOTHING, Event, LaneRole, Name
 
-LEADER: Final = "leader"
-CANDIDATE: Final = "candidate"
-PRE_CANDIDATE: Final = "pre-candidate"
-"""The role of a server that asks for pre-votes, and is still in its old term."""
-FOLLOWER: Final = "follower"
-JOINING: Final = "joining"
-"""The role that the chart shows for a server that is empty or catches up, and is not yet known to
-be a voting member.
-"""
-STARTING: Final = "starting"
-"""The role of a server whose process has begun, and may still read its data directory."""
-DOWN: Final = "down"
-
-ROLES: Final[Mapping[str, str]] = {
-    Name.CRASHED: DOWN,
-    Name.STOPPED: DOWN,
-    Name.KILLED: DOWN,
-    Name.WIPED: DOWN,
-    Name.PAUSED: DOWN,
-    Name.UNREACHABLE: DOWN,
-    Name.STARTED: STARTING,
-    Name.INCARNATION: JOINING,
-    Name.OVER: JOINING,
-    Name.BIND: FOLLOWER,
-    Name.RESUME: FOLLOWER,
-    Name.FOLLOW: FOLLOWER,
-    Name.STEP_DOWN: FOLLOWER,
-    Name.UPDATE_TERM: FOLLOWER,
-    Name.GRANT_VOTE: FOLLOWER,
-    Name.PRE_CAMPAIGN: PRE_CANDIDATE,
-    Name.TIMEOUT: CANDIDATE,
-    Name.BECOME_LEADER: LEADER,
+ROLES: Final[Mapping[str, LaneRole]] = {
+    Name.CRASHED: LaneRole.DOWN,
+    Name.STOPPED: LaneRole.DOWN,
+    Name.KILLED: LaneRole.DOWN,
+    Name.WIPED: LaneRole.DOWN,
+    Name.PAUSED: LaneRole.DOWN,
+    Name.UNREACHABLE: LaneRole.DOWN,
+    Name.STARTED: LaneRole.STARTING,
+    Name.INCARNATION: LaneRole.JOINING,
+    Name.OVER: LaneRole.JOINING,
+    Name.BIND: LaneRole.FOLLOWER,
+    Name.RESUME: LaneRole.FOLLOWER,
+    Name.FOLLOW: LaneRole.FOLLOWER,
+    Name.STEP_DOWN: LaneRole.FOLLOWER,
+    Name.UPDATE_TERM: LaneRole.FOLLOWER,
+    Name.GRANT_VOTE: LaneRole.FOLLOWER,
+    Name.PRE_CAMPAIGN: LaneRole.PRE_CANDIDATE,
+    Name.TIMEOUT: LaneRole.CANDIDATE,
+    Name.BECOME_LEADER: LaneRole.LEADER,
 }
 """Maps an event's name to the role that the chart shows for the server after that event. A joining
 server keeps its role at the events in `_ALSO_WITHOUT_VOTE`.
@@ -59,7 +46,7 @@ class Span(NamedTuple):
     server: str
     from_us: int
     to_us: int
-    role: str
+    role: LaneRole
     term: int
 
 
@@ -107,26 +94,26 @@ def cuts(events: Iterable[Event], end_us: int) -> list[Cut]:
     return [*healed, *lasting.values()]
 
 
-def _after(event: Event, before: Span | None) -> tuple[str, int]:
+def _after(event: Event, before: Span | None) -> tuple[LaneRole, int]:
     """The role and the term of a server after an event."""
-    role = FOLLOWER if before is None else before.role
+    role = LaneRole.FOLLOWER if before is None else before.role
     term = 0 if before is None else before.term
 
-    if event.name == OBSERVED:
-        return event.state, event.term
+    if event.role is not None:
+        return event.role, event.term
     if event.name == Name.STARTED:
-        return STARTING, 0
-    if role == STARTING and event.name in {*ROLES, Name.STATE}:
-        role = JOINING
+        return LaneRole.STARTING, 0
+    if role == LaneRole.STARTING and event.name in {*ROLES, Name.STATE}:
+        role = LaneRole.JOINING
     if event.name in _SAME_ROLE or (event.name == Name.STATE and event.state != READY):
         return role, term
     if event.name in {Name.INCARNATION, Name.OVER}:
-        return JOINING, 0
+        return LaneRole.JOINING, 0
 
-    if role == DOWN and event.name not in ROLES:
-        role = JOINING
-    if event.name == Name.STATE and role == JOINING:
-        role = FOLLOWER
-    if event.name in ROLES and not (role == JOINING and event.name in _ALSO_WITHOUT_VOTE):
+    if role == LaneRole.DOWN and event.name not in ROLES:
+        role = LaneRole.JOINING
+    if event.name == Name.STATE and role == LaneRole.JOINING:
+        role = LaneRole.FOLLOWER
+    if event.name in ROLES and not (role == LaneRole.JOINING and event.name in _ALSO_WITHOUT_VOTE):
         role = ROLES[event.name]
     return role, term if event.term == NOTHING else event.term

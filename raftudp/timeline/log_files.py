@@ -225,7 +225,8 @@ def _event(facts: Mapping[str, Any]) -> Event | None:
 
 def _timing(facts: Mapping[str, Any]) -> Timing:
     """The times for the election timeouts in a line. Only `started` has them."""
-    found = _TIMEOUTS.fullmatch(_text(facts, "election_timeout_ms"))
+    timeouts = _text(facts, "election_timeout_ms")
+    found = None if timeouts is None else _TIMEOUTS.fullmatch(timeouts)
     if found is None:
         return Timing()
 
@@ -233,9 +234,10 @@ def _timing(facts: Mapping[str, Any]) -> Timing:
     return Timing(election_us=1_000 * shortest_ms, quorum_us=2_000 * longest_ms)
 
 
-def _text(facts: Mapping[str, Any], name: str) -> str:
+def _text(facts: Mapping[str, Any], name: str) -> str | None:
+    """The text in the field `name`. None if the field is missing, empty or of another type."""
     value = facts.get(name)
-    return value if isinstance(value, str) else ""
+    return value if isinstance(value, str) and value else None
 
 
 def _number(facts: Mapping[str, Any], name: str) -> int:

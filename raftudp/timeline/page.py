@@ -3,6 +3,7 @@
 import html
 import json
 from collections.abc import Sequence
+from enum import StrEnum, auto
 from typing import Final, NamedTuple
 
 from raftudp.timeline.bundle import bundle
@@ -17,17 +18,25 @@ messages between servers.
 """
 
 
+class AxisUnit(StrEnum):
+    """The unit of the chart's time axis."""
+
+    TIME = auto()
+    STEP = auto()
+    """Each 1,000 microseconds stand for one step of a scripted scene."""
+
+
 class Note(NamedTuple):
     """The explanation that the page shows for one step of a scripted simulation."""
 
     at_us: int
     text: str
-    subject: str = ""
+    subject: str | None = None
     """The text of the Raft log entry that this step is about, which the page highlights in the
-    servers' logs. Empty if there is none.
+    servers' logs. None if there is none.
     """
-    verdict: str = ""
-    """A sentence that the page shows in red before `text`; empty if there is none."""
+    verdict: str | None = None
+    """A sentence that the page shows in red before `text`; None if there is none."""
     continues: bool = False
     """Whether the chart keeps the previous step's period in view during this step, instead of
     showing only this step's.
@@ -45,10 +54,7 @@ class Timeline(NamedTuple):
     shows the time since the first event instead of the time of day.
     """
     notes: Sequence[Note] = ()
-    unit: str = "time"
-    """The unit of the chart's time axis: `time`, or `step` if each 1,000 microseconds stand for one
-    step of a scripted scene.
-    """
+    unit: AxisUnit = AxisUnit.TIME
     comment: str = ""
     details: Details = Details()
     end_us: int = 0
@@ -74,12 +80,18 @@ def page(timeline: Timeline) -> str:
         "start": None if timeline.start_us is None else timeline.start_us + first_us,
         "unit": timeline.unit,
         "comment": comment.strip(),
-        "notes": [(max(0, at_us - first_us), *texts) for at_us, *texts in timeline.notes],
+        "notes": [_note_data(note, first_us) for note in timeline.notes],
     }
 
     files = ("page.css", "logs.js", "steps.js", "page.js")
     title = html.escape(timeline.title)
     return bundle(__package__, files, TITLE=title, DATA=_script_data(data)).html
+
+
+def _note_data(note: Note, zero_us: int) -> tuple[object, ...]:
+    """A note as `web/steps.js` reads it, with empty texts for those that are missing."""
+    at_us = max(0, note.at_us - zero_us)
+    return at_us, note.text, note.subject or "", note.verdict or "", note.continues
 
 
 def _most_important(events: Sequence[Event]) -> tuple[Sequence[Event], str]:

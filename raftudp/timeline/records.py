@@ -11,8 +11,7 @@ from operator import attrgetter
 from typing import Final, NamedTuple
 
 from raftudp.formats.wire.replica_states import NO_QUORUM, READY
-from raftudp.timeline.events import OBSERVED, Event, Name
-from raftudp.timeline.lanes import CANDIDATE, LEADER, PRE_CANDIDATE
+from raftudp.timeline.events import Event, LaneRole, Name
 
 NEVER: Final = 1 << 62
 FIRST_TERM: Final = 0
@@ -152,16 +151,18 @@ class Record:
 
 def _finds_leader(event: Event) -> bool:
     """Whether the server leads or follows after this event."""
-    return event.name in {Name.BECOME_LEADER, Name.FOLLOW} or event.state in {READY, LEADER}
+    is_seen = event.state == READY or event.role is LaneRole.LEADER
+    return is_seen or event.name in {Name.BECOME_LEADER, Name.FOLLOW}
 
 
 def _misses_leader(event: Event) -> bool:
     """Whether the server hears no leader after this event."""
-    return event.name == Name.PRE_CAMPAIGN or event.state in {NO_QUORUM, PRE_CANDIDATE, CANDIDATE}
+    is_campaigning = event.role in {LaneRole.PRE_CANDIDATE, LaneRole.CANDIDATE}
+    return is_campaigning or event.name == Name.PRE_CAMPAIGN or event.state == NO_QUORUM
 
 
 def _role_after(event: Event, status: Status) -> Status:
-    if event.name == Name.BECOME_LEADER or event.state == LEADER:
+    if event.name == Name.BECOME_LEADER or event.role is LaneRole.LEADER:
         return status._replace(role=Role.LEADS, lost=None, campaign=None)
     if _finds_leader(event) and (event.name == Name.FOLLOW or status.role is not Role.LEADS):
         return status._replace(role=Role.FOLLOWS, lost=None, campaign=None)
@@ -180,8 +181,8 @@ def _role_after(event: Event, status: Status) -> Status:
 class Leadership(NamedTuple):
     """The time from one leader's election to the next one's."""
 
-    leader: str
-    """Empty for the time before the first election that the events show."""
+    leader: str | None
+    """None for the time before the first election that the events show."""
     term: int | None
     """None if the leader is not known."""
     from_us: int
@@ -203,7 +204,7 @@ def records_of(events: Sequence[Event]) -> tuple[dict[str, Record], list[Leaders
             records[event.server].events.append(event)
 
             is_report = event.name in {Name.MEMBER_SILENT, Name.MEMBER_ANSWERS, Name.CLUSTER_WHOLE}
-            if is_report and leader not in {"", event.server}:
+            if is_report and leader not in {None, event.server}:
                 continue  # a leader that was cut off and replaced hears nobody
 
             if event.name == Name.CLUSTER_WHOLE:
@@ -220,11 +221,11 @@ def records_of(events: Sequence[Event]) -> tuple[dict[str, Record], list[Leaders
 def _leaderships(events: Sequence[Event]) -> list[Leadership]:
     """A leadership begins with its election or, if no event shows that, with its first sign."""
     elected = {(event.server, event.term) for event in events if event.name == Name.BECOME_LEADER}
-    found = [Leadership("", None, -NEVER, [])]
+    found = [Leadership(None, None, -NEVER, [])]
     term = FIRST_TERM
     for event in events:
         leader = event.other if event.name == Name.FOLLOW else event.server
-        is_sign = event.name == Name.FOLLOW or (event.name == OBSERVED and event.state == LEADER)
+        is_sign = event.name == Name.FOLLOW or event.role is LaneRole.LEADER
         is_new = is_sign and event.term > term and (leader, event.term) not in elected
         if is_new or event.name == Name.BECOME_LEADER:
             term = event.term

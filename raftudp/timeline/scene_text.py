@@ -3,7 +3,7 @@
 import textwrap
 from collections.abc import Iterable, Iterator
 
-from raftudp.timeline.details import Arrow, LogEnd
+from raftudp.timeline.details import Arrow, LogEnd, Mark
 from raftudp.timeline.events import NOTHING
 from raftudp.timeline.page import Timeline
 
@@ -43,7 +43,7 @@ def wrap_lines(lines: Iterable[str], width: int) -> Iterator[str]:
 
 
 def _arrow_line(arrow: Arrow) -> str:
-    lost = " (lost)" if "lost" in arrow.marks else ""
+    lost = " (lost)" if Mark.LOST in arrow.marks else ""
     return f"  {f'{arrow.sender} -> {arrow.receiver}':11}{arrow.label}{lost}"
 
 

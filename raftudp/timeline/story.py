@@ -124,9 +124,10 @@ class _Period(NamedTuple):
     end_us: int
     """The end of the whole story."""
 
-    def status(self, server: str, at_us: int) -> Status:
-        """The status of a server, whose log may be missing."""
-        return self.records.get(server, Record(is_running=False)).at(at_us)
+    def status(self, server: str | None, at_us: int) -> Status:
+        """The status of a server, whose name may be unknown and whose log may be missing."""
+        record = None if server is None else self.records.get(server)
+        return (record or Record(is_running=False)).at(at_us)
 
     def leader_status(self, at_us: int) -> Status:
         return self.status(self.leadership.leader, at_us)
@@ -203,7 +204,8 @@ def _tell_absences(server: str, record: Record, end_us: int) -> Iterator[Sentenc
 
 def _loss_text(event: Event) -> str | None:
     """The sentence for an event that reports the loss of the cluster's data; None for others."""
-    return _LOSSES.get(QUORUM_LOST if event.name == Name.QUORUM_LOST else event.state)
+    state = QUORUM_LOST if event.name == Name.QUORUM_LOST else event.state
+    return None if state is None else _LOSSES.get(state)
 
 
 def _facts(leadership: Leadership) -> Iterator[Sentence]:
@@ -211,34 +213,35 @@ def _facts(leadership: Leadership) -> Iterator[Sentence]:
     for event in leadership.events:
         if event.name in _FACTS:
             severity, text = _FACTS[event.name]
-            text = text.format(server=event.server, other=event.other)
+            text = text.format(server=event.server, other=event.other or "")
             yield Sentence(event.at_us, event.at_us, severity, text)
         elif (loss := _loss_text(event)) and loss != told_loss:
             told_loss = loss
             yield Sentence(event.at_us, event.at_us, Severity.ERROR, loss)
 
 
-def _successor(leadership: Leadership) -> str:
-    """The server to which the leader was handing over in the end; empty if there is none."""
+def _successor(leadership: Leadership) -> str | None:
+    """The server to which the leader was handing over in the end; None if there is none."""
     for event in reversed(leadership.events):
         if event.name == Name.TIMEOUT and event.other and event.other == leadership.leader:
             return event.server  # a leader that has stopped may not have told it
         if event.name in {Name.TRANSFER, Name.TRANSFER_ENDED} and event.server == leadership.leader:
-            return event.other if event.name == Name.TRANSFER else ""
-    return ""
+            return event.other if event.name == Name.TRANSFER else None
+    return None
 
 
 def _election_text(
     old: Leadership, new: Leadership, records: Mapping[str, Record], *, is_handover: bool
 ) -> str:
+    leader = new.leader or ""  # a damaged line names nobody
     if is_handover:
-        return f"{old.leader} handed over to {new.leader}, the leader of term {new.term}"
+        return f"{old.leader or ''} handed over to {leader}, the leader of term {new.term}"
     if new.events[0].name != Name.BECOME_LEADER:
-        return f"{new.leader} leads term {new.term}"
+        return f"{leader} leads term {new.term}"
 
     voters = _voters(old, new, records)
     by = f" by {listed([*sorted(voters), 'itself'])}" if voters else ""
-    return f"{new.leader} was elected for term {new.term}{by}"
+    return f"{leader} was elected for term {new.term}{by}"
 
 
 def _voters(old: Leadership, new: Leadership, records: Mapping[str, Record]) -> list[str]:
@@ -339,7 +342,9 @@ def _joined(gaps: Iterable[_Gap]) -> list[_Gap]:
     return joined
 
 
-def _tell_gap(gap: _Gap, records: Mapping[str, Record], leader: str) -> Iterator[Sentence | Outage]:
+def _tell_gap(
+    gap: _Gap, records: Mapping[str, Record], leader: str | None
+) -> Iterator[Sentence | Outage]:
     logged = {server: record.at(gap.to_us) for server, record in records.items() if record.events}
     is_shut_down = gap.ending is None and all(
         status.absence(Name.STOPPED) for status in logged.values()
@@ -362,7 +367,7 @@ def _tell_gap(gap: _Gap, records: Mapping[str, Record], leader: str) -> Iterator
     yield outage
 
 
-def _reasons(gap: _Gap, records: Mapping[str, Record], leader: str) -> list[str]:
+def _reasons(gap: _Gap, records: Mapping[str, Record], leader: str | None) -> list[str]:
     """Name each server that was absent during the gap, and those that the network kept apart."""
     absent = defaultdict(list)
     for server, record in sorted(records.items()):
@@ -385,7 +390,7 @@ def _reasons(gap: _Gap, records: Mapping[str, Record], leader: str) -> list[str]
     if len(apart) > max(1, len(members) // 2):
         reasons.append(f"{listed(apart)} did not {'all ' if apart[2:] else ''}reach each other")
 
-    if reasons or leader not in records:
+    if reasons or leader is None or leader not in records:
         return reasons
     own = records[leader].at(gap.to_us)
     if own.lost and own.lost.name == Name.QUORUM_UNHEARD:

@@ -15,8 +15,9 @@ from raftudp.simulation.planted_bugs.scene_bugs import SCENE_BUGS
 from raftudp.simulation.schedules.scenes import BUG_SCENES, SCENES
 from raftudp.simulation.settings import Fault, Settings
 from raftudp.simulation.world import World
-from raftudp.timeline.details import LogEnd
-from raftudp.timeline.lanes import DOWN, FOLLOWER, JOINING, STARTING, cuts, spans
+from raftudp.timeline.details import LogEnd, Mark
+from raftudp.timeline.events import LaneRole
+from raftudp.timeline.lanes import cuts, spans
 from raftudp.timeline.page import Timeline
 from tests.simulation.planted_bugs.all_bugs import find_planted_bug
 
@@ -45,7 +46,7 @@ def test_figure_8() -> None:
 def test_a_lost_datagram_is_repaired() -> None:
     """Twice: a loss, a refusal of the next message, and the lost entry again."""
     arrows = [a for a in played("lost-datagram").details.arrows if "C" in (a.sender, a.receiver)]
-    marked = [arrow for arrow in arrows if set(arrow.marks) - {"answer"}]
+    marked = [arrow for arrow in arrows if set(arrow.marks) - {Mark.ANSWER}]
     assert [arrow.marks[-1] for arrow in marked] == ["lost", "refusal", "again"] * 2
     assert "x=1" in marked[2].label and "z=3" in marked[5].label
     assert sum(arrow.text.endswith("It was refused.") for arrow in arrows) == 2
@@ -81,8 +82,8 @@ def test_a_replica_without_data_has_no_vote() -> None:
     scene = played("lost-data")
     lane = [s for s in spans(scene.events, scene.end_us) if s.server == "C"]
     roles = [span.role for span in lane if span.to_us > scene.notes[0].at_us]
-    assert roles[:3] == [FOLLOWER, DOWN, STARTING]
-    assert set(roles[3:-1]) == {JOINING} and roles[-1] == FOLLOWER
+    assert roles[:3] == [LaneRole.FOLLOWER, LaneRole.DOWN, LaneRole.STARTING]
+    assert set(roles[3:-1]) == {LaneRole.JOINING} and roles[-1] == LaneRole.FOLLOWER
 
 
 @pytest.mark.parametrize("bug", BUG_SCENES)
@@ -94,7 +95,7 @@ def test_without_its_bug_a_scene_breaks_nothing(bug: str) -> None:
 @pytest.mark.parametrize("name", BUG_SCENES)
 def test_the_scene_of_a_bug_ends_with_the_broken_property(name: str) -> None:
     shown, _ = bug_timeline(SCENE_BUGS[name])
-    assert shown.notes[-1].verdict.endswith(" is broken.")
+    assert (shown.notes[-1].verdict or "").endswith(" is broken.")
 
 
 def test_a_leader_that_removes_an_entry() -> None:
@@ -150,7 +151,7 @@ def test_a_recorded_run() -> None:
         run = world.timeline("", "")
         assert all(arrow.sent_us < arrow.ended_us for arrow in run.details.arrows)
         assert {span.role for span in spans(run.events, 10**9) if span.to_us == 10**9} <= {
-            FOLLOWER,
+            LaneRole.FOLLOWER,
             "leader",
         }
         seen |= {event.name for event in run.events}

@@ -16,6 +16,6 @@ def events(script: str) -> list[Event]:
     for line in script.split(";"):
         seconds, server, name, *rest = line.split()
         term = int(rest[0]) if rest else -1
-        other = "".join(rest[1:])
+        other = "".join(rest[1:]) or None
         found.append(Event(round(float(seconds) * 1e6), server, name, name, term, other=other))
     return found

@@ -1,20 +1,15 @@
 """The roles of servers."""
 
-from raftudp.timeline.events import Event
+from raftudp.timeline.events import Event, LaneRole
 from raftudp.timeline.lanes import (
-    CANDIDATE,
-    DOWN,
-    FOLLOWER,
-    JOINING,
-    LEADER,
-    PRE_CANDIDATE,
-    STARTING,
     cuts,
     spans,
 )
 
 
-def event(at_us: int, name: str, term: int = -1, server: str = "a", other: str = "") -> Event:
+def event(
+    at_us: int, name: str, term: int = -1, server: str = "a", other: str | None = None
+) -> Event:
     return Event(at_us, server, name, name, term, other=other)
 
 
@@ -33,15 +28,15 @@ def test_roles() -> None:
         event(70, "state")._replace(state="ready"),
     ]
     expected = [
-        (0, 10, STARTING, 0),
-        (10, 20, FOLLOWER, 1),
-        (20, 30, CANDIDATE, 2),
-        (30, 40, LEADER, 2),
-        (40, 50, FOLLOWER, 3),
-        (50, 60, DOWN, 3),
-        (60, 65, STARTING, 0),
-        (65, 70, JOINING, 3),
-        (70, 99, FOLLOWER, 3),
+        (0, 10, LaneRole.STARTING, 0),
+        (10, 20, LaneRole.FOLLOWER, 1),
+        (20, 30, LaneRole.CANDIDATE, 2),
+        (30, 40, LaneRole.LEADER, 2),
+        (40, 50, LaneRole.FOLLOWER, 3),
+        (50, 60, LaneRole.DOWN, 3),
+        (60, 65, LaneRole.STARTING, 0),
+        (65, 70, LaneRole.JOINING, 3),
+        (70, 99, LaneRole.FOLLOWER, 3),
     ]
     assert [span[1:] for span in spans(told, 99)] == expected
 
@@ -56,8 +51,8 @@ def test_a_pre_vote_is_no_candidacy() -> None:
         event(40, "timeout", 3),
     ]
     assert [(span.role, span.term) for span in spans(told, 99)] == [
-        *[(FOLLOWER, 2), (PRE_CANDIDATE, 2)] * 2,
-        (CANDIDATE, 3),
+        *[(LaneRole.FOLLOWER, 2), (LaneRole.PRE_CANDIDATE, 2)] * 2,
+        (LaneRole.CANDIDATE, 3),
     ]
 
 
@@ -70,4 +65,4 @@ def test_cuts() -> None:
 def test_a_server_that_logs_again_is_not_down() -> None:
     """The line about its start is missing."""
     told = [event(0, "crashed"), event(10, "state")._replace(state="ready")]
-    assert [span.role for span in spans(told, 99)] == [DOWN, FOLLOWER]
+    assert [span.role for span in spans(told, 99)] == [LaneRole.DOWN, LaneRole.FOLLOWER]

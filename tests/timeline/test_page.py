@@ -8,7 +8,7 @@ import re
 import pytest
 
 from raftudp.timeline import page as module
-from raftudp.timeline.details import Arrow, Details, LogEnd
+from raftudp.timeline.details import Arrow, Details, LogEnd, MessageKind
 from raftudp.timeline.events import Event
 from raftudp.timeline.page import Note, Timeline, page
 
@@ -63,7 +63,7 @@ def test_too_many_messages(monkeypatch: pytest.MonkeyPatch) -> None:
     """The oldest ones are left out, with the logs of their time. The page says so."""
     monkeypatch.setattr(module, "EVENTS_MAXIMUM", 2)
     times_us = (1_000, 1_100, 1_200)
-    arrows = [Arrow(at, at + 9, "b", HOSTILE, "entries", (), "x", "y") for at in times_us]
+    arrows = [Arrow(at, at + 9, "b", HOSTILE, MessageKind.ENTRIES, (), "x", "y") for at in times_us]
     details = Details(arrows, logs=[LogEnd(at, "b", 1, 0, ()) for at in times_us])
     data = data_of(page(Timeline("a title", EVENTS, details=details)))
     assert [row[0] for row in (*data["messages"], *data["logs"])] == [100, 200] * 2

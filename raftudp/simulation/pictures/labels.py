@@ -73,21 +73,21 @@ def message_label(message: Message) -> tuple[MessageKind, str]:
     """
     match message:
         case messages.RequestPreVote():
-            return "election", "pre-vote?"
+            return MessageKind.ELECTION, "pre-vote?"
         case messages.RequestVote() | messages.TimeoutNow():
-            return "election", type(message).__name__
+            return MessageKind.ELECTION, type(message).__name__
         case messages.RequestPreVoteResponse(vote_granted=is_granted):
-            return "election", "yes" if is_granted else "no"
+            return MessageKind.ELECTION, "yes" if is_granted else "no"
         case messages.RequestVoteResponse(vote_granted=is_granted):
-            return "election", "vote" if is_granted else "no vote"
+            return MessageKind.ELECTION, "vote" if is_granted else "no vote"
         case AppendEntries() | AppendEntriesResponse():
             return _replication_label(message)
         case EntryPiece() | EntryPiecesReceived():
-            return "entries", piece_text(message)
+            return MessageKind.ENTRIES, piece_text(message)
         case InstallSnapshot():
-            return "entries", "snapshot"
+            return MessageKind.ENTRIES, "snapshot"
         case _:
-            return "membership", _WORDS.get(type(message), type(message).__name__)
+            return MessageKind.MEMBERSHIP, _WORDS.get(type(message), type(message).__name__)
 
 
 def piece_text(message: EntryPiece | EntryPiecesReceived) -> str:
@@ -111,18 +111,18 @@ def _replication_label(
     if isinstance(message, AppendEntries):
         after = f"after {message.previous_log_index}"
         if not message.entries:
-            return "heartbeat", f"heartbeat {after}"
+            return MessageKind.HEARTBEAT, f"heartbeat {after}"
         if len(message.entries) > ENTRIES_NAMED:
-            return "entries", f"{len(message.entries)} entries {after}"
-        return "entries", f"[{', '.join(map(entry_text, message.entries))}] {after}"
+            return MessageKind.ENTRIES, f"{len(message.entries)} entries {after}"
+        return MessageKind.ENTRIES, f"[{', '.join(map(entry_text, message.entries))}] {after}"
 
     if message.success:
-        return "entries", f"ok up to {message.match_index}"
+        return MessageKind.ENTRIES, f"ok up to {message.match_index}"
     if not message.round:
-        return "entries", f"no, term {message.term} now"
+        return MessageKind.ENTRIES, f"no, term {message.term} now"
     if message.hint_index == message.rejected_index:
-        return "entries", f"no, my {message.rejected_index} differs"
-    return "entries", f"no, I lack {message.rejected_index}"
+        return MessageKind.ENTRIES, f"no, my {message.rejected_index} differs"
+    return MessageKind.ENTRIES, f"no, I lack {message.rejected_index}"
 
 
 def message_text(message: Message) -> str:

@@ -14,19 +14,18 @@ from raftudp.simulation.pictures.server_samples import ServerSamples
 from raftudp.simulation.pictures.timeline_events import violation_events
 from raftudp.simulation.pictures.traffic import Traffic
 from raftudp.simulation.servers.process import Process
-from raftudp.timeline import lanes
 from raftudp.timeline.details import Details
-from raftudp.timeline.events import OBSERVED, Event
+from raftudp.timeline.events import OBSERVED, Event, LaneRole
 
 LOST_AFTER_US: Final = 300
 """The time from sending a message to its loss in the timeline. The network decides at once to lose
 a message, but its arrow should be as long as a usual one.
 """
 _ROLES: Final = {
-    Role.FOLLOWER: lanes.FOLLOWER,
-    Role.PRE_CANDIDATE: lanes.PRE_CANDIDATE,
-    Role.CANDIDATE: lanes.CANDIDATE,
-    Role.LEADER: lanes.LEADER,
+    Role.FOLLOWER: LaneRole.FOLLOWER,
+    Role.PRE_CANDIDATE: LaneRole.PRE_CANDIDATE,
+    Role.CANDIDATE: LaneRole.CANDIDATE,
+    Role.LEADER: LaneRole.LEADER,
 }
 
 
@@ -108,7 +107,7 @@ class RunRecorder:
             if process.is_paused and name not in self._paused:
                 role = _ROLES.get(process.state.role)
                 term = process.state.current_term
-                observed = Event(now_us, name, OBSERVED, "", term, state=role or lanes.JOINING)
+                observed = Event(now_us, name, OBSERVED, "", term, role=role or LaneRole.JOINING)
                 self._paused[name] = observed
                 self._faults.append(Event(now_us, name, "paused", "The process stands still."))
             elif not process.is_paused and name in self._paused:

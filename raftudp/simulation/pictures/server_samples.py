@@ -6,8 +6,7 @@ from raftudp.core.consensus.state import NEVER, State
 from raftudp.core.consensus.vocabulary import Role
 from raftudp.simulation.pictures.labels import entry_text
 from raftudp.timeline.details import LogEnd, Ramp
-from raftudp.timeline.events import OBSERVED, Event
-from raftudp.timeline.lanes import FOLLOWER, JOINING
+from raftudp.timeline.events import OBSERVED, Event, LaneRole
 
 LOG_ENTRIES: Final = 5
 """The number of entries that are recorded from the end of each server's log. The timeline page
@@ -63,13 +62,13 @@ class ServerSamples:
         if state.role is Role.LEARNER and server not in self._learners:
             self._learners.add(server)
             self.events.append(
-                Event(at_us, server, OBSERVED, "", state.current_term, state=JOINING)
+                Event(at_us, server, OBSERVED, "", state.current_term, role=LaneRole.JOINING)
             )
         elif state.role is not Role.LEARNER and server in self._learners:
             self._learners.remove(server)
             if state.role is Role.FOLLOWER:
                 self.events.append(
-                    Event(at_us, server, OBSERVED, "", state.current_term, state=FOLLOWER)
+                    Event(at_us, server, OBSERVED, "", state.current_term, role=LaneRole.FOLLOWER)
                 )
 
     def _observe_log(self, at_us: int, server: str, state: State) -> None:

@@ -26,7 +26,7 @@ def timeline_events(events: Iterable[TracedEvent]) -> list[timeline.Event]:
                     text=message_of(what, server),
                     term=what.term,
                     log_index=what.index,
-                    other="" if what.other is None else what.other.name,
+                    other=None if what.other is None else what.other.name,
                     is_warning=LEVELS.get(what.action, logging.INFO) > logging.INFO,
                 )
             )

@@ -68,7 +68,7 @@ class Traffic:
             self._handle_answer(journey)
         contents = {(addressed.sender, addressed.receiver, each) for each in _contents(addressed)}
         if not contents.isdisjoint(self._sent_before):
-            journey.marks.append("again")
+            journey.marks.append(Mark.AGAIN)
             journey.label = f"again: {journey.label}"
         self._sent_before |= contents
 
@@ -88,13 +88,13 @@ class Traffic:
         """Record that a message has reached its receiver at `at_us`."""
         if (journey := self._journeys.get(id(addressed))) is None:
             return
-        if "lost" in journey.marks:  # that was a copy
-            journey.marks.remove("lost")
+        if Mark.LOST in journey.marks:  # that was a copy
+            journey.marks.remove(Mark.LOST)
             journey.fate = "It arrived."
             journey.ends_us = []
         journey.ends_us.append(at_us)
         name = _name_of(addressed.message).removesuffix("Message")
-        if "answer" not in journey.marks:
+        if Mark.ANSWER not in journey.marks:
             self._unanswered[addressed.sender.name, addressed.receiver.name, name].append(journey)
 
     def lost(self, at_us: int, addressed: AddressedMessage) -> None:
@@ -103,14 +103,14 @@ class Traffic:
         """
         journey = self._journeys.get(id(addressed))
         if journey is not None and not journey.ends_us:
-            journey.marks.append("lost")
+            journey.marks.append(Mark.LOST)
             journey.fate = "It was lost."
             journey.ends_us = [at_us]
 
     def _handle_answer(self, answer: _Journey) -> None:
         sender, receiver, _, message = answer.addressed
         name = _name_of(message).removesuffix(_ANSWER_SUFFIX)
-        answer.marks += ("answer", "refusal") if is_refusal(message) else ("answer",)
+        answer.marks += (Mark.ANSWER, Mark.REFUSAL) if is_refusal(message) else (Mark.ANSWER,)
         waiting = self._unanswered[receiver.name, sender.name, name]
         # With a slow disk, a later request can arrive before an earlier one is answered.
         round_ = getattr(message, "round", 0)
@@ -127,7 +127,7 @@ class Traffic:
         found = []
         for journey in self._journeys.values():
             sender, receiver, _, message = journey.addressed
-            again = " It repeats an earlier message." if "again" in journey.marks else ""
+            again = " It repeats an earlier message." if Mark.AGAIN in journey.marks else ""
             text = f"{sender.name} to {receiver.name}: {message_text(message)}.{again}"
             for copy, ended_us in enumerate(journey.ends_us):
                 fate = "The network delivered it again." if copy else journey.fate

@@ -25,7 +25,7 @@ from raftudp.simulation.schedules.scripted_cluster import Machine, ScriptedClust
 from raftudp.simulation.trace_lines import Incident, IncidentKind
 from raftudp.timeline.details import Details
 from raftudp.timeline.events import Event
-from raftudp.timeline.page import Note, Timeline
+from raftudp.timeline.page import AxisUnit, Note, Timeline
 
 FLIGHT_US: Final = 2_000
 """The shortest time on a scene's timeline from the sending of a message to its arrival or loss."""
@@ -208,12 +208,12 @@ class SceneStage(Script):
         """A cluster that records its steps."""
         return _RecordedCluster(self._recording, names, seed, **settings)
 
-    def explain(self, text: str, verdict: str = "") -> None:
+    def explain(self, text: str, verdict: str | None = None) -> None:
         """Begin a new step of the scene's page, with `text` as its explanation."""
         notes = self._recording.notes
         if not self._is_quiet:
             self._end_step()
-            subject = notes[-1].subject if notes else ""
+            subject = notes[-1].subject if notes else None
             notes.append(Note(self._recording.now_us, text, subject, verdict))
 
     def _end_step(self) -> None:
@@ -287,5 +287,10 @@ class SceneStage(Script):
         details = Details(arrows, samples.ramps, samples.logs)
         events = sorted([*recording.events, *samples.events], key=attrgetter("at_us"))
         return Timeline(
-            title, events, None, recording.notes, "step", details=details, end_us=recording.now_us
+            title,
+            events,
+            notes=recording.notes,
+            unit=AxisUnit.STEP,
+            details=details,
+            end_us=recording.now_us,
         )

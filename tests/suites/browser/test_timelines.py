@@ -7,7 +7,7 @@ from pathlib import Path
 
 from playwright.sync_api import Page, expect
 
-from raftudp.timeline.details import Arrow, Details, LogEnd
+from raftudp.timeline.details import Arrow, Details, LogEnd, MessageKind
 from raftudp.timeline.events import Event
 from raftudp.timeline.page import Note, Timeline
 from raftudp.timeline.page import page as page_text
@@ -142,7 +142,7 @@ def test_markup_stays_text(page: Page, tmp_path: Path) -> None:
         Event(2_500, MARKUP, "refuse_vote", MARKUP, 2, 7, "b"),
     ]
     details = Details(
-        [Arrow(1_100, 2_000, "b", MARKUP, "entries", (), MARKUP, MARKUP)],
+        [Arrow(1_100, 2_000, "b", MARKUP, MessageKind.ENTRIES, (), MARKUP, MARKUP)],
         logs=[LogEnd(1_000, MARKUP, 1, 0, ((2, MARKUP),))],
     )
     for notes, place in (([], "#story"), ([Note(1_000, MARKUP, MARKUP, MARKUP)], "#steps")):

@@ -16,8 +16,8 @@ from raftudp.limits import PAGE_COMMITS_MAXIMUM, PAGE_EVENTS_MAXIMUM
 from raftudp.server.runtime.log.log_messages import message_of, state_message
 from raftudp.server.runtime.log.telemetry import snake_case
 from raftudp.timeline.causal_order import in_causal_order
-from raftudp.timeline.events import OBSERVED, Event, Name
-from raftudp.timeline.lanes import CANDIDATE, FOLLOWER, JOINING, LEADER, PRE_CANDIDATE, spans
+from raftudp.timeline.events import OBSERVED, Event, LaneRole, Name
+from raftudp.timeline.lanes import spans
 from raftudp.timeline.records import ENDS_PROCESS
 from raftudp.timeline.timing import SILENT_US
 
@@ -33,17 +33,23 @@ until the server follows a leader again. Without a quorum, they happen twice a s
 _ALTERNATING: Final = {Action.PRE_CAMPAIGN, Action.FOLLOW}
 """The actions of a server that loses and finds its leader. A term can have many of each."""
 _TIME: Final = attrgetter("at_us")
+_VOTING_ROLES: Final = {
+    LaneRole.LEADER,
+    LaneRole.CANDIDATE,
+    LaneRole.PRE_CANDIDATE,
+    LaneRole.FOLLOWER,
+}
 
 
 def role_of(answer: StatusAnswer, history: HistoryAnswer | None) -> str:
     """The role of a server."""
     # A status also says `candidate` for a server that asks for pre-votes. Only its history
     # distinguishes the two.
-    if answer.role != CANDIDATE or history is None:
+    if answer.role != "candidate" or history is None:
         return answer.role
     attempts = [e for e in history.events if e.action in {Action.PRE_CAMPAIGN, Action.TIMEOUT}]
     is_candidate = any((e.action, e.term) == (Action.TIMEOUT, answer.term) for e in attempts[-1:])
-    return CANDIDATE if is_candidate else PRE_CANDIDATE
+    return LaneRole.CANDIDATE if is_candidate else LaneRole.PRE_CANDIDATE
 
 
 class Recorder:
@@ -266,7 +272,8 @@ class _ServerRecord:
                 until_us = max(until_us, at_us + wait_us)
                 if self._history_us is not None:  # a late answer dates its events too early
                     at_us = max(at_us, self._history_us)
-                found.append(Event(at_us, self._server, name, text, past.term, other=past.other))
+                named = past.other or None
+                found.append(Event(at_us, self._server, name, text, past.term, other=named))
 
         self._repeating.intersection_update(self._told_us)
         self._history_us = asked_us
@@ -354,9 +361,10 @@ class _ServerRecord:
         """Record the role and term in the server's status, if its events imply different ones.
         Events can be missing, because a server's history is short and may not arrive.
         """
-        if role is None or role not in {LEADER, CANDIDATE, PRE_CANDIDATE, FOLLOWER}:
-            role = JOINING
-        observed = self._observed(role, term, at_us)
+        shown = LaneRole.JOINING
+        if role is not None and role in _VOTING_ROLES:
+            shown = LaneRole(role)
+        observed = self._observed(shown, term, at_us)
         if self._role_at(at_us) != observed:
             self.add(observed)
 
@@ -371,8 +379,8 @@ class _ServerRecord:
         while self.commits and self.commits[0].at_us <= at_us:
             self.commits.popleft()
 
-    def _observed(self, role: str, term: int, at_us: int) -> Event:
-        return Event(at_us, self._server, OBSERVED, "", term, state=role)
+    def _observed(self, role: LaneRole, term: int, at_us: int) -> Event:
+        return Event(at_us, self._server, OBSERVED, "", term, role=role)
 
     def _event(self, name: str, at_us: int) -> Event:
         return Event(at_us, self._server, name, f"{self._server}: {name.replace('_', ' ')}.")

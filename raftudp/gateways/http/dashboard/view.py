@@ -17,7 +17,7 @@ from raftudp.diagnosis.voters import Voters
 from raftudp.formats.wire.replica_states import ReplicaRole
 from raftudp.gateways.http.dashboard.recorder import role_of
 from raftudp.operations.local.controls import ControlAction, Faults, RunningAction
-from raftudp.timeline.lanes import STARTING
+from raftudp.timeline.events import LaneRole
 
 _ROLES: Final[dict[ReplicaRole, str]] = {"blank": "empty", "learner": "catching up"}
 _WITHOUT_MAJORITY: Final = {Cause.MEMBERS_DOWN, Cause.MEMBERS_CATCHING_UP, Cause.QUORUM_LOST}
@@ -160,7 +160,7 @@ def _server(evidence: Evidence, name: str, starting: Collection[str]) -> JsonObj
     if answer is None:
         role = "not running" if evidence.runs(name) is False else "no answer"
         if name in starting:
-            role = STARTING
+            role = LaneRole.STARTING
         if evidence.is_open and evidence.processes is None and name not in evidence.members:
             role = "not a member"  # for example after the cluster was scaled down
         return {"name": name, "address": address, "role": role, "term": None, "log": None}
