@@ -27,7 +27,7 @@ class SharedUplink:
         self._started: set[Path] = set()
         self._least_rtt_us: dict[Path, int] = {}
 
-    def admits(self, path: Path, now_us: int) -> bool:
+    def try_admit(self, path: Path, now_us: int) -> bool:
         """Let this path start if there is room, and note when its start is over. Returns whether
         it may use its whole window now.
         """

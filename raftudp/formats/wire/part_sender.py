@@ -14,6 +14,7 @@ from raftudp.core.congestion.path import LOSSY_FROM, NEVER, TIMEOUT_US_MINIMUM, 
 from raftudp.core.congestion.pieces import PieceProgress
 from raftudp.core.congestion.ranges import Ranges
 from raftudp.core.congestion.runs import RUN_BYTES_MAXIMUM, RUN_PIECES_MAXIMUM, Run, run_of
+from raftudp.core.congestion.shared_uplink import SharedUplink
 from raftudp.formats.wire.client_messages import Part, PartsArrived
 from raftudp.formats.wire.parts import (
     ACKNOWLEDGEMENT_BYTES,
@@ -169,7 +170,7 @@ class PartSender:
         `body_bytes` is the size of the largest encoded message that fits into one datagram.
         """
         self.body_bytes = body_bytes
-        self.is_throttled = False
+        self._is_throttled = False
         """Whether a new part may be sent only when nothing is in flight, however large the
         congestion window is.
         """
@@ -196,8 +197,8 @@ class PartSender:
         """The total size of the messages that are neither fully acknowledged nor cancelled."""
         self.unsent_bytes = 0
         """The size of the messages whose first part was not sent yet."""
-        self.ended: list[OutgoingParts] = []
-        """The messages that were fully acknowledged or cancelled. The caller empties the list."""
+        self._ended: list[OutgoingParts] = []
+        """The messages that were fully acknowledged or cancelled, until `take_ended`."""
 
     def __len__(self) -> int:
         return len(self._messages)
@@ -256,7 +257,7 @@ class PartSender:
         if not message.has_ended:
             self._remove(message)
             message.end()
-            self.ended.append(message)
+            self._ended.append(message)
 
     def cancel_all(self) -> None:
         """Cancel all unfinished messages."""
@@ -316,6 +317,16 @@ class PartSender:
             message.mark_lost(range(number, number + len(keys)))
             self._with_lost[message] = None
 
+    def take_ended(self) -> list[OutgoingParts]:
+        """The messages that were fully acknowledged or cancelled since the last call."""
+        ended = self._ended
+        self._ended = []
+        return ended
+
+    def ask_for_turn(self, uplink: SharedUplink, now_us: int) -> None:
+        """Ask `uplink` to admit this sender. Until a call succeeds, the sender is throttled."""
+        self._is_throttled = not uplink.try_admit(self.path, now_us)
+
     def take_parts(
         self, now_us: int, bytes_maximum: int = NEVER, runs_maximum: int = NEVER
     ) -> list[Part | Run]:
@@ -359,7 +370,7 @@ class PartSender:
 
     def _new_bytes_maximum(self) -> int:
         path = self.path
-        if self.is_throttled:
+        if self._is_throttled:
             return 1 - path.in_flight_bytes
         if self._part_bytes <= LOOPBACK_PART_BYTES:
             return NEVER

@@ -234,6 +234,10 @@ class Unacknowledged[PeerT]:
         is_due = self._size_bytes >= ACKNOWLEDGEMENT_BYTES
         self.due_us = min(self.due_us, now_us if is_due else now_us + ACKNOWLEDGEMENT_DELAY_US)
 
+    def make_due(self, now_us: int) -> None:
+        """End the delay of the pending acknowledgements."""
+        self.due_us = now_us
+
     def discard(self, peer: PeerT, transfer: int) -> None:
         """Forget a transfer, if its acknowledgement is pending."""
         transfers = self._transfers.get(peer, {})

@@ -62,7 +62,7 @@ class LogBacklog:
             dropped_lines = self._dropped_lines
             self._dropped_lines = 0
             if not self._waiting:
-                self._output.lost_lines += dropped_lines
+                self._output.count_dropped(dropped_lines)
                 dropped_lines = 0
 
             while data and not self._waiting and self._room.poll(0):
@@ -107,7 +107,7 @@ class LogBacklog:
     def _write_waiting(self) -> None:
         while True:
             data, _, dropped_lines = self._waiting[0]
-            self._output.lost_lines += dropped_lines
+            self._output.count_dropped(dropped_lines)
 
             rest = data
             while rest:

@@ -10,7 +10,7 @@ def test_silent_receivers_do_not_keep_their_places() -> None:
     uplink = SharedUplink()
     waiting = Path(DATAGRAM_BYTES)
     silent = [Path(DATAGRAM_BYTES) for _ in range(STARTING_MAXIMUM)]
-    assert all(uplink.admits(path, now_us) for now_us, path in enumerate(silent))
-    assert not uplink.admits(waiting, TURN_US - 1)
-    assert uplink.admits(waiting, TURN_US)
-    assert [path for path in silent if not uplink.admits(path, TURN_US)] == silent[:1]
+    assert all(uplink.try_admit(path, now_us) for now_us, path in enumerate(silent))
+    assert not uplink.try_admit(waiting, TURN_US - 1)
+    assert uplink.try_admit(waiting, TURN_US)
+    assert [path for path in silent if not uplink.try_admit(path, TURN_US)] == silent[:1]

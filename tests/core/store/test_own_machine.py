@@ -456,15 +456,15 @@ class Unsavable(Words):
 def test_a_state_that_cannot_be_saved_stops_no_replica() -> None:
     """It is tried again after many more commands."""
     store = in_use(Unsavable)
-    assert store.machine.own_machine.is_savable()
+    assert store.machine.own_machine.try_save()
     store.call(1, b"bad")
-    assert not store.machine.own_machine.is_savable()
+    assert not store.machine.own_machine.try_save()
     store.compare(store, with_state=True)
     assert store.found == ["bad"]
     for sequence in range(2, COMMANDS_UNTIL_RETRY + 2):
-        assert not store.machine.own_machine.is_savable()
+        assert not store.machine.own_machine.try_save()
         store.call(sequence, b"a")
-    assert not store.machine.own_machine.is_savable()
+    assert not store.machine.own_machine.try_save()
     assert store.found == ["bad"] * 2
 
 

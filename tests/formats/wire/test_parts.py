@@ -191,7 +191,7 @@ def test_after_a_shrink_a_message_is_sent_again_and_its_copies_are_counted(
         assert not message.has_ended
         for acknowledgement in receiver.acknowledgements(PROCESS, [transfer]):
             sender.acknowledge(acknowledgement, ROUND_TRIP_US)
-    assert sender.ended == [message]
+    assert sender.take_ended() == [message]
     assert (sender.size_bytes, sender.unsent_bytes, sender.path.in_flight_bytes) == (0, 0, 0)
 
 

@@ -68,7 +68,7 @@ def test_no_time_ends_the_pause_if_nobody_waits(
     monkeypatch.setattr(Words, "save", save)
 
     for _ in range(3):
-        assert not cluster.leader().state.own_machine.is_savable()
+        assert not cluster.leader().state.own_machine.try_save()
         cluster.run(ELECTION_US)
     assert save.call_count == 1
 

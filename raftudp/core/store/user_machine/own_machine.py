@@ -48,7 +48,7 @@ class OwnMachine:
         self._restored: list[bytes] = []
         """The pieces of a backup that is being restored."""
         self._saved: Sequence[bytes] | None = None
-        """The serialised state that `is_savable` has produced, cached for the next `_save`. None
+        """The serialised state that `try_save` has produced, cached for the next `_save`. None
         once it is used or the state has changed.
         """
         self._executed = 0
@@ -197,7 +197,7 @@ class OwnMachine:
 
         if is_skipping:
             self._has_all_results = False
-        elif leader.with_state and self.is_savable():
+        elif leader.with_state and self.try_save():
             for piece in self._save():
                 self._results.update(piece)
         elif leader.with_state:
@@ -208,7 +208,7 @@ class OwnMachine:
         self._has_all_results = True
         self.has_new_results = False
 
-    def is_savable(self) -> bool:
+    def try_save(self) -> bool:
         """Try to save the state, cache the result, and return whether saving succeeded. A failure
         of the user's `save` does not stop the replica; this method tries again after
         `COMMANDS_UNTIL_RETRY` commands, or after `allow_save`.
@@ -225,11 +225,11 @@ class OwnMachine:
         return True
 
     def allow_save(self) -> None:
-        """Let the next `is_savable` try to save the state, although the latest attempt failed."""
+        """Let the next `try_save` try to save the state, although the latest attempt failed."""
         self._savable_after = 0
 
     def _save(self) -> Sequence[bytes]:
-        """Return the saved state in pieces, using the copy that `is_savable` has cached if there is
+        """Return the saved state in pieces, using the copy that `try_save` has cached if there is
         one.
         """
         pieces = self._running().save() if self._saved is None else self._saved

@@ -76,8 +76,8 @@ class SwitchLookahead:
         """A separate store with copies of the locks and leases that were looked up so far, in their
         state after the log entry `index`.
         """
-        self.copies.revisions = restore.new_store.revisions
-        self.copies.ttls.latest_token = restore.new_store.ttls.latest_token
+        new_store = restore.new_store
+        self.copies.continue_numbering(new_store.revisions, new_store.ttls.latest_token)
 
         self._executor = KeyspaceExecutor(self.copies)
         self._present = state_machine.store
@@ -273,7 +273,7 @@ class SwitchLookahead:
                 | commands.PutWithTtl(expected=None)
                 | commands.PutWithTtl(token_minimum=int())
             ):
-                self.copies.changed_at = index  # also a failed attempt to take a lock
+                self.copies.raise_revision(index)  # also a failed attempt to take a lock
             case _:
                 self._unknown_at = self._unknown_at or index
 

@@ -25,10 +25,10 @@ from raftudp.server.replica.response_batcher import ResponseBatcher
 
 _is_visible: Final = APPLICATION_KEYS.shows
 _MAY_USE: Final[dict[keyspace.FieldKind, Callable[[Any], bool]]] = {
-    "read key": _is_visible,
-    "written key": application_may_change,
-    "deleted key": application_may_change,
-    "deleted prefix": lambda _: False,  # it needs a case in `may_run`
+    keyspace.FieldKind.READ_KEY: _is_visible,
+    keyspace.FieldKind.WRITTEN_KEY: application_may_change,
+    keyspace.FieldKind.DELETED_KEY: application_may_change,
+    keyspace.FieldKind.DELETED_PREFIX: lambda _: False,  # it needs a case in `may_run`
 }
 _LOGGED_KINDS: Final[dict[type, str]] = {messages.Watch: "WatchRequest"}
 

@@ -180,14 +180,14 @@ class LargeMessages:
 
         self._unacknowledged.add(origin, part.transfer, len(part.data), now_us)
         if body is not None:  # the result may follow at once, and would end the client's transfer
-            self._unacknowledged.due_us = now_us
+            self._unacknowledged.make_due(now_us)
         self.alarm.set(self._unacknowledged.due_us)
         return body
 
     def _end_deferral(self, origin: Origin, now_us: int) -> None:
         transfer, _ = self.deferred.pop(origin)
         self._unacknowledged.add(origin, transfer, 0, now_us)
-        self._unacknowledged.due_us = now_us
+        self._unacknowledged.make_due(now_us)
 
     def note_answers(self, answers: Sequence[AnswerTo]) -> None:
         """Drop the deferred acknowledgements that these answers replace."""
@@ -294,7 +294,7 @@ class LargeMessages:
             if client.wants_page and may_read:
                 room -= self._add_page(client, room, now_us)
             if client.sender:
-                client.sender.is_throttled = not self._uplink.admits(client.sender.path, now_us)
+                client.sender.ask_for_turn(self._uplink, now_us)
 
             size = client.sender.body_bytes
             bytes_maximum = room * BYTES_PER_KEY * size // (size + DATAGRAM_WORK * BYTES_PER_KEY)
@@ -385,7 +385,7 @@ class LargeMessages:
         return work
 
     def _note_ended(self, client: _Client, now_us: int) -> None:
-        for message in client.sender.ended:
+        for message in client.sender.take_ended():
             self._outgoing_count -= 1
             self.outgoing_bytes -= message.size_bytes
             requests = client.requests_of.pop(message.transfer)
@@ -395,7 +395,6 @@ class LargeMessages:
                 for request in requests:
                     client.latest_transfer.pop(request, None)
                 client.lists.clear()
-        client.sender.ended.clear()
 
     def _wake(self, client: _Client, when_us: int) -> None:
         if when_us < client.due_us:

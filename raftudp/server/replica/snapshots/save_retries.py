@@ -32,7 +32,7 @@ class SaveRetries:
             return False
 
         machine.allow_save()
-        if machine.is_savable():
+        if machine.try_save():
             self._pause = RetryPause()
             return True
 

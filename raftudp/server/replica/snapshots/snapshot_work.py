@@ -267,7 +267,7 @@ class SnapshotWork:
         if self._files is not None and not self._retry_us:
             if self._files.needs_rewrite:
                 self._begin_rewrite(self._files, now_us)
-            elif self._files.is_due and self._can_freeze:
+            elif self._files.is_due and self._prepare_freeze():
                 self._begin_saving(self._files)
 
         if has_backup:
@@ -354,13 +354,12 @@ class SnapshotWork:
         """Begin the digest that a client has requested for the index that was just applied. The
         request is dropped if the store can't be frozen now.
         """
-        self.digests.begin(is_frozen=not self._can_freeze)
+        self.digests.begin(is_frozen=not self._prepare_freeze())
         self.alarm.reset()
 
-    @property
-    def _can_freeze(self) -> bool:
-        """Whether the store can be frozen now."""
-        return not self._is_busy and self._state_machine.own_machine.is_savable()
+    def _prepare_freeze(self) -> bool:
+        """Have the user's state machine saved, and return whether the store can be frozen now."""
+        return not self._is_busy and self._state_machine.own_machine.try_save()
 
     @property
     def _is_busy(self) -> bool:

@@ -22,9 +22,13 @@ class LineWriter:
 
         self._is_inside_line = False
         self.lost_lines = 0
-        """The lost lines that are not reported yet. The owner adds those that it drops itself, but
-        not while a line is partly written.
+        """The lost lines that are not reported yet."""
+
+    def count_dropped(self, lines: int) -> None:
+        """Add lines that the caller has dropped to the next report of lost lines. Don't call this
+        while a line is partly written.
         """
+        self.lost_lines += lines
 
     def write_some(self, data: bytes, bytes_maximum: int | None = None) -> bytes:
         """Make one system call towards writing the lines in `data`, and return the part that the

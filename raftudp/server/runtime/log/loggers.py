@@ -53,7 +53,7 @@ class LogOutput:
             self._worker.run(job)
 
     def _write(self, data: bytes, earlier_lines: int) -> None:
-        self._writer.lost_lines += earlier_lines - self._handled_lines
+        self._writer.count_dropped(earlier_lines - self._handled_lines)
         self._handled_lines = earlier_lines + data.count(b"\n")
         while data := self._writer.write_some(data):
             self._writer.room.poll()
