@@ -44,10 +44,6 @@ STILL_HEARD_US: Final = 1_000_000
 server without a leader sends four messages in that time.
 """
 RECENT_REFUSAL_US: Final = 30_000_000
-THROTTLED_PERCENT: Final = "cpu_throttled_percent"
-"""The name of the `DiagnosisAnswer` value for the percentage of recent scheduling periods in which
-a replica's CPU limit throttled it. Small percentages are not reported.
-"""
 
 
 class LogPosition(NamedTuple):

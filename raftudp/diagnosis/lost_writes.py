@@ -1,11 +1,9 @@
 """How a replica reports that it gave up committed entries which its leader lacked."""
 
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from raftudp.diagnosis import advice
 from raftudp.diagnosis.finding import Finding
-
-_PREFIX: Final = "writes_lost:"
 
 
 class LostWrites(NamedTuple):
@@ -13,10 +11,6 @@ class LostWrites(NamedTuple):
 
     folder: str | None
     """The name of the folder in its data directory; None if it kept no data."""
-
-    def figures(self) -> dict[str, int]:
-        """Encode the report as a named value for a `DiagnosisAnswer`."""
-        return {_PREFIX + (self.folder or ""): 1}
 
     def finding(self, server: str) -> Finding:
         """Return the finding about the replica `server`."""

@@ -18,6 +18,8 @@ BEHIND_US: Final = 2_000_000
 """How long a follower that answers must have lacked a committed entry to count as behind."""
 LAG_BYTES_MAXIMUM: Final = 8 * MIB
 """The bytes of log that a follower may lack before its leader reports them."""
+RECENT_US: Final = 300_000_000
+"""How long a pause or an election counts as recent."""
 
 
 class ReportedMachine(NamedTuple):
@@ -66,7 +68,7 @@ class Followers(NamedTuple):
 
 
 class RecentEvents(NamedTuple):
-    """The pauses and elections of the last five minutes. The values are None if there were none."""
+    """The pauses and elections within `RECENT_US`. The values are None if there were none."""
 
     pauses: int | None = None
     """How often the replica was stalled for at least its shortest election timeout."""

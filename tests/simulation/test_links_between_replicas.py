@@ -10,10 +10,8 @@ import pytest
 
 from raftudp.core.consensus.messages import AddressedMessage
 from raftudp.core.store.commands import Put
-from raftudp.diagnosis.figures import measurements_of
-from raftudp.diagnosis.path_figures import path_figures
-from raftudp.formats.wire.admin_messages import DiagnosisAnswer, Figure
 from raftudp.server.replica.snapshots.compaction import Compaction
+from raftudp.server.runtime.status.network_measurements import followers_of, paths_of
 from raftudp.simulation.environment.links import Uplink
 from raftudp.simulation.network.transport import PlainTransport
 from tests.simulation.linked_cluster import MBIT, LinkedCluster
@@ -145,11 +143,8 @@ def test_the_leader_tells_round_trip_and_loss() -> None:
     cluster.wait(30)
     status = cluster.leader.replica.status(cluster.leader.now_us())
     assert [each.smoothed_rtt_us for each in status.followers] == [pytest.approx(40_000, 0.02)] * 2
-    figures = path_figures(status)
-    told = DiagnosisAnswer(1, (), "", tuple(Figure(*figure) for figure in figures.items()))
-    measured = measurements_of(told)
-    assert measured.followers.losses == pytest.approx((0.09, 0.09), abs=0.04)
-    assert measured.paths.round_trip_us is None
+    assert followers_of(status).losses == pytest.approx((0.09, 0.09), abs=0.04)
+    assert paths_of(status).round_trip_us is None
 
 
 @pytest.mark.parametrize("rtt_ms", [250, 900])

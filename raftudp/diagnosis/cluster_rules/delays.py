@@ -8,10 +8,9 @@ from raftudp.diagnosis.cluster_rules.silent_servers import about_silent
 from raftudp.diagnosis.election_timeouts import advised_timeouts
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding
-from raftudp.diagnosis.measurements import BEHIND_US
+from raftudp.diagnosis.measurements import BEHIND_US, RECENT_US
 from raftudp.diagnosis.voters import Voters, lagging_servers, working_voters
 from raftudp.formats.wire.client_messages import StatusAnswer
-from raftudp.formats.wire.recent_figures import RECENT_US
 
 SLOW_DISK_US: Final = 250_000
 LONG_WAIT_US: Final = 500_000

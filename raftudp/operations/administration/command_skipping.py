@@ -5,8 +5,8 @@ to execute.
 from raftudp.client.blocking_client import Client
 from raftudp.client.steps import AdminSteps
 from raftudp.diagnosis.evidence import Evidence
+from raftudp.diagnosis.figures import measurements_of
 from raftudp.diagnosis.plan_rules import objection_to_skip
-from raftudp.diagnosis.stopped_machine import stopped_machine
 from raftudp.errors import NotDone
 from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.operations.administration.administrative_command import Confirm
@@ -17,7 +17,8 @@ def skip_command(
 ) -> None:
     """Let all replicas skip the command at this index. Raises ClientError."""
     answers = _ask(client, index, timeout)
-    reported = map(stopped_machine, client.ask_diagnosis(answers, timeout=timeout).values())
+    diagnoses = client.ask_diagnosis(answers, timeout=timeout)
+    reported = (measurements_of(told).stopped_machine for told in diagnoses.values())
     stopped = next((one for one in reported if one and one.stopped_at == index), None)
     cluster = next((answer.cluster for answer in answers.values() if answer.cluster), None)
     if stopped is None or cluster is None:

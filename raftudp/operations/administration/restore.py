@@ -14,7 +14,7 @@ from raftudp.client.steps import AdminSteps
 from raftudp.common.sentences import Names
 from raftudp.common.sizes import size_text
 from raftudp.core.consensus.vocabulary import Cluster
-from raftudp.core.store.commands import Outcome, UseMachine
+from raftudp.core.store.commands import Outcome
 from raftudp.core.store.restores.commands import (
     PLACEHOLDER,
     BeginRestore,
@@ -26,9 +26,9 @@ from raftudp.core.store.restores.pending import memory_of
 from raftudp.diagnosis import advice, commands
 from raftudp.diagnosis.commands import NamedAddresses
 from raftudp.diagnosis.environment import places_of
+from raftudp.diagnosis.figures import machine_as_received, measurements_of
 from raftudp.diagnosis.finding import Fragment
-from raftudp.diagnosis.level_figure import log_level, outdated
-from raftudp.diagnosis.machine_figure import runs_other_machine
+from raftudp.diagnosis.measurements import ReportedMachine
 from raftudp.errors import (
     BackupError,
     ClientError,
@@ -249,13 +249,15 @@ def _require_machine(planner: RestorePlanner, servers: NamedAddresses, client: C
     facts = planner.backup.facts
     if planner.options.keys_only or facts.machine is None:
         return
-    machine = UseMachine(facts.machine, facts.machine_version)
+
+    expected = machine_as_received(ReportedMachine(facts.machine, facts.machine_version))
     told = client.ask_diagnosis([address for _, address in servers])
-    if others := Names(
-        name for name, at in servers if at in told and runs_other_machine(told[at], machine)
-    ):
+
+    # Only an empty server reports its state machine.
+    reported = [(name, measurements_of(told.get(address)).machine) for name, address in servers]
+    if others := Names(name for name, machine in reported if machine not in (None, expected)):
         raise BackupError(
-            f"The state machine {machine.name}, version {machine.version}, was not restored:"
+            f"The state machine {facts.machine}, version {facts.machine_version}, was not restored:"
             f" {others} {others:does|do} not run it. Restore it into replicas with the same"
             f" version. {KEYS_ONLY}"
         )
@@ -356,8 +358,10 @@ def _require_able_servers(
     told = client.ask_diagnosis([address for _, address in servers])
     facts = backup.facts
     answers = {name: told[address] for name, address in servers if address in told}
-    level = max((log_level(answer) or 0 for answer in answers.values()), default=0)
-    old = Names(outdated(answers, max(level, FLOOR)))
+
+    measured = {name: measurements_of(answer) for name, answer in answers.items()}
+    level = max((one.level or 0 for one in measured.values()), default=0)
+    old = Names(name for name, one in measured.items() if one.is_outdated(max(level, FLOOR)))
 
     if old and level >= FLOOR:
         warn(

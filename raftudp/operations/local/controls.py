@@ -9,9 +9,9 @@ from typing import Final, NamedTuple
 
 from raftudp.common.clock import monotonic_us
 from raftudp.diagnosis.evidence import Evidence, LocalProcesses
+from raftudp.diagnosis.measurements import RECENT_US
 from raftudp.diagnosis.places import Prompt
 from raftudp.errors import ConfigurationError, RaftudpError
-from raftudp.formats.wire.recent_figures import RECENT_US
 from raftudp.operations.administration.administrative_command import say_nothing
 from raftudp.operations.local.local_cluster import LocalCluster
 from raftudp.operations.local.process_evidence import process_evidence

@@ -2,14 +2,16 @@
 encrypted as in the product. The run's seed decides which transport is used.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple, cast
 
 from raftudp.client.session.roster import AnswerSource
 from raftudp.core.congestion.runs import cut_runs
 from raftudp.core.consensus.messages import AddressedMessage
 from raftudp.core.consensus.vocabulary import ANY_INSTANCE, ServerId
-from raftudp.formats.wire.admin_messages import DiagnosisAnswer, DiagnosisRequest, Figure
+from raftudp.diagnosis.figures import figures_of
+from raftudp.diagnosis.measurements import Measurements
+from raftudp.formats.wire.admin_messages import DiagnosisAnswer, DiagnosisRequest
 from raftudp.formats.wire.batches import join_runs
 from raftudp.formats.wire.client_messages import Answer
 from raftudp.formats.wire.codec import encode_message
@@ -136,7 +138,7 @@ class PlainTransport:
         if not isinstance(received.request, DiagnosisRequest):
             requests.append(received)
             return
-        figures = tuple(Figure(*figure) for figure in self._process.figures.items())
+        figures = figures_of(self._process.measurements)
         answer = DiagnosisAnswer(received.request.request, (), "", figures)
         self.send_answers([AnswerTo(received.origin, answer)])
 
@@ -167,13 +169,9 @@ class EncryptedTransport:
         )
         self._transport.diagnose_with(self)
 
-    def latest_figures(self) -> Mapping[str, int]:
-        """The measured values of the process. Takes the place of the status publisher."""
-        return self._process.figures
-
-    def timed_figures(self, _now_us: int, /) -> Mapping[str, int]:
-        """Empty, because no measured value of a simulated process depends on the time."""
-        return {}
+    def measurements(self, _now_us: int, /) -> Measurements:
+        """Return the measurements of the process. Takes the place of the status publisher."""
+        return self._process.measurements
 
     def take_identity(self, identity: ServerId) -> None:
         """Send and receive further datagrams as the server `identity`."""
@@ -196,9 +194,9 @@ class EncryptedTransport:
         """Empty, because this transport does not record when servers were heard."""
         return ()
 
-    def unresolved(self) -> str:
-        """Return an empty text, because all names are resolved here."""
-        return ""
+    def unresolved(self) -> str | None:
+        """Return None, because all names are resolved here."""
+        return None
 
     def add_if_unknown(self, name: str, host_port: str, now_us: int) -> None:
         """Do nothing: the address of a server is its name here."""

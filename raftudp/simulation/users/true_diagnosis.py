@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from raftudp.core.consensus.vocabulary import Role
+from raftudp.diagnosis.causes import Cause
 from raftudp.diagnosis.cluster_rules.order import diagnose_cluster
 from raftudp.diagnosis.evidence import JUST_HEARD_US, Evidence
 from raftudp.diagnosis.reports import ServerReport
@@ -18,8 +19,16 @@ from raftudp.simulation.servers.process import Process
 
 DIAGNOSIS_INTERVAL_US: Final = 1_000_000
 _WITHOUT_LEADER: Final = frozenset(
-    {"election", "members-apart", "votes-refused", "members-down", "members-catching-up"}
-    | {"quorum-lost", "total-loss", "not-created"}
+    {
+        Cause.ELECTION,
+        Cause.MEMBERS_APART,
+        Cause.VOTES_REFUSED,
+        Cause.MEMBERS_DOWN,
+        Cause.MEMBERS_CATCHING_UP,
+        Cause.QUORUM_LOST,
+        Cause.TOTAL_LOSS,
+        Cause.NOT_CREATED,
+    }
 )
 
 

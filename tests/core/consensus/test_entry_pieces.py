@@ -21,7 +21,6 @@ from raftudp.core.consensus.replication_messages import (
     rejection,
 )
 from raftudp.core.consensus.vocabulary import Entry, EntryKind, Role
-from raftudp.diagnosis.path_figures import LAG_BYTES, path_figures
 from raftudp.errors import DecodeError
 from raftudp.formats.wire.batches import join_runs
 from raftudp.formats.wire.codec import decode_message, encode_message
@@ -32,6 +31,7 @@ from raftudp.limits import (
     ENTRY_RUNS_MAXIMUM,
     REORDER_BYTES_MAXIMUM,
 )
+from raftudp.server.runtime.status.network_measurements import followers_of
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER
 from tests.core.consensus.leading import HEARTBEAT_MS, Leading
 from tests.core.consensus.one_server import OneServer, command, follower_of, identity
@@ -301,13 +301,13 @@ def test_the_leader_tells_of_a_follower_that_lacks_a_few_large_entries() -> None
     """Entries that are not committed yet don't count."""
     one = Sending()
     for _ in range(3):
-        assert LAG_BYTES not in path_figures(one.server.status(0))
+        assert followers_of(one.server.status(0)).lag_bytes is None
         one.propose(bytes(3_000_000))
         one.replicate("b", level=WHOLE_COMMANDS)
     one.propose(bytes(3_000_000))
     status = one.server.status(0)
     assert [each.lag_bytes // 1_000_000 for each in status.followers] == [0, 9]
-    assert path_figures(status)[LAG_BYTES] == status.followers[1].lag_bytes
+    assert followers_of(status).lag_bytes == status.followers[1].lag_bytes
 
 
 def test_each_follower_gets_messages_of_its_own_size() -> None:

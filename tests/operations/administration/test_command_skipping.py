@@ -11,6 +11,8 @@ from raftudp import Client, NotDone
 from raftudp.client.client_base import state_of
 from raftudp.client.steps import AdminSteps
 from raftudp.core.store.commands import Put
+from raftudp.diagnosis.figures import figures_of
+from raftudp.diagnosis.measurements import Measurements
 from raftudp.diagnosis.stopped_machine import StoppedMachine
 from raftudp.operations.administration.command_skipping import skip_command
 from tests.in_memory_blocking_client import TURN, connect
@@ -31,7 +33,8 @@ def test_a_command_that_is_applied_during_the_question_is_not_skipped() -> None:
     """A replica has got more memory, and may have acknowledged this call and later ones."""
     cluster = one_replica()
     index = cluster.leader().state.last_applied + 1
-    stopped = {"ss-0": Mock(figures=StoppedMachine("Pad", index).figures())}
+    measured = Measurements(stopped_machine=StoppedMachine("Pad", index))
+    stopped = {"ss-0": Mock(figures=figures_of(measured))}
 
     def apply_command(*_: object) -> None:
         with TURN:

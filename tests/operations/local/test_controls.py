@@ -7,10 +7,10 @@ import pytest
 from raftudp.common.clock import monotonic_us
 from raftudp.diagnosis.cluster_rules.delays import delayed_server, frequent_elections
 from raftudp.diagnosis.evidence import Evidence, LocalProcesses
+from raftudp.diagnosis.measurements import RECENT_US
 from raftudp.diagnosis.reports import ServerReport
 from raftudp.errors import RaftudpError
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer, Figure
-from raftudp.formats.wire.recent_figures import RECENT_US
 from raftudp.operations.local import controls as module
 from raftudp.operations.local.controls import Controls, RunningAction
 

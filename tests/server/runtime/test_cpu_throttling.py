@@ -21,7 +21,6 @@ def test_only_recent_throttling_is_reported(tmp_path: Path, group: str, folder: 
     told = []
     for step, (periods, throttled) in enumerate([(90, 90), (95, 95), *[(190, 170)] * SAMPLES]):
         file.write_text(f"nr_periods {periods}\nnr_throttled {throttled}\n")
-        throttling.update(step * INTERVAL_US)
-        told.append(throttling.figures.get("cpu_throttled_percent"))
+        told.append(throttling.measure_percent(step * INTERVAL_US))
     assert (*told[:3], told[-1]) == (None, None, 80, None)
     assert [call.args[1] for call in telemetry.log_event.call_args_list] == ["cpu_throttled"]

@@ -2,8 +2,7 @@
 
 from raftudp.core.consensus.outputs import FollowerStatus, ServerStatus
 from raftudp.core.consensus.vocabulary import Role
-from raftudp.diagnosis.wait_figures import COMMIT_WAIT, FOLLOWERS_BEHIND
-from raftudp.server.runtime.status.leader_waits import LeaderWaits
+from raftudp.server.runtime.status.leader_waits import LeaderWaits, LongWaits
 from tests.in_memory_cluster import InMemoryCluster
 
 SECOND_US = 1_000_000
@@ -23,20 +22,20 @@ def leader(last: int, commit: int, slowest: int, heard_us: int = 0) -> ServerSta
 def test_a_busy_cluster_has_no_long_waits() -> None:
     waits = LeaderWaits()
     for step in range(1, 10):
-        assert not waits.update(leader(step + 1, step, step - 1), step * SECOND_US)
+        assert waits.update(leader(step + 1, step, step - 1), step * SECOND_US) == LongWaits()
 
 
 def test_the_wait_for_a_commit_begins_with_the_write() -> None:
     waits = LeaderWaits()
-    assert not waits.update(leader(4, 4, 4), 0)
-    assert not waits.update(leader(5, 4, 4), 60 * SECOND_US)
-    assert waits.update(leader(6, 4, 4), 63 * SECOND_US) == {COMMIT_WAIT: 3 * SECOND_US}
-    assert not waits.update(leader(6, 5, 5), 64 * SECOND_US)
+    assert waits.update(leader(4, 4, 4), 0) == LongWaits()
+    assert waits.update(leader(5, 4, 4), 60 * SECOND_US) == LongWaits()
+    assert waits.update(leader(6, 4, 4), 63 * SECOND_US) == LongWaits(3 * SECOND_US)
+    assert waits.update(leader(6, 5, 5), 64 * SECOND_US) == LongWaits()
 
 
 def test_a_follower_is_behind_only_while_it_answers() -> None:
     waits = LeaderWaits()
-    assert not waits.update(leader(9, 9, 1, heard_us=5 * SECOND_US), 0)
-    assert not waits.update(leader(9, 9, 1), 60 * SECOND_US)
-    assert waits.update(leader(9, 9, 2), 63 * SECOND_US) == {FOLLOWERS_BEHIND: 0b10}
-    assert not waits.update(leader(9, 9, 9), 64 * SECOND_US)
+    assert waits.update(leader(9, 9, 1, heard_us=5 * SECOND_US), 0) == LongWaits()
+    assert waits.update(leader(9, 9, 1), 60 * SECOND_US) == LongWaits()
+    assert waits.update(leader(9, 9, 2), 63 * SECOND_US) == LongWaits(behind=(1,))
+    assert waits.update(leader(9, 9, 9), 64 * SECOND_US) == LongWaits()

@@ -4,7 +4,6 @@ from contextlib import closing
 
 import pytest
 
-from raftudp.diagnosis.wait_figures import STOP_LEFT
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer, DiagnosisRequest
 from raftudp.server.runtime.status import status_publisher
 from raftudp.server.runtime.stopping.stop_intent import (
@@ -29,4 +28,4 @@ def test_a_waiting_replica_reports_the_time_that_is_left(
         answer = running.ask(DiagnosisRequest(1))
 
     assert isinstance(answer, DiagnosisAnswer)
-    assert dict(answer.figures)[STOP_LEFT] > 0
+    assert dict(answer.figures)["stop_left_s"] > 0

@@ -11,7 +11,7 @@ from structlog.testing import capture_logs
 from raftudp.core.consensus.outputs import FollowerStatus, ServerStatus
 from raftudp.core.consensus.trace import HANDOVER, Action, TraceEvent
 from raftudp.core.consensus.vocabulary import Member, Membership, Role, ServerId
-from raftudp.formats.wire.recent_figures import RECENT_US
+from raftudp.diagnosis.measurements import RECENT_US, RecentEvents
 from raftudp.server.replica.received import Origin, RequestReport
 from raftudp.server.runtime.log.log_messages import message_of
 from raftudp.server.runtime.log.loggers import LogOutput, configure_logging, line_writer, new_logger
@@ -82,10 +82,10 @@ def test_pauses_count_from_the_election_timeout_on(telemetry: Telemetry) -> None
             telemetry.handle_pause(pause_us, now_us)
     assert [line["duration_ms"] for line in lines] == [800, 300]
     assert lines[0]["message"] == "ss-0 stood still for 800 ms. The election timeout is 300 ms."
-    figures = telemetry.recent_trouble.figures
-    assert figures(10) == {"stood_still": 2, "stood_still_us": 800_000, "stood_still_ago_us": 9}
-    assert figures(RECENT_US)["stood_still_us"] == 300_000
-    assert figures(RECENT_US + 1) == {}
+    events = telemetry.recent_trouble.events
+    assert events(10) == RecentEvents(pauses=2, longest_pause_us=800_000, pause_ago_us=9)
+    assert events(RECENT_US).longest_pause_us == 300_000
+    assert events(RECENT_US + 1) == RecentEvents()
 
 
 def test_only_unplanned_changes_of_the_leader_count_as_elections(telemetry: Telemetry) -> None:
@@ -101,8 +101,8 @@ def test_only_unplanned_changes_of_the_leader_count_as_elections(telemetry: Tele
     with capture_logs():
         for now_us, event in enumerate(events):
             telemetry.handle_trace(event, now_us)
-    assert telemetry.recent_trouble.figures(10) == {"elections": 1, "election_ago_us": 8}
-    assert telemetry.recent_trouble.figures(RECENT_US + 2) == {}
+    assert telemetry.recent_trouble.events(10) == RecentEvents(elections=1, election_ago_us=8)
+    assert telemetry.recent_trouble.events(RECENT_US + 2) == RecentEvents()
 
 
 def test_a_search_for_a_leader_is_logged_once(telemetry: Telemetry) -> None:

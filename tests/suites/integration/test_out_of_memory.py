@@ -11,7 +11,7 @@ import pexpect
 import pytest
 
 from raftudp import Client, NotDone
-from raftudp.diagnosis.stopped_machine import stopped_machine
+from raftudp.diagnosis.figures import measurements_of
 from raftudp.testing import LocalCluster
 from tests.suites.terminal_process import TerminalProcess
 
@@ -56,7 +56,8 @@ def stopped_at(cluster: LocalCluster, client: Client) -> int:
 
     def ask() -> list[int]:
         answers = client.ask_diagnosis(cluster.addresses.values()).values()
-        found.extend(one.stopped_at for one in map(stopped_machine, answers) if one)
+        stopped = (measurements_of(answer).stopped_machine for answer in answers)
+        found.extend(one.stopped_at for one in stopped if one)
         return found
 
     wait_for(ask)

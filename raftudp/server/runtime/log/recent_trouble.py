@@ -4,14 +4,7 @@ from collections import deque
 from typing import Final
 
 from raftudp.core.consensus.trace import HANDOVER, Action, TraceEvent
-from raftudp.formats.wire.recent_figures import (
-    ELECTION_AGO,
-    ELECTIONS,
-    LONGEST_PAUSE,
-    PAUSE_AGO,
-    PAUSES,
-    RECENT_US,
-)
+from raftudp.diagnosis.measurements import RECENT_US, RecentEvents
 
 KEPT_MAXIMUM: Final = 1_000
 
@@ -42,18 +35,20 @@ class RecentTrouble:
                 self._elections_us.append(now_us)
             self._led_term = event.term
 
-    def figures(self, now_us: int) -> dict[str, int]:
-        """Return the counts and times of recent pauses and elections, for a diagnosis. The figures
-        for elections come last, so they are dropped first if the answer is too large; other
-        replicas report the same elections.
-        """
-        figures: dict[str, int] = {}
+    def events(self, now_us: int) -> RecentEvents:
+        """Return the counts and times of recent pauses and elections, for a diagnosis."""
         since_us = now_us - RECENT_US
+        events = RecentEvents()
+
         if pauses_us := [pause_us for end_us, pause_us in self._pauses if end_us > since_us]:
-            figures[LONGEST_PAUSE] = max(pauses_us)
-            figures[PAUSES] = len(pauses_us)
-            figures[PAUSE_AGO] = now_us - self._pauses[-1][0]
+            latest_end_us, _ = self._pauses[-1]
+            events = events._replace(
+                pauses=len(pauses_us),
+                longest_pause_us=max(pauses_us),
+                pause_ago_us=now_us - latest_end_us,
+            )
+
         if elections := sum(then_us > since_us for then_us in self._elections_us):
-            figures[ELECTIONS] = elections
-            figures[ELECTION_AGO] = now_us - self._elections_us[-1]
-        return figures
+            ago_us = now_us - self._elections_us[-1]
+            events = events._replace(elections=elections, election_ago_us=ago_us)
+        return events

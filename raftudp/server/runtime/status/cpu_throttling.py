@@ -8,7 +8,6 @@ from typing import Final
 
 from raftudp.common.control_groups import control_groups
 from raftudp.diagnosis.advice import THROTTLED
-from raftudp.diagnosis.evidence import THROTTLED_PERCENT
 from raftudp.server.runtime.log.telemetry import Telemetry
 
 INTERVAL_US: Final = 2_000_000
@@ -34,22 +33,25 @@ class CpuThrottling:
             files = (group / "cpu.stat" for group in control_groups("cpu", root))
             self._samples = {file: deque(maxlen=SAMPLES) for file in files if file.exists()}
         self._next_sample_us = self._next_log_us = 0
-        self.figures: dict[str, int] = {}
-        """The percentage of recent CPU scheduler periods with throttling, under the key
-        `THROTTLED_PERCENT`, for clients that ask for a diagnosis. Empty below `PERCENT_MINIMUM`.
-        """
+        self._percent: int | None = None
 
-    def update(self, now_us: int) -> None:
+    def measure_percent(self, now_us: int) -> int | None:
+        """Return the percentage of recent CPU scheduler periods with throttling, or None below
+        `PERCENT_MINIMUM`. If a sample is due, take it first, and log any throttling.
+        """
         if now_us < self._next_sample_us:
-            return
+            return self._percent
         self._next_sample_us = now_us + INTERVAL_US
+
         percent = max(map(self._sample_percent, self._samples), default=0)
-        self.figures = {THROTTLED_PERCENT: percent} if percent >= PERCENT_MINIMUM else {}
-        if self.figures and now_us >= self._next_log_us:
+        self._percent = percent if percent >= PERCENT_MINIMUM else None
+
+        if self._percent is not None and now_us >= self._next_log_us:
             self._next_log_us = now_us + LOG_INTERVAL_US
             found = THROTTLED.found(servers=[self._telemetry.subject], percent=percent)
             facts = {"message": found.problem, "what_to_do": found.step, "percent": percent}
             self._telemetry.log_event(logging.WARNING, "cpu_throttled", **facts)
+        return self._percent
 
     def _sample_percent(self, file: Path) -> int:
         samples = self._samples[file]

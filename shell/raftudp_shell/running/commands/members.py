@@ -22,7 +22,7 @@ from raftudp.diagnosis.commands import (
 )
 from raftudp.diagnosis.environment import is_started_by_up
 from raftudp.diagnosis.evidence import Evidence
-from raftudp.diagnosis.machine_figure import any_has_machine
+from raftudp.diagnosis.figures import measurements_of
 from raftudp.diagnosis.voters import SAFE_MEMBERS, tolerated_failures
 from raftudp.errors import NotDone
 from raftudp.formats.wire.client_messages import StatusAnswer
@@ -249,7 +249,7 @@ def _serve_command(context: CommandContext, best: StatusAnswer, name: str) -> Co
 
     informed = [address for server, address in known.items() if server == best.name]
     diagnoses = context.client.ask_diagnosis(informed)
-    has_machine = any_has_machine(diagnoses.values())
+    has_machine = any(measurements_of(told).has_machine for told in diagnoses.values())
     return serve_command(list(members.items()), name, context.places, has_machine=has_machine)
 
 
