@@ -41,6 +41,7 @@ def stop(cluster: InMemoryCluster, node: Node) -> None:
             loop.call_later(ANNOUNCEMENT_US / 1e6, cluster.paused.add, node.name)
         else:
             if shutdown.should_transfer_leadership(status, cluster.now_us):
+                shutdown.note_transfer(cluster.now_us)
                 replica.transfer_leadership(cluster.now_us)
             loop.call_later(0.005, take_step)
         cluster.iterate(node)

@@ -62,7 +62,7 @@ def three_replicas(
 def restart_empty(cluster: InMemoryCluster, *names: str) -> InMemoryCluster:
     """Restart these replicas without their data. Their marker file tells them of the cluster."""
     for name in names:
-        cluster.restart(name).replica.expects_cluster = True
+        cluster.restart(name).replica.note_marker(tells_of_cluster=True)
     cluster.run(0)
     return cluster
 

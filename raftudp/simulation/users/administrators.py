@@ -330,7 +330,7 @@ class Administrators:
     def _marker_changed(self, before: MarkerContent | None, content: MarkerContent) -> None:
         tells = content.state is not MarkerState.CREATING
         for process in self._pods.all_running():
-            process.replica.expects_cluster = tells
+            process.replica.note_marker(tells_of_cluster=tells)
         if content.state is MarkerState.CREATING:
             if before is not None:
                 bound = self._bound(before.cluster.cluster_id)

@@ -147,7 +147,7 @@ class Administrator:
         """These replicas restart empty, and read the marker file."""
         for name in names:
             replica = self.cluster.restart(name).replica
-            replica.expects_cluster = self.state() not in (None, MarkerState.CREATING)
+            replica.note_marker(tells_of_cluster=self.state() not in (None, MarkerState.CREATING))
 
     def isolate_all(self) -> None:
         """No replica reaches another one, and so none leads. Clients still reach them."""

@@ -59,7 +59,7 @@ def set_apart(admin: Administrator, node: Node) -> None:
 
 def start_empty(admin: Administrator, name: str, address: str) -> None:
     node = Node(name, ((name, address),), pod=7, now_us=admin.cluster.now_us)
-    node.replica.expects_cluster = True
+    node.replica.note_marker(tells_of_cluster=True)
     set_apart(admin, node)
 
 

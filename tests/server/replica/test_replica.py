@@ -198,7 +198,7 @@ def test_only_the_marker_shows_a_total_loss() -> None:
     cluster.run(ELECTION_US)
     assert {node.replica.state(cluster.now_us) for node in cluster.nodes.values()} == {"unformed"}
     for node in cluster.nodes.values():
-        node.replica.expects_cluster = True
+        node.replica.note_marker(tells_of_cluster=True)
     cluster.run(ELECTION_US)
     assert {node.replica.state(cluster.now_us) for node in cluster.nodes.values()} == {"total-loss"}
     node = cluster.nodes["ss-0"]
@@ -212,7 +212,7 @@ def test_a_new_cluster_after_a_total_loss_serves() -> None:
     """A replica that refused everything after a loss continues when it belongs to a new cluster."""
     cluster = InMemoryCluster(3)
     for node in cluster.nodes.values():
-        node.replica.expects_cluster = True
+        node.replica.note_marker(tells_of_cluster=True)
     cluster.run(ELECTION_US)
     assert all(node.replica.service.availability._is_total_loss for node in cluster.nodes.values())
     cluster.create_cluster()

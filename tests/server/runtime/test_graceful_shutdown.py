@@ -47,15 +47,21 @@ def with_two_members(following: ServerStatus) -> ServerStatus:
     return following._replace(membership=Membership(tuple(map(following.membership.member, names))))
 
 
+def ends(stop: GracefulShutdown, status: ServerStatus, now_us: int) -> bool:
+    """Take one step of the stop as the event loop does. Returns whether the replica ends."""
+    stop.postpone_deadline(status, now_us)
+    return stop.may_end(status, now_us)
+
+
 def end_us_of(stop: GracefulShutdown, status: ServerStatus) -> int:
     """When the replica ends if its status never changes."""
-    return next(us for us in range(0, 10**9, 1_000_000) if stop.may_end(status, us))
+    return next(us for us in range(0, 10**9, 1_000_000) if ends(stop, status, us))
 
 
 def ends_before_its_timeout(cluster: InMemoryCluster, name: str) -> bool:
     """Ask again and again, as the loop of a replica that leaves does."""
     for _ in range(50):
-        if shutdown(leaves=True).may_end(cluster.nodes[name].replica.status(cluster.now_us), 0):
+        if ends(shutdown(leaves=True), cluster.nodes[name].replica.status(cluster.now_us), 0):
             return True
         cluster.run(10_000)
     return False
@@ -64,15 +70,15 @@ def ends_before_its_timeout(cluster: InMemoryCluster, name: str) -> bool:
 def test_an_empty_replica_ends_at_once(following: ServerStatus) -> None:
     """No other replica needs it."""
     empty = following._replace(role=Role.EMPTY, cluster=None, membership=Membership(()))
-    assert shutdown().may_end(empty, 0)
+    assert ends(shutdown(), empty, 0)
 
 
 def test_a_replica_that_is_no_member_ends_at_once(following: ServerStatus) -> None:
     """No other replica needs a learner, or a server that was removed."""
     others = tuple(s for s in following.membership.members if s.name != following.identity.name)
     learner = following._replace(role=Role.LEARNER, membership=Membership(others))
-    assert shutdown().may_end(learner, 0)
-    assert shutdown(leaves=True).may_end(learner, 0)
+    assert ends(shutdown(), learner, 0)
+    assert ends(shutdown(leaves=True), learner, 0)
 
 
 def test_a_replica_that_leaves_removes_the_member_with_its_name(following: ServerStatus) -> None:
@@ -94,12 +100,12 @@ def test_a_replica_that_leaves_removes_the_member_with_its_name(following: Serve
     fresh = learner._replace(membership=Membership(()), is_caught_up=False)
     for status in (learner, empty, fresh):
         leaving = shutdown(leaves=True)
-        assert not leaving.may_end(status, TIMEOUT_US - 1)
-        assert leaving.may_end(status, TIMEOUT_US)
-        assert leaving.may_end(status._replace(is_quorum_lost=True), 0)
-        assert leaving.may_end(status._replace(is_dismissed=True), 0)
-        assert shutdown().may_end(status, 0)
-    assert shutdown(leaves=True).may_end(empty._replace(cluster_seen=None), 0)
+        assert not ends(leaving, status, TIMEOUT_US - 1)
+        assert ends(leaving, status, TIMEOUT_US)
+        assert ends(leaving, status._replace(is_quorum_lost=True), 0)
+        assert ends(leaving, status._replace(is_dismissed=True), 0)
+        assert ends(shutdown(), status, 0)
+    assert ends(shutdown(leaves=True), empty._replace(cluster_seen=None), 0)
 
 
 def test_an_empty_replica_that_leaves_is_removed() -> None:
@@ -119,11 +125,11 @@ def test_the_only_server_ends_at_once(leading: ServerStatus) -> None:
     """
     own = tuple(s for s in leading.membership.members if s.name == leading.identity.name)
     alone = leading._replace(membership=Membership(own))
-    assert shutdown(peers=()).may_end(alone, 0)
-    assert not shutdown().may_end(alone, TIMEOUT_US - 1)
+    assert ends(shutdown(peers=()), alone, 0)
+    assert not ends(shutdown(), alone, TIMEOUT_US - 1)
     removed = Membership(own, dismissed=("ss-1", "ss-2"))
-    assert shutdown().may_end(leading._replace(membership=removed), 0)
-    assert not shutdown(leaves=True).may_end(alone, TIMEOUT_US - 1)
+    assert ends(shutdown(), leading._replace(membership=removed), 0)
+    assert not ends(shutdown(leaves=True), alone, TIMEOUT_US - 1)
 
 
 def test_the_last_copy_waits_longer_for_a_recovery(following: ServerStatus) -> None:
@@ -131,17 +137,17 @@ def test_the_last_copy_waits_longer_for_a_recovery(following: ServerStatus) -> N
     following = with_two_members(following)
     lost = following._replace(leader=None)
     leaving = shutdown()
-    assert not leaving.may_end(lost, TIMEOUT_US - 1)
+    assert not ends(leaving, lost, TIMEOUT_US - 1)
     assert leaving.holds_last_copy(lost)
-    assert not leaving.may_end(lost, 2 * TIMEOUT_US)
-    assert not leaving.may_end(following, 3 * TIMEOUT_US - 1)
+    assert not ends(leaving, lost, 2 * TIMEOUT_US)
+    assert not ends(leaving, following, 3 * TIMEOUT_US - 1)
     assert not leaving.holds_last_copy(following)
-    assert leaving.may_end(following, 3 * TIMEOUT_US)
+    assert ends(leaving, following, 3 * TIMEOUT_US)
     never_recovered = shutdown()
     for now_us in range(0, LAST_COPY_TIMEOUT_US, TIMEOUT_US - 1):
-        assert not never_recovered.may_end(lost, now_us)
-    assert never_recovered.may_end(lost, LAST_COPY_TIMEOUT_US)
-    assert leaving.may_end(lost._replace(cluster=None), 0)  # an empty one has nothing to lose
+        assert not ends(never_recovered, lost, now_us)
+    assert ends(never_recovered, lost, LAST_COPY_TIMEOUT_US)
+    assert ends(leaving, lost._replace(cluster=None), 0)  # an empty one has nothing to lose
 
 
 def test_the_stop_timeout(following: ServerStatus) -> None:
@@ -151,8 +157,8 @@ def test_the_stop_timeout(following: ServerStatus) -> None:
         (GracefulShutdown(0, TIMEOUT_US, leaves=True, peers=["ss-1", "ss-2"]), following),
         (shutdown(), with_two_members(following)),
     ):
-        assert not stop.may_end(status, TIMEOUT_US - 1)
-        assert stop.may_end(status, TIMEOUT_US)
+        assert not ends(stop, status, TIMEOUT_US - 1)
+        assert ends(stop, status, TIMEOUT_US)
 
 
 def test_a_member_without_a_disk_waits_while_its_end_would_lose_the_quorum() -> None:
@@ -215,7 +221,7 @@ def test_a_stop_timeout_of_zero_keeps_the_longer_wait(following: ServerStatus) -
     stop = GracefulShutdown(
         0, 0, leaves=False, peers=["ss-1", "ss-2"], last_copy_timeout_us=LAST_COPY_TIMEOUT_US
     )
-    assert stop.may_end(following._replace(may_stop=True), 0)
+    assert ends(stop, following._replace(may_stop=True), 0)
     assert end_us_of(stop, following) == LAST_COPY_TIMEOUT_US
 
 
@@ -257,15 +263,17 @@ def test_the_reason_for_waiting(following: ServerStatus, leading: ServerStatus) 
 def test_a_follower_ends_with_permission_of_its_leader(following: ServerStatus) -> None:
     """A replica that leaves permanently waits until it is removed from the membership."""
     released = following._replace(may_stop=True)
-    assert shutdown().may_end(released, 1)
-    assert not shutdown(leaves=True).may_end(released, 1)
+    assert ends(shutdown(), released, 1)
+    assert not ends(shutdown(leaves=True), released, 1)
 
 
 def test_a_leader_hands_over_first(leading: ServerStatus) -> None:
     """A leader ends only after a transfer. If no server takes over, it asks again after a while."""
     leaving = shutdown()
-    assert not leaving.may_end(leading._replace(may_stop=True), 1)
+    assert not ends(leaving, leading._replace(may_stop=True), 1)
     assert leaving.should_transfer_leadership(leading, 1)
+
+    leaving.note_transfer(1)
     assert not leaving.should_transfer_leadership(leading, 2)
     assert not leaving.should_transfer_leadership(
         leading._replace(is_transferring=True), TRANSFER_INTERVAL_US + 1

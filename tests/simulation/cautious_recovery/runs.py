@@ -260,7 +260,7 @@ class CautiousWorld(ScriptedWorld):
 
     def _marker_changed(self, _before: MarkerContent | None, content: MarkerContent) -> None:
         for process in self.pods.running():
-            process.replica.expects_cluster = content.state is not MarkerState.CREATING
+            process.replica.note_marker(tells_of_cluster=content.state is not MarkerState.CREATING)
         if content.state is not MarkerState.RECOVERING:
             return
 

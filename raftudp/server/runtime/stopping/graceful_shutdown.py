@@ -84,17 +84,20 @@ class GracefulShutdown:
         self._is_pod: Final = is_pod
         self._last_copy_until_us: Final = now_us + last_copy_timeout_us
         self.deadline_us = now_us + stop_timeout_us
-        """The time at which the replica ends even without permission. `may_end` postpones it while
-        the cluster needs the replica.
+        """The time at which the replica ends even without permission. `postpone_deadline` moves it
+        while the cluster needs the replica.
         """
         self._transferred_us = now_us - TRANSFER_INTERVAL_US
 
-    def may_end(self, status: ServerStatus, now_us: int) -> bool:
-        """Whether the process may end now. `status` is the server's current status."""
-        # Once the cluster no longer needs the replica, the stop timeout begins again.
+    def postpone_deadline(self, status: ServerStatus, now_us: int) -> None:
+        """Move the deadline while the cluster needs the replica, so that the stop timeout begins
+        again once it does not. Call this before each `may_end`.
+        """
         later_us = min(now_us + self.timeout_us, self._needed_until_us(status))
         self.deadline_us = max(self.deadline_us, later_us)
 
+    def may_end(self, status: ServerStatus, now_us: int) -> bool:
+        """Whether the process may end now. `status` is the server's current status."""
         return self.is_safe_to_end(status) or self.longest_wait_us(status, now_us) == 0
 
     def _needed_until_us(self, status: ServerStatus) -> int:
@@ -184,14 +187,13 @@ class GracefulShutdown:
         """Whether to ask now for a leadership transfer. It is repeated if no other server took
         over.
         """
-        if (
-            status.role is not Role.LEADER
-            or status.is_transferring
-            or now_us - self._transferred_us < TRANSFER_INTERVAL_US
-        ):
+        if status.role is not Role.LEADER or status.is_transferring:
             return False
+        return now_us - self._transferred_us >= TRANSFER_INTERVAL_US
+
+    def note_transfer(self, now_us: int) -> None:
+        """Record that the replica has asked for a leadership transfer."""
         self._transferred_us = now_us
-        return True
 
     def longest_wait_us(self, status: ServerStatus, now_us: int) -> int:
         """How long the replica still waits for the others if nothing changes."""
