@@ -85,7 +85,7 @@ class Controls:
         self._isolated: list[str] = []
         self._past: list[_PastAction] = []
         self.running: RunningAction | None = None
-        self.done: deque[ReplicaEvent] = deque()
+        self._events: deque[ReplicaEvent] = deque()
         """The completed actions that the dashboard has not yet taken for its timeline."""
         self._actions: dict[ControlAction, Callable[[Sequence[str]], None]] = {
             ControlAction.KILL: self._kill,
@@ -98,6 +98,11 @@ class Controls:
             ControlAction.RECOVER: self._recover,
             ControlAction.INIT: self._init,
         }
+
+    def take_events(self) -> list[ReplicaEvent]:
+        """What the actions have done since the last call, oldest first."""
+        # Another thread may add events meanwhile.
+        return [self._events.popleft() for _ in range(len(self._events))]
 
     def faults(self) -> Faults:
         """The current faults."""
@@ -182,7 +187,7 @@ class Controls:
 
     def _note(self, event: str, names: Sequence[str]) -> None:
         now_us = monotonic_us()
-        self.done.extend([ReplicaEvent(name, event, now_us) for name in names])
+        self._events.extend([ReplicaEvent(name, event, now_us) for name in names])
 
     def _kill(self, names: Sequence[str]) -> None:
         running = [name for name in names if self._processes.is_running(name)]

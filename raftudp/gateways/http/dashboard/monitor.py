@@ -96,8 +96,8 @@ class Monitor:
         evidence = Evidence(reports, self._places, {}, histories, used_cluster=client.cluster_id)
         if controls is not None:
             evidence = controls.completed(evidence)
-            while controls.done:
-                self._recorder.note(*controls.done.popleft())
+            for event in controls.take_events():
+                self._recorder.note(*event)
 
         self._recorder.observe(evidence, status_us, history_us, end_us)
         if evidence.leader is not None or answering != self._answering:
