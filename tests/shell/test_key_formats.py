@@ -19,7 +19,13 @@ from raftudp.core.store.keys.items import Item
 from raftudp.errors import NoAnswer
 from raftudp.limits import LOCK_PREFIX, VALUE_BYTES_MAXIMUM
 from raftudp_shell.running.commands import import_
-from raftudp_shell.running.key_files.formats import FORMATS, lines_in, read_keys
+from raftudp_shell.running.key_files.formats import (
+    FORMATS,
+    IMPORT_FORMATS,
+    check_format,
+    lines_in,
+    read_keys,
+)
 from tests.in_memory_cluster import one_replica
 from tests.shell.clusters import values_of, with_keys
 from tests.shell.running import Captured, failing, run, short_pages
@@ -35,7 +41,8 @@ class Found(NamedTuple):
 
 def read(text: str, name: str | None = None) -> Found:
     values: dict[bytes, bytes] = {}
-    return Found(values, read_keys(decode_chunks([text.encode()]), values, name).warnings)
+    file_format = check_format(name, IMPORT_FORMATS)
+    return Found(values, read_keys(decode_chunks([text.encode()]), values, file_format).warnings)
 
 
 def encoded(keys: dict[str, str]) -> dict[bytes, bytes]:

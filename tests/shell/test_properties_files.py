@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from raftudp_shell.running.key_files.format_names import FileFormat
 from raftudp_shell.running.key_files.formats import read_keys
 from tests.in_memory_cluster import one_replica
 from tests.shell.clusters import values_of, with_keys
@@ -143,7 +144,7 @@ def test_only_the_size_of_an_entry_is_limited(monkeypatch: pytest.MonkeyPatch, e
     values: dict[bytes, bytes] = {}
 
     with pytest.raises(ValueError, match="line 131: this entry has more than 100 characters"):
-        read_keys(SHOP * 10 + entry, values, "properties")
+        read_keys(SHOP * 10 + entry, values, FileFormat.PROPERTIES)
 
     assert values == SHOP_VALUES
 
@@ -186,8 +187,12 @@ def test_an_entry_that_may_be_javas_needs_a_format(entry: str, file: str) -> Non
         read_keys([f"{entry}\n"], {}, file=file)
 
 
-@pytest.mark.parametrize(("name", "file"), [("env", "-"), (None, "a.ENV"), (None, ".env.local")])
-def test_the_option_or_the_name_says_that_it_is_an_env_file(name: str | None, file: str) -> None:
+@pytest.mark.parametrize(
+    ("name", "file"), [(FileFormat.ENV, "-"), (None, "a.ENV"), (None, ".env.local")]
+)
+def test_the_option_or_the_name_says_that_it_is_an_env_file(
+    name: FileFormat | None, file: str
+) -> None:
     values: dict[bytes, bytes] = {}
 
     read_keys(["shop.size = 7 #large\n"], values, name, file=file)

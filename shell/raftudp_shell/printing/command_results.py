@@ -10,9 +10,13 @@ from raftudp.client.results import ServerReport
 if TYPE_CHECKING:
     from rich.console import RenderableType
 
-DONE = "done"
-NOT_DONE = "not done"
-UNKNOWN = "unknown"
+
+class CommandOutcome(StrEnum):
+    """Whether a command was executed. Its value is that of the JSON field `outcome`."""
+
+    DONE = "done"
+    NOT_DONE = "not done"
+    UNKNOWN = "unknown"
 
 
 class ExitStatus(IntEnum):
@@ -119,9 +123,11 @@ class FailedCommand(NamedTuple):
     """
 
     @property
-    def outcome(self) -> str:
+    def outcome(self) -> CommandOutcome:
         """The value of the JSON field `outcome`."""
-        return UNKNOWN if self.status is ExitStatus.UNKNOWN else NOT_DONE
+        if self.status is ExitStatus.UNKNOWN:
+            return CommandOutcome.UNKNOWN
+        return CommandOutcome.NOT_DONE
 
     def argument(self, number: int) -> str | None:
         """Return the typed argument at index `number`, counted from 0, or None if it is missing."""
@@ -133,7 +139,7 @@ def submit_fields(
     key: bytes | None,
     value: bytes | None,
     revision: int | None,
-    outcome: str,
+    outcome: CommandOutcome,
 ) -> JsonObject:
     """Return the JSON fields of a command for keys. `operation` is None for `submit` alone."""
     return {
@@ -147,7 +153,9 @@ def submit_fields(
 
 def server_action(operation: str, name: str, text: str) -> CommandResult:
     """The result of a command that has changed a server."""
-    return CommandResult(text, [{"operation": operation, "name": name, "outcome": DONE}])
+    return CommandResult(
+        text, [{"operation": operation, "name": name, "outcome": CommandOutcome.DONE}]
+    )
 
 
 def failed_action(failed: FailedCommand) -> JsonObject:

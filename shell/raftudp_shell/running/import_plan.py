@@ -7,7 +7,7 @@ a running job is never overwritten.
 """
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from raftudp.client import many_keys
@@ -64,40 +64,52 @@ class SomeKeys:
         return f"{counted(self.count)}, such as {shown_name(text_of(self.first))}"
 
 
+@dataclass(slots=True)
 class ImportPlan:
     """What an import will change."""
+
+    keys: int = 0
+    """The number of keys in the file, including unchanged ones. Locks and system keys count only
+    with --system.
+    """
+    left_out: int = 0
+    """The number of locks and system keys in the file that are skipped without --system."""
+    added: ChangeCount = field(default_factory=lambda: ChangeCount("add"))
+    changed: ChangeCount = field(default_factory=lambda: ChangeCount("change"))
+    expiring: SomeKeys = field(default_factory=SomeKeys)
+    """The count, with an example, of the keys whose lease or time to live the import removes."""
+    locks: SomeKeys = field(default_factory=SomeKeys)
+    """The count, with an example, of the lock keys that the import writes. They won't expire."""
+    emptied: SomeKeys = field(default_factory=SomeKeys)
+    """The count, with an example, of the keys whose value the import makes empty."""
+    added_bytes: int = 0
+    """The bytes that the import adds, as the leader counts them for its data limit."""
+    freed_bytes: int = 0
+    """The bytes that the import frees by shortening values."""
+
+
+def plan_import(
+    client: Client, staged: StagedKeys, *, has_system: bool, dry_run: bool, is_confirmed: bool
+) -> ImportPlan:
+    """Compare the file's keys with the cluster, and count the changes. Also record the writes in
+    `staged`, or in a dry run the state of each key. `is_confirmed`: the user has already agreed to
+    remove expiries.
+    """
+    comparison = _Comparison(client, staged)
+    return comparison.run(has_system=has_system, dry_run=dry_run, is_confirmed=is_confirmed)
+
+
+class _Comparison:
+    """One comparison of a file's keys with the cluster."""
 
     def __init__(self, client: Client, staged: StagedKeys) -> None:
         self._client = client
         self._staged = staged
-        self.keys = 0
-        """The number of keys in the file, including unchanged ones. Locks and system keys count
-        only with --system.
-        """
-        self.left_out = 0
-        """The number of locks and system keys in the file that are skipped without --system."""
-        self.added = ChangeCount("add")
-        self.changed = ChangeCount("change")
-        self.expiring = SomeKeys()
-        """The count, with an example, of the keys whose lease or time to live the import removes.
-        """
-        self.locks = SomeKeys()
-        """The count, with an example, of the lock keys that the import writes. They won't expire.
-        """
-        self.emptied = SomeKeys()
-        """The count, with an example, of the keys whose value the import makes empty."""
-        self.added_bytes = 0
-        """The bytes that the import adds, as the leader counts them for its data limit."""
-        self.freed_bytes = 0
-        """The bytes that the import frees by shortening values."""
+        self._plan = ImportPlan()
 
-    def compare(self, *, has_system: bool, dry_run: bool, is_confirmed: bool) -> None:
-        """Compare the file's keys with the cluster, and count the changes. Also record the writes
-        in `StagedKeys`, or in a dry run the state of each key. `is_confirmed`: the user has already
-        agreed to remove expiries.
-        """
+    def run(self, *, has_system: bool, dry_run: bool, is_confirmed: bool) -> ImportPlan:
         for batch in self._batches(has_system=has_system):
-            self.keys += len(batch)
+            self._plan.keys += len(batch)
             expiring = self._expiring_in(batch, has_agreed=is_confirmed and not dry_run)
             written = [one for one in batch if self._must_write(one, expiring)]
             for one in written:
@@ -108,6 +120,7 @@ class ImportPlan:
             else:
                 rows = [(one.row, one.growth_bytes, one.present_value) for one in written]
                 self._staged.add_changes(rows)
+        return self._plan
 
     def _batches(self, *, has_system: bool) -> Iterator[list[_FileKey]]:
         present = _PresentItems(self._client)
@@ -115,7 +128,7 @@ class ImportPlan:
         batch: list[_FileKey] = []
         for key, value, row in self._staged.wanted():
             if not has_system and is_protected(key, b""):
-                self.left_out += 1
+                self._plan.left_out += 1
                 continue
 
             if (item := present.get(key)) is not None:
@@ -159,20 +172,20 @@ class ImportPlan:
 
     def _count_write(self, one: _FileKey, expiring: set[bytes]) -> None:
         if one.present is None:
-            self.added.add(one.key)
+            self._plan.added.add(one.key)
         else:
-            self.changed.add(one.key)
+            self._plan.changed.add(one.key)
         if one.key in expiring:
-            self.expiring.add(one.key)
+            self._plan.expiring.add(one.key)
         if one.present_value and not one.value:
-            self.emptied.add(one.key)
+            self._plan.emptied.add(one.key)
         if one.key.startswith(LOCK_PREFIX):
-            self.locks.add(one.key)
+            self._plan.locks.add(one.key)
 
         if (growth_bytes := one.growth_bytes) > 0:
-            self.added_bytes += growth_bytes
+            self._plan.added_bytes += growth_bytes
         else:
-            self.freed_bytes -= growth_bytes
+            self._plan.freed_bytes -= growth_bytes
 
 
 def _states_in(batch: list[_FileKey], written_rows: set[int]) -> list[tuple[bytes, str]]:

@@ -3,7 +3,12 @@
 from raftudp.client.inspection.json_fields import JsonObject, text_or_base64
 from raftudp_shell.parsing.arguments import CommandCall
 from raftudp_shell.parsing.texts import shown_value
-from raftudp_shell.printing.command_results import DONE, CommandResult, FailedCommand, Unwrapped
+from raftudp_shell.printing.command_results import (
+    CommandOutcome,
+    CommandResult,
+    FailedCommand,
+    Unwrapped,
+)
 from raftudp_shell.running.commands.submit import given_value
 from raftudp_shell.running.context import CommandCode, CommandContext
 
@@ -40,7 +45,11 @@ def ask(
 
 
 def _result(operation: str, reply: bytes, text: str, *, raw: bool) -> CommandResult:
-    fields = {"operation": operation, "result": text_or_base64(reply), "outcome": DONE}
+    fields = {
+        "operation": operation,
+        "result": text_or_base64(reply),
+        "outcome": CommandOutcome.DONE,
+    }
     return CommandResult(reply if raw else Unwrapped(text), [fields])
 
 

@@ -7,7 +7,12 @@ from raftudp.client.coroutines import blocking
 from raftudp.client.requests import ConditionalChange
 from raftudp.errors import NotDone
 from raftudp_shell.parsing.texts import counted
-from raftudp_shell.printing.command_results import DONE, CommandResult, Operation, submit_fields
+from raftudp_shell.printing.command_results import (
+    CommandOutcome,
+    CommandResult,
+    Operation,
+    submit_fields,
+)
 from raftudp_shell.printing.long_results import KeyPages
 from raftudp_shell.printing.reserved_keys import is_protected
 from raftudp_shell.running.context import CommandContext
@@ -33,7 +38,7 @@ def delete_prefix(context: CommandContext, prefix: bytes, *, is_confirmed: bool)
     if has_keys:
         deleted = context.client.delete_prefix(prefix, timeout=context.timeout_s).deleted
 
-    fields = submit_fields(Operation.DELETE, prefix, None, None, DONE)
+    fields = submit_fields(Operation.DELETE, prefix, None, None, CommandOutcome.DONE)
     fields |= {"found": deleted != 0, "deleted": deleted}
     keys = "the keys were" if deleted is None else counted(deleted)
     return CommandResult(f"done: {keys} deleted", [fields])

@@ -8,8 +8,7 @@ from raftudp.errors import NotDone
 from raftudp_shell.parsing.arguments import CommandCall
 from raftudp_shell.parsing.texts import bytes_of, typed_keys, visible
 from raftudp_shell.printing.command_results import (
-    DONE,
-    NOT_DONE,
+    CommandOutcome,
     CommandResult,
     ExitStatus,
     FailedCommand,
@@ -32,11 +31,11 @@ def run(context: CommandContext, key: str, time: str) -> CommandResult:
 
     if not renewed:
         text = Unwrapped(f"not done: {key} is absent. It may have expired")
-        fields = _fields(key, NOT_DONE)
+        fields = _fields(key, CommandOutcome.NOT_DONE)
         return CommandResult(text, [fields], ExitStatus.FAILED, is_unmet_condition=True)
 
     text = Unwrapped(f"done: {key} has a time to live of {time_left_text(ttl_s)}, from now")
-    return CommandResult(text, [_fields(key, DONE)])
+    return CommandResult(text, [_fields(key, CommandOutcome.DONE)])
 
 
 def _why_not_renewable(context: CommandContext, refusal: NotRenewable) -> str:
@@ -65,7 +64,7 @@ def failed_fields(failed: FailedCommand) -> JsonObject:
     return _fields(failed.argument(0), failed.outcome)
 
 
-def _fields(key: str | None, outcome: str) -> JsonObject:
+def _fields(key: str | None, outcome: CommandOutcome) -> JsonObject:
     name = None if key is None else bytes_of(key)
     return submit_fields(Operation.EXPIRE, name, None, None, outcome)
 

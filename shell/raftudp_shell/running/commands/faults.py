@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from raftudp.common.sentences import Names
 from raftudp.errors import NotDone
 from raftudp.operations.local.controls import ControlAction, Controls
-from raftudp_shell.printing.command_results import DONE, CommandResult, failed_action
+from raftudp_shell.printing.command_results import CommandOutcome, CommandResult, failed_action
 from raftudp_shell.running.commands.stop import after_stop, confirm_stop
 from raftudp_shell.running.context import CommandCode, CommandContext
 
@@ -82,7 +82,10 @@ def _with_fault(
 
 
 def _done(context: CommandContext, names: Names, text: str) -> CommandResult:
-    objects = [{"operation": context.words[0], "name": name, "outcome": DONE} for name in names]
+    objects = [
+        {"operation": context.words[0], "name": name, "outcome": CommandOutcome.DONE}
+        for name in names
+    ]
     return CommandResult(f"{names} {text}", objects)
 
 

@@ -25,8 +25,7 @@ from raftudp_shell.parsing.command_lines import ENCODING_ADVICE
 from raftudp_shell.parsing.texts import bytes_of, counted, text_of, visible
 from raftudp_shell.parsing.words import quoted
 from raftudp_shell.printing.command_results import (
-    DONE,
-    NOT_DONE,
+    CommandOutcome,
     CommandResult,
     FailedCommand,
     LongResult,
@@ -34,8 +33,9 @@ from raftudp_shell.printing.command_results import (
 from raftudp_shell.printing.long_results import joined, with_items
 from raftudp_shell.printing.reserved_keys import is_protected
 from raftudp_shell.running.context import CommandCode, CommandContext
-from raftudp_shell.running.import_plan import ImportPlan, SomeKeys
+from raftudp_shell.running.import_plan import ImportPlan, SomeKeys, plan_import
 from raftudp_shell.running.key_files.file_warnings import KeyFile
+from raftudp_shell.running.key_files.format_names import FileFormat
 from raftudp_shell.running.key_files.formats import IMPORT_FORMATS, check_format, read_keys
 from raftudp_shell.running.key_files.other_formats import binary_format, looks_binary
 from raftudp_shell.running.many_changes import make_changes, summary_of_counts
@@ -66,7 +66,7 @@ def run(
     """Run `import FILE [--yes] [--dry-run] ...`, which previews the changes, asks for confirmation,
     and writes the file's keys.
     """
-    check_format(format, IMPORT_FORMATS)
+    file_format = check_format(format, IMPORT_FORMATS)
     if encoding is not None and not is_encoding(encoding):
         raise WrongUsage(f"--encoding: '{encoding}' is unknown; write for example cp1252")
     source = _source(file)
@@ -86,12 +86,17 @@ def run(
     with ExitStack() as stack:
         try:
             staged = stack.enter_context(staged_keys(start))
-            found = _read(context, file, encoding, format, staged, on_expiring=count_marked)
+            found = _read(context, file, encoding, file_format, staged, on_expiring=count_marked)
             if marked.count and not permanent:
                 raise _has_marked_keys(source, marked)
 
-            plan = ImportPlan(context.client, staged)
-            plan.compare(has_system=system, dry_run=dry_run, is_confirmed=yes and permanent)
+            plan = plan_import(
+                context.client,
+                staged,
+                has_system=system,
+                dry_run=dry_run,
+                is_confirmed=yes and permanent,
+            )
         except sqlite3.Error as error:
             raise NotDone(
                 f"nothing was imported from {source}: its keys can't be kept in a temporary file"
@@ -145,10 +150,10 @@ def _import(
     counts = dict(zip(_COUNTS, (added, changed, keys - added - changed), strict=True))
     fields: JsonObject = {"operation": "import", "file": file, **counts}
     if dry_run:
-        context.show(_listing(staged, {**fields, "outcome": NOT_DONE}))
+        context.show(_listing(staged, {**fields, "outcome": CommandOutcome.NOT_DONE}))
         objects = []
     else:
-        objects = [{**fields, "outcome": DONE}]
+        objects = [{**fields, "outcome": CommandOutcome.DONE}]
 
     if not added + changed:
         known = ", which the cluster has already" if keys else ""
@@ -189,18 +194,18 @@ def _read(
     context: CommandContext,
     file: str,
     encoding: str | None,
-    name: str | None,
+    file_format: FileFormat | None,
     staged: StagedKeys,
     *,
     on_expiring: Callable[[bytes], None],
 ) -> KeyFile:
-    """Parse and validate the whole file, and put its keys into `staged`. `name` is the file's
-    format, or None to detect it.
+    """Parse and validate the whole file, and put its keys into `staged`. If `file_format` is
+    None, the format is detected.
     """
     try:
         check = partial(_check_sizes, staged.prefix)
         texts = _texts(context, file, encoding)
-        found = read_keys(texts, staged, name, check, on_expiring, file=file)
+        found = read_keys(texts, staged, file_format, check, on_expiring, file=file)
     except ValueError as error:
         raise NotDone(f"nothing was imported from {_source(file)}: {error}") from None
     for warning in found.warnings:

@@ -22,7 +22,7 @@ from raftudp.errors import ClientError, LeaseNotFound, NotDone
 from raftudp_shell.parsing.arguments import CommandCall, WrongUsage
 from raftudp_shell.parsing.texts import counted, text_of, visible
 from raftudp_shell.printing.command_results import (
-    DONE,
+    CommandOutcome,
     CommandResult,
     FailedCommand,
     LongResult,
@@ -124,7 +124,11 @@ def _warn_of_ended_parent(lease: int) -> None:
 
 def _done(context: CommandContext, lease: LeaseInfo, text: str | None = None) -> CommandResult:
     usual = f"done: the lease {lease_text(lease.id)} ends in {time_left_text(lease.ttl)}"
-    fields = {"operation": " ".join(context.words), **lease_fields(lease), "outcome": DONE}
+    fields = {
+        "operation": " ".join(context.words),
+        **lease_fields(lease),
+        "outcome": CommandOutcome.DONE,
+    }
     return CommandResult(text or f"{usual}, unless it is renewed", [fields])
 
 
@@ -139,7 +143,12 @@ def revoke(context: CommandContext, lease: str, *, yes: bool = False) -> Command
         revision = context.client.revoke_lease(lease_id)
     name = lease_text(lease_id)
     text = f"done: the lease {name} is revoked, and its keys are deleted  (revision {revision})"
-    fields = {"operation": "lease revoke", "lease": name, "revision": revision, "outcome": DONE}
+    fields = {
+        "operation": "lease revoke",
+        "lease": name,
+        "revision": revision,
+        "outcome": CommandOutcome.DONE,
+    }
     return CommandResult(text, [fields])
 
 

@@ -10,7 +10,7 @@ from raftudp.errors import NotDone
 from raftudp_shell.parsing.arguments import CommandCall
 from raftudp_shell.parsing.texts import bytes_of, text_of, typed_keys, visible
 from raftudp_shell.printing.command_results import (
-    DONE,
+    CommandOutcome,
     CommandResult,
     FailedCommand,
     LongResult,
@@ -85,7 +85,7 @@ def unlock(context: CommandContext, name: str, *, yes: bool = False) -> CommandR
     to_see = f"To see the locks, run: {context.to_copy('locks')}"
     if item is None or holder is None:
         text = f"nobody holds the lock {name}. {to_see}"
-        fields = _unlock_fields(bytes_of(name), None, DONE, found=False)
+        fields = _unlock_fields(bytes_of(name), None, CommandOutcome.DONE, found=False)
         return CommandResult(Unwrapped(text), [fields])
 
     if not yes:
@@ -99,7 +99,7 @@ def unlock(context: CommandContext, name: str, *, yes: bool = False) -> CommandR
         )
 
     text = f"done: the lock {name} of {holder.owner} is released"
-    fields = _unlock_fields(bytes_of(name), holder, DONE, found=True)
+    fields = _unlock_fields(bytes_of(name), holder, CommandOutcome.DONE, found=True)
     return CommandResult(Unwrapped(text), [fields])
 
 
@@ -114,7 +114,7 @@ def _warning(lock: _HeldLock) -> str:
 
 
 def _unlock_fields(
-    name: bytes | None, holder: Holder | None, outcome: str, *, found: bool | None
+    name: bytes | None, holder: Holder | None, outcome: CommandOutcome, *, found: bool | None
 ) -> JsonObject:
     return {
         "operation": "unlock",

@@ -11,7 +11,7 @@ from raftudp.core.store.keys.items import Item
 from raftudp_shell.parsing.arguments import WrongUsage, typed_revision
 from raftudp_shell.parsing.texts import bytes_of, revision_note, text_of
 from raftudp_shell.printing.command_results import (
-    DONE,
+    CommandOutcome,
     CommandResult,
     FailedCommand,
     LongResult,
@@ -55,7 +55,7 @@ def run(
 
     items = KeyPages(context.client, start, at)
     star = star_hint(context, start, "list", "ls")
-    fields = submit_fields(Operation.LIST, start, None, items.revision, DONE)
+    fields = submit_fields(Operation.LIST, start, None, items.revision, CommandOutcome.DONE)
     outcome = {"outcome": fields.pop("outcome")}
 
     if keys or values:
@@ -95,7 +95,7 @@ def _count(context: CommandContext, prefix: bytes, at: int | None) -> CommandRes
     call = counting.count(state, prefix, None, revision=revision, omits_own=omits)
     number = blocking(call)
 
-    fields = submit_fields(Operation.LIST, prefix, None, revision, DONE)
+    fields = submit_fields(Operation.LIST, prefix, None, revision, CommandOutcome.DONE)
     outcome = fields.pop("outcome")
     star = star_hint(context, prefix, "list", "ls")
     note = revision_note(revision) if context.shows_routine else None

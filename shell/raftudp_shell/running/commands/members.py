@@ -212,7 +212,7 @@ def _start_advice(context: CommandContext, best: StatusAnswer, name: str, runnin
         return _pod_advice(context.places.namespace, name, running | members | followers)
 
     command = start_command([name]) if is_own_process else _serve_command(context, best, name)
-    has_directory = best.durability == "disk" and command.program == "raftudp"
+    has_directory = best.durability == "disk" and command.runs_raftudp
     if has_directory and best.membership.member(name) is not None:
         return f". {START_WITH_DISK.found(servers=[name])}"
 

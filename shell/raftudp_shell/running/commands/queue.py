@@ -19,7 +19,7 @@ from raftudp_shell.parsing.queue_words import (
 )
 from raftudp_shell.parsing.texts import beginning_of, bytes_of, text_of, visible
 from raftudp_shell.printing.command_results import (
-    DONE,
+    CommandOutcome,
     CommandResult,
     FailedCommand,
     LongResult,
@@ -237,7 +237,7 @@ def _retry(
             raise _incomplete(context, request, retried, len(keys), problem)
         raise NotDone(f"not done: {problem}")
 
-    fields = _retry_fields(prefix, retried, DONE)
+    fields = _retry_fields(prefix, retried, CommandOutcome.DONE)
     text = Unwrapped(f"done: {_jobs(retried)} of {text_of(prefix)} will run again")
     if not keys:
         text = Unwrapped(f"{text_of(prefix)} has no failed jobs")
@@ -286,7 +286,7 @@ def _incomplete(
     )
 
 
-def _retry_fields(prefix: bytes | None, retried: int | None, outcome: str) -> JsonObject:
+def _retry_fields(prefix: bytes | None, retried: int | None, outcome: CommandOutcome) -> JsonObject:
     return {
         "operation": "queue retry",
         "prefix": text_or_base64(prefix),

@@ -16,7 +16,7 @@ from raftudp.diagnosis.plan_rules import objection_to_wipe
 from raftudp.errors import NotDone
 from raftudp_shell.parsing.arguments import YES, WrongUsage
 from raftudp_shell.printing.command_results import (
-    DONE,
+    CommandOutcome,
     CommandResult,
     FailedCommand,
     failed_action,
@@ -43,7 +43,9 @@ def forget(context: CommandContext, *typed_names: str, yes: bool = False) -> Com
     text = f"{names} {names:was|were} wiped ({where}) and restarted empty"
     lost = urgent_advice(context, names)
     message = f"{text}.\n{lost}" if lost else f"{text}; 'status' shows the resync"
-    objects = [{"operation": "forget", "name": name, "outcome": DONE} for name in names]
+    objects = [
+        {"operation": "forget", "name": name, "outcome": CommandOutcome.DONE} for name in names
+    ]
     return CommandResult(message, objects)
 
 
