@@ -6,6 +6,7 @@ raises only a `RemoteError`.
 """
 
 import copy
+from enum import StrEnum
 from typing import Final, NamedTuple, Protocol, Self
 
 
@@ -174,10 +175,24 @@ class DecodeError(RemoteError):
     """Bytes are not a valid message. Decoding raises no other error."""
 
 
-class EnvelopeError(RemoteError):
-    """A datagram was rejected. `reason` is the name of the metric that counts it."""
+class DatagramRefusal(StrEnum):
+    """Why a datagram was refused. The value appears in the metrics and in the log."""
 
-    def __init__(self, reason: str) -> None:
+    SHORT = "short"
+    VERSION = "version"
+    """It has another version of the format."""
+    UNKNOWN_KEY = "unknown-key"
+    UNAUTHENTICATED = "unauthenticated"
+    REPLAYED = "replayed"
+    MALFORMED = "malformed"
+    MISADDRESSED = "misaddressed"
+    """It is for another server, instance or cluster."""
+
+
+class EnvelopeError(RemoteError):
+    """A datagram was refused before its content was decoded."""
+
+    def __init__(self, reason: DatagramRefusal) -> None:
         super().__init__(f"datagram refused: {reason}")
         self.reason = reason
 

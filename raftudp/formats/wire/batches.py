@@ -15,7 +15,7 @@ from raftudp.core.congestion.runs import (
     Run,
     with_message,
 )
-from raftudp.errors import DecodeError
+from raftudp.errors import DatagramRefusal, DecodeError
 from raftudp.formats.encoding import cbor
 from raftudp.formats.wire.all_decoders import NUMBER_AT, TABLES
 from raftudp.formats.wire.codec import encode_message, encode_pieces, message_from
@@ -50,7 +50,7 @@ def encrypt_batch[KeyT, AddressT](
 
 def decrypt_batch[AddressT](
     decryptor: DatagramDecryptor, datagrams: Iterable[tuple[bytes, AddressT]]
-) -> tuple[list[tuple[Header, Any, AddressT]], list[str]]:
+) -> tuple[list[tuple[Header, Any, AddressT]], list[DatagramRefusal]]:
     """Decrypt and decode datagrams, and join pieces into runs.
 
     Returns the header, message and address of those that `decrypt_all` accepts, and its reasons for

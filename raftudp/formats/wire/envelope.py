@@ -22,7 +22,7 @@ from cryptography.exceptions import InvalidTag
 
 from raftudp.common.tuples import make
 from raftudp.core.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
-from raftudp.errors import EnvelopeError, RaftudpError
+from raftudp.errors import DatagramRefusal, EnvelopeError, RaftudpError
 from raftudp.formats.encoding.fields import is_name
 from raftudp.formats.wire.client_messages import PROTOCOL
 from raftudp.formats.wire.forks import fork_count
@@ -127,10 +127,8 @@ class DecryptedBatch[AddressT](NamedTuple):
     """The header and the address of each accepted datagram."""
     bodies: list[bytes]
     """The body of each accepted datagram, in the same order."""
-    reasons: list[str]
-    """The reason for each refused datagram: short, version, unknown-key, unauthenticated, replayed
-    or malformed.
-    """
+    reasons: list[DatagramRefusal]
+    """The reason for each refused datagram."""
 
 
 class _KnownSender(NamedTuple):
@@ -392,7 +390,7 @@ class DatagramDecryptor:
                     self._processes.move_to_end(header.process)
                     source = (header, address)
             except InvalidTag:
-                reasons.append("unauthenticated")
+                reasons.append(DatagramRefusal.UNAUTHENTICATED)
                 continue
             except EnvelopeError as error:
                 reasons.append(error.reason)
@@ -402,21 +400,21 @@ class DatagramDecryptor:
                 sources.append(source)
                 bodies.append(body)
             else:
-                reasons.append("replayed")
+                reasons.append(DatagramRefusal.REPLAYED)
         return make(DecryptedBatch, (sources, bodies, reasons))
 
     def _cipher_for(self, datagram: bytes) -> Cipher:
         """The cipher for a datagram whose prefix is not cached. Raises EnvelopeError."""
         if len(datagram) < _PREFIX_BYTES_MINIMUM:
-            raise EnvelopeError("short")
+            raise EnvelopeError(DatagramRefusal.SHORT)
         if datagram[0] != _VERSION:
-            raise EnvelopeError("version")
+            raise EnvelopeError(DatagramRefusal.VERSION)
         if len(datagram) < datagram[1] + _COUNTER_BYTES:
-            raise EnvelopeError("short")
+            raise EnvelopeError(DatagramRefusal.SHORT)
 
         cipher = _cipher(self._keys, datagram[KEY_ID], datagram[_PROCESS])
         if cipher is None:
-            raise EnvelopeError("unknown-key")
+            raise EnvelopeError(DatagramRefusal.UNKNOWN_KEY)
         return cipher
 
     def _store_sender(self, prefix: bytes, cipher: Cipher) -> _KnownSender:
@@ -454,7 +452,7 @@ def _cipher(keys: KeyRing | None, key_id: bytes, process: bytes) -> Cipher | Non
 def _parse_prefix(prefix: bytes) -> Header:
     """Parse an authentic prefix. It can still be malformed, if the sender is faulty."""
     if len(prefix) < _PREFIX_BYTES_MINIMUM:
-        raise EnvelopeError("malformed")
+        raise EnvelopeError(DatagramRefusal.MALFORMED)
 
     fields = _FIXED.unpack_from(prefix)
     _, _, kind, key_id, process, cluster_id, epoch, epoch_id = fields[:-2]
@@ -471,7 +469,7 @@ def _parse_prefix(prefix: bytes) -> Header:
         or (no_cluster and (epoch != 0 or epoch_id != _NO_IDENTIFIER))
         or (kind == Kind.SERVER and (not sender_name or sender_instance == ANY_INSTANCE))
     ):
-        raise EnvelopeError("malformed")
+        raise EnvelopeError(DatagramRefusal.MALFORMED)
 
     return Header(
         kind=Kind(kind),
@@ -488,8 +486,8 @@ def _parse_name(data: bytes) -> tuple[str, bytes]:
     bytes.
     """
     if not data or len(data) <= data[0]:
-        raise EnvelopeError("malformed")
+        raise EnvelopeError(DatagramRefusal.MALFORMED)
     name = data[1 : 1 + data[0]].decode("latin-1")
     if name and not is_name(name):
-        raise EnvelopeError("malformed")
+        raise EnvelopeError(DatagramRefusal.MALFORMED)
     return name, data[1 + data[0] :]

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from raftudp.core.congestion.runs import RUN_BYTES_MAXIMUM, RUN_PIECES_MAXIMUM, Run, cut, cut_runs
-from raftudp.errors import DecodeError, EnvelopeError
+from raftudp.errors import DatagramRefusal, DecodeError, EnvelopeError
 from raftudp.formats.encoding import cbor
 from raftudp.formats.wire.all_decoders import CODES
 from raftudp.formats.wire.batches import decrypt_batch
@@ -26,7 +26,9 @@ class Receivers:
         self._of_batches.replace_keys(keys)
         self._of_singles.replace_keys(keys)
 
-    def receive(self, batch: Sequence[tuple[bytes, Any]]) -> tuple[list[Any], list[str]]:
+    def receive(
+        self, batch: Sequence[tuple[bytes, Any]]
+    ) -> tuple[list[Any], list[DatagramRefusal]]:
         """Check that both get the same. Returns the batch's messages and reasons of refusal."""
         opened, reasons = decrypt_batch(self._of_batches, batch)
         messages = [message for _, message, _ in opened]

@@ -12,6 +12,7 @@ from raftudp.core.consensus.outputs import FollowerStatus, ServerStatus
 from raftudp.core.consensus.trace import HANDOVER, Action, TraceEvent
 from raftudp.core.consensus.vocabulary import Member, Membership, Role, ServerId
 from raftudp.diagnosis.measurements import RECENT_US, RecentEvents
+from raftudp.errors import DatagramRefusal
 from raftudp.server.replica.received import Origin, RequestReport
 from raftudp.server.runtime.log.log_messages import message_of
 from raftudp.server.runtime.log.loggers import LogOutput, configure_logging, line_writer, new_logger
@@ -245,7 +246,7 @@ def test_the_number_of_lines_is_limited(telemetry: Telemetry) -> None:
     with capture_logs() as lines:
         for _ in range(LINES_PER_SECOND + 5):
             telemetry.handle_request(WRITE, 0)
-        telemetry.handle_refusals({"unauthenticated": 3}, 0)
+        telemetry.handle_refusals({DatagramRefusal.UNAUTHENTICATED: 3}, 0)
         telemetry.handle_request(WRITE, 1_000_000)
     assert len(lines) == LINES_PER_SECOND + 2
     assert lines[-2]["refused"] == {"unauthenticated": 3}

@@ -5,6 +5,7 @@ from typing import Final
 
 from raftudp.core.consensus.trace import DISK_BEHIND, HANDOVER, Action, TraceEvent
 from raftudp.core.store.commands import Outcome
+from raftudp.errors import DatagramRefusal
 from raftudp.formats.wire import replica_states
 from raftudp.formats.wire.client_messages import RefusalReason
 from raftudp.formats.wire.replica_states import ReplicaState
@@ -85,14 +86,14 @@ STATES: Final[Mapping[ReplicaState, str]] = {
     replica_states.OUTDATED: "{server} is too old for the data of its cluster.",
 }
 
-REFUSED: Final[Mapping[str, str]] = {
-    "short": "too short",
-    "version": "in another version of the format",
-    "unknown-key": "encrypted with an unknown key",
-    "unauthenticated": "changed on the way, or encrypted with a wrong key",
-    "replayed": "received twice",
-    "malformed": "with invalid content",
-    "misaddressed": "for another server or cluster",
+REFUSED: Final[Mapping[DatagramRefusal, str]] = {
+    DatagramRefusal.SHORT: "too short",
+    DatagramRefusal.VERSION: "in another version of the format",
+    DatagramRefusal.UNKNOWN_KEY: "encrypted with an unknown key",
+    DatagramRefusal.UNAUTHENTICATED: "changed on the way, or encrypted with a wrong key",
+    DatagramRefusal.REPLAYED: "received twice",
+    DatagramRefusal.MALFORMED: "with invalid content",
+    DatagramRefusal.MISADDRESSED: "for another server or cluster",
 }
 """The description of refused datagrams in the log, by the reason for the refusal."""
 _EXECUTED: Final = {outcome_label(one) for one in (Outcome.DONE, Outcome.ABSENT, Outcome.DIFFERENT)}
@@ -138,7 +139,7 @@ def request_message(server: str, kind: str, outcome: str, duration_ms: float) ->
     return f"A client's {kind} request was refused after {duration_ms:.0f} ms: {reason}."
 
 
-def refusals_message(refused: Mapping[str, int]) -> str:
+def refusals_message(refused: Mapping[DatagramRefusal, int]) -> str:
     """Return the log message for refused datagrams. `refused` has their number by reason."""
-    reasons = [f"{count} {REFUSED.get(reason, reason)}" for reason, count in refused.items()]
+    reasons = [f"{count} {REFUSED[reason]}" for reason, count in refused.items()]
     return f"Datagrams were refused: {'; '.join(reasons)}."

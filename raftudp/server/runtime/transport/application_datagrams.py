@@ -11,6 +11,7 @@ from typing import Any
 from raftudp.common.tuples import make
 from raftudp.core.congestion.runs import datagram_count
 from raftudp.core.consensus.vocabulary import Cluster, ServerId
+from raftudp.errors import DatagramRefusal
 from raftudp.formats.wire.batches import decrypt_batch, encrypt_batch
 from raftudp.formats.wire.client_messages import Answer
 from raftudp.formats.wire.envelope import (
@@ -53,7 +54,7 @@ class ApplicationDatagrams:
 
     def decrypt(
         self, datagrams: Sequence[Datagram]
-    ) -> tuple[list[tuple[Header, Any, SocketAddress]], list[str]]:
+    ) -> tuple[list[tuple[Header, Any, SocketAddress]], list[DatagramRefusal]]:
         """Like `decrypt_batch`, but only for requests. The ID of the key is added to each process
         ID, as `Origin.process` describes.
         """
@@ -65,7 +66,7 @@ class ApplicationDatagrams:
                 marked = make(Header, (kind, sender, receiver, cluster, process + key_id, key_id))
                 requests.append((marked, message, address))
             else:
-                reasons += ["unauthenticated"] * datagram_count(message)[1]
+                reasons += [DatagramRefusal.UNAUTHENTICATED] * datagram_count(message)[1]
         return requests, reasons
 
     def encrypt(
