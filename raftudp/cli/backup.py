@@ -186,6 +186,6 @@ def _json_line(file: Path, facts: BackupFacts) -> str:
         facts.keys,
         facts.size_bytes,
         facts.revision,
-        facts.from_member or None,
+        facts.from_member,
     )
     return json.dumps(dict(zip(_FIELDS, values, strict=True)))

@@ -90,7 +90,7 @@ def inspect_backup(path: Path, *, with_keys: bool, as_json: bool) -> None:
 def _etcd_object(facts: BackupFacts, etcd: EtcdFacts) -> dict[str, Any]:
     return {
         "kind": "etcd_snapshot",
-        "etcd_version": facts.made_by or None,
+        "etcd_version": facts.made_by,
         "has_checksum": etcd.has_checksum,
         "size_bytes": facts.size_bytes,
         "revision": facts.revision,
@@ -184,7 +184,7 @@ def _show_facts(backup: CheckedBackup, *, as_json: bool) -> None:
         facts.revision,
         facts.leases,
         dropped,
-        facts.from_member or None,
+        facts.from_member,
         [one.fields() for one in left_out] if changes else None,
     )
 

@@ -13,6 +13,7 @@ from raftudp.diagnosis.failed_request import resolve_advice, with_errors
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.reports import Explanation, ServerExplanation, ServerReport, send_errors_of
 from raftudp.errors import ClientError
+from raftudp.formats.wire.replica_states import LEADER
 from raftudp.system.kubernetes.pod_names import set_and_ordinal
 from raftudp.system.network.addresses import is_numeric
 
@@ -68,7 +69,7 @@ class SeenServer(NamedTuple):
             return f"{at} answers, and is empty"
 
         leader = f"follows {answer.leader.name}" if answer.leader.name else "hears no leader"
-        role = "leads" if answer.role == "leader" else leader
+        role = "leads" if answer.role == LEADER else leader
         return f"{at} answers, and {role} in the cluster {answer.cluster.cluster_id.hex()}"
 
 

@@ -15,10 +15,16 @@ from raftudp.diagnosis.figures import measurements_of
 from raftudp.diagnosis.measurements import Measurements
 from raftudp.diagnosis.places import NOWHERE, Places
 from raftudp.diagnosis.reports import ServerReport
-from raftudp.formats.wire import replica_states
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer, HistoryAnswer
 from raftudp.formats.wire.client_messages import StatusAnswer
-from raftudp.formats.wire.replica_states import ReplicaState
+from raftudp.formats.wire.replica_states import (
+    LEADER,
+    MEMORY,
+    NOT_INITIALISED,
+    QUORUM_LOST,
+    TOTAL_LOSS,
+    ReplicaState,
+)
 from raftudp.system.kubernetes.config_map_names import namespace_of
 from raftudp.system.marker.content import MarkerContent, MarkerState
 from raftudp.system.network.addresses import is_same_server
@@ -193,7 +199,7 @@ class Evidence:
         None if no leader of that epoch answered.
         """
         latest = {answer.cluster for answer in self.newest}
-        leaders = [a for a in self.answers.values() if a.role == "leader" and a.cluster in latest]
+        leaders = [a for a in self.answers.values() if a.role == LEADER and a.cluster in latest]
         return max(leaders, key=lambda answer: answer.term, default=None)
 
     @property
@@ -375,14 +381,14 @@ class Evidence:
     @property
     def is_new_cluster(self) -> bool:
         """Whether nothing suggests that a cluster was created."""
-        if not self.all_report(replica_states.NOT_INITIALISED):
+        if not self.all_report(NOT_INITIALISED):
             return False
         return not (self.earlier_cluster or self.marker_problem or self.unused_marker)
 
     @property
     def without_disks(self) -> list[str]:
         """The names of the servers that answer and have no data directory."""
-        return [name for name, answer in self.answers.items() if answer.durability == "memory"]
+        return [name for name, answer in self.answers.items() if answer.durability == MEMORY]
 
     def all_report(self, state: ReplicaState) -> bool:
         """Whether servers answer, and all of them report this state."""
@@ -469,7 +475,7 @@ def _is_former_member(address: str, answer: StatusAnswer, leader: StatusAnswer) 
     member = leader.membership.member(answer.name)
     if member is not None and is_same_server(member.address, address):
         return False  # the leader will refill it
-    reports_loss = answer.state in (replica_states.QUORUM_LOST, replica_states.TOTAL_LOSS)
+    reports_loss = answer.state in (QUORUM_LOST, TOTAL_LOSS)
     return reports_loss or answer.membership.is_filled_by(identity)
 
 

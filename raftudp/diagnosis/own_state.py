@@ -9,7 +9,7 @@ from raftudp.diagnosis.evidence import JUST_STARTED_S, OwnState
 from raftudp.diagnosis.failed_request import LEADER_MISSED_US
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.own_state_rules import explain_own_state
-from raftudp.formats.wire.replica_states import ReplicaState
+from raftudp.formats.wire.replica_states import NO_QUORUM, ReplicaState
 from raftudp.system.kubernetes.config_map_names import namespace_of
 from raftudp.system.marker.content import MarkerContent
 
@@ -59,7 +59,7 @@ class OwnStateJudge:
 
     def __call__(self, state: ReplicaState, status: ServerStatus) -> Finding:
         """Diagnose the replica's current state. The finding has no text if nothing is wrong."""
-        if state != "no-quorum":
+        if state != NO_QUORUM:
             self._leader_seen_us = self._clock()
 
         since_us = self._clock() - LEADER_MISSED_US

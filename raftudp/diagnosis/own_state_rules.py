@@ -10,23 +10,30 @@ from raftudp.diagnosis.cluster_rules.without_leader import add_rollout_warning
 from raftudp.diagnosis.evidence import JUST_STARTED_S, OwnState
 from raftudp.diagnosis.finding import Case, Finding
 from raftudp.diagnosis.voters import tolerated_failures
-from raftudp.formats.wire import replica_states
+from raftudp.formats.wire.replica_states import (
+    NO_QUORUM,
+    NOT_INITIALISED,
+    OUTDATED,
+    QUORUM_LOST,
+    READY,
+    TOTAL_LOSS,
+)
 
 
 def explain_own_state(own: OwnState) -> Finding:
     """Diagnose a replica from its own state. The finding has no text if nothing is wrong."""
-    if own.state == replica_states.NOT_INITIALISED and own.marker_problem:
+    if own.state == NOT_INITIALISED and own.marker_problem:
         return advice.MARKER_UNREADABLE.found(why=own.marker_problem)
 
     if own.status.is_dismissed:
         found = advice.OWN_REMOVAL.found(own.site, [own.status.identity.name])
-    elif own.state == "ready":
+    elif own.state == READY:
         found = Finding.of(Cause.NONE, "")
-    elif own.state == replica_states.OUTDATED:
+    elif own.state == OUTDATED:
         found = advice.LEFT_BEHIND.found(servers=[own.status.identity.name])
-    elif own.state == "total-loss":
+    elif own.state == TOTAL_LOSS:
         found = total_loss(own.site, own.marker)
-    elif own.state == "quorum-lost":
+    elif own.state == QUORUM_LOST:
         found = _own_copy(own)
     else:
         found = _not_ready(own)
@@ -53,10 +60,10 @@ def _not_ready(own: OwnState) -> Finding:
     heard = {status.identity.name, *own.heard}
     silent = [name for name in members or dict(own.site.servers) if name not in heard]
 
-    if own.state == "no-quorum" and (found := _no_quorum(own, members, silent)):
+    if own.state == NO_QUORUM and (found := _no_quorum(own, members, silent)):
         return found
 
-    if own.state == replica_states.NOT_INITIALISED:
+    if own.state == NOT_INITIALISED:
         return _not_initialised(own, silent)
     if status.membership.is_filled_by(status.identity):
         return advice.OWN_APPLYING.found()

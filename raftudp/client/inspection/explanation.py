@@ -21,6 +21,7 @@ from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.scaled_down import with_missing_pods
 from raftudp.errors import ClientError, ConfigurationError, FoundingError, KubernetesError
+from raftudp.formats.wire.replica_states import READY
 from raftudp.limits import CERTIFICATE_REPORT_PREFIX, CERTIFICATE_REPORTS_MAXIMUM
 from raftudp.system.kubernetes.api import KubernetesApi
 from raftudp.system.kubernetes.config_map_names import namespace_of
@@ -94,7 +95,7 @@ def completed(evidence: Evidence) -> Evidence:
         evidence = replace(evidence, is_beside_up=True)
 
     if evidence.is_open and not evidence.silent:
-        is_settled = evidence.all_report("ready") and all(
+        is_settled = evidence.all_report(READY) and all(
             answer.uptime_s >= RECENT_RESTART_S for answer in evidence.answers.values()
         )
         return evidence if is_settled else _with_pods(evidence)

@@ -9,6 +9,7 @@ from raftudp.diagnosis.commands import start_command
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding, Fragment, Template
 from raftudp.diagnosis.voters import Voters
+from raftudp.formats.wire.replica_states import DISK
 
 
 def about_silent(
@@ -128,7 +129,7 @@ def _add_how_to_start(check: Finding, evidence: Evidence, names: Sequence[str]) 
     is unknown, so the command would start the server empty.
     """
     site = evidence.site
-    if any(answer.durability == "disk" for answer in evidence.answers.values()):
+    if any(answer.durability == DISK for answer in evidence.answers.values()):
         return advice.START_WITH_DISK.found(site, names).then(check)
 
     works_without_them = evidence.leader is not None and Voters(evidence).have_majority()

@@ -12,7 +12,7 @@ from raftudp.diagnosis.failed_request import with_errors
 from raftudp.diagnosis.finding import Case, Finding
 from raftudp.diagnosis.places import Prompt
 from raftudp.diagnosis.reports import send_errors_of
-from raftudp.formats.wire import replica_states
+from raftudp.formats.wire.replica_states import NOT_INITIALISED, QUORUM_LOST, TOTAL_LOSS
 from raftudp.system.marker.content import MarkerContent
 
 
@@ -43,7 +43,7 @@ def _may_give_up(evidence: Evidence, silent: Sequence[str]) -> bool:
         return False  # `raftudp up` can bring its servers back
     if evidence.still_heard(silent):
         return False
-    return evidence.all_report("total-loss")
+    return evidence.all_report(TOTAL_LOSS)
 
 
 def _nobody_answers(evidence: Evidence) -> Finding:
@@ -77,7 +77,7 @@ def _all_empty(evidence: Evidence) -> Finding:
             return not_created(site, evidence.without_disks)
         return unfinished_creation(advice.CREATION_INTERRUPTED, site, marker.cluster.epoch)
 
-    if states == {replica_states.NOT_INITIALISED} and evidence.earlier_cluster is None:
+    if states == {NOT_INITIALISED} and evidence.earlier_cluster is None:
         if not evidence.marker_problem:
             return advice.MARKER_UNUSED.found(file=evidence.unused_marker)
         return advice.MARKER_UNREADABLE.found(why=evidence.marker_problem)
@@ -88,10 +88,10 @@ def _all_empty(evidence: Evidence) -> Finding:
         return elsewhere
 
     # Replicas that wait for a server that has left never find out that all are empty.
-    is_lost = "total-loss" in states or states == {replica_states.NOT_INITIALISED} or evidence.left
+    is_lost = TOTAL_LOSS in states or states == {NOT_INITIALISED} or evidence.left
     if is_lost and not elsewhere:
         found = total_loss(site, evidence.marker, evidence.used_cluster)
-        is_recorded = evidence.marker or "total-loss" in states
+        is_recorded = evidence.marker or TOTAL_LOSS in states
         if is_recorded:
             return found
         return found.then(advice.USED_BEFORE.found())
@@ -125,7 +125,7 @@ def data_elsewhere(evidence: Evidence) -> Finding | None:
     """Return a finding if all servers that answer are empty, but at least one of them receives
     messages from a member with data.
     """
-    hearing = [name for name, answer in evidence.answers.items() if answer.state == "quorum-lost"]
+    hearing = [name for name, answer in evidence.answers.items() if answer.state == QUORUM_LOST]
     if hearing and not evidence.newest:
         return advice.DATA_ELSEWHERE.found(servers=hearing)
     return None

@@ -12,6 +12,7 @@ from raftudp.diagnosis.election_timeouts import ADVISED_MS_MAXIMUM
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.voters import Voters
+from raftudp.formats.wire.replica_states import DISK, QUORUM_LOST
 from raftudp.system.marker.content import MarkerState
 from raftudp.system.network.addresses import is_same_server
 
@@ -43,7 +44,7 @@ def unreached_leader(evidence: Evidence) -> Finding | None:
 
 def quorum_lost(evidence: Evidence, voters: Voters) -> Finding | None:
     """Return a finding if so many members have lost their data that a recovery is needed."""
-    is_reported = "quorum-lost" in evidence.states and not voters.have_majority()
+    is_reported = QUORUM_LOST in evidence.states and not voters.have_majority()
     # To the replicas, a server whose data ended with its process is only unreachable.
     is_known_here = evidence.gone and voters.is_quorum_lost()
     if not (is_reported or is_known_here):
@@ -52,7 +53,7 @@ def quorum_lost(evidence: Evidence, voters: Voters) -> Finding | None:
     best = evidence.newest[0]
     site = evidence.site
     silent = evidence.may_have_data
-    check = advice.other_directory_note(site.places) if best.durability == "disk" else ""
+    check = advice.other_directory_note(site.places) if best.durability == DISK else ""
     if silent:
         found = about_silent(advice.NEWER_COPY_POSSIBLE, evidence, silent, log=best, check=check)
         found = _or_recover(found, evidence)

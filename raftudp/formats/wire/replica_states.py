@@ -1,8 +1,9 @@
 """The values of a replica's state, role and durability, as `StatusAnswer` and the logs have them.
 
 Some values differ from the manual's terms. They can't change, because scripts and dashboards
-compare them. The types only let mypy check this code: the decoder also accepts a value that only a
-replica of another release has.
+compare them. They are plain strings and not enums, because programs get them as text, and because
+the decoder also accepts a value that only a replica of another release has. Code uses their names,
+so that a misspelt one is an error.
 """
 
 from typing import Final, Literal, TypeAlias
@@ -28,8 +29,6 @@ Durability: TypeAlias = Literal[
     "disk",  # The data is in a data directory.
 ]
 
-# These states have names, because their values are hard to read, or because mypy would not check a
-# string in a pattern, or beside the text of a log line.
 READY: Final[ReplicaState] = "ready"
 NOT_INITIALISED: Final[ReplicaState] = "unformed"
 CATCHING_UP: Final[ReplicaState] = "returning"
@@ -37,3 +36,12 @@ NO_QUORUM: Final[ReplicaState] = "no-quorum"
 QUORUM_LOST: Final[ReplicaState] = "quorum-lost"
 TOTAL_LOSS: Final[ReplicaState] = "total-loss"
 OUTDATED: Final[ReplicaState] = "outdated"
+
+LEADER: Final[ReplicaRole] = "leader"
+CANDIDATE: Final[ReplicaRole] = "candidate"
+FOLLOWER: Final[ReplicaRole] = "follower"
+LEARNER: Final[ReplicaRole] = "learner"
+EMPTY: Final[ReplicaRole] = "blank"
+
+MEMORY: Final[Durability] = "memory"
+DISK: Final[Durability] = "disk"

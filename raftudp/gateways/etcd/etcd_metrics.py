@@ -10,6 +10,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.registry import Collector
 
 from raftudp.client.inspection.data_use import DataUse, data_use
+from raftudp.formats.wire.replica_states import LEADER
 from raftudp.gateways.shared.gateway import Gateway
 
 INTERVAL_S: Final = 1.0
@@ -39,7 +40,7 @@ class EtcdMetrics(Collector):
 
     async def _update(self) -> None:
         statuses = self._gateway.statuses
-        leaders = [address for address, status in statuses.items() if status.role == "leader"]
+        leaders = [address for address, status in statuses.items() if status.role == LEADER]
         self._has_leader = bool(leaders)
         if not leaders:
             return

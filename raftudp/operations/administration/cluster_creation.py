@@ -33,6 +33,7 @@ from raftudp.diagnosis.plan_rules import (
 from raftudp.diagnosis.voters import SAFE_MEMBERS
 from raftudp.errors import ClientError, FoundingError
 from raftudp.formats.wire.client_messages import StatusAnswer
+from raftudp.formats.wire.replica_states import DISK
 from raftudp.limits import IDENTIFIER_BYTES
 from raftudp.operations.administration.administrative_command import (
     ASK_TIMEOUT_S,
@@ -191,7 +192,7 @@ class _Creation(AdministrativeCommand):
         self, servers: Sequence[tuple[str, str]], timeout_s: float = ASK_TIMEOUT_S
     ) -> dict[str, StatusAnswer]:
         answers = super()._ask(servers, timeout_s)
-        have_disks = all(answer.durability == "disk" for answer in answers.values())
+        have_disks = all(answer.durability == DISK for answer in answers.values())
         self._is_durable = bool(answers) and have_disks
         return answers
 

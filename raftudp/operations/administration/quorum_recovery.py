@@ -29,6 +29,7 @@ from raftudp.diagnosis.plan_rules import objection_to_finishing_recovery, object
 from raftudp.diagnosis.scaled_down import with_missing_pods
 from raftudp.diagnosis.voters import Voters
 from raftudp.errors import ClientError, RecoveryError
+from raftudp.formats.wire.replica_states import DISK
 from raftudp.limits import IDENTIFIER_BYTES
 from raftudp.operations.administration.administrative_command import (
     ASK_TIMEOUT_S,
@@ -252,7 +253,7 @@ class _Recovery(AdministrativeCommand):
 
         is_empty = any(answer.cluster is None for answer in evidence.answers.values())
         note = advice.other_directory_note(self._places).strip()
-        if note and is_empty and mine.durability == "disk":
+        if note and is_empty and mine.durability == DISK:
             lines.append(note)
 
         heard = evidence.still_heard(evidence.silent)

@@ -16,6 +16,7 @@ from raftudp.common.user_files import why_not_new
 from raftudp.core.consensus.quorum import quorum_size
 from raftudp.errors import ConfigurationError, FoundingError, RaftudpError
 from raftudp.formats.wire.client_messages import StatusAnswer
+from raftudp.formats.wire.replica_states import LEADER, READY
 from raftudp.limits import VOTERS_MAXIMUM
 from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.operations.administration.cluster_creation import CreatedCluster, create_cluster
@@ -189,7 +190,7 @@ class LocalCluster:
         """Wait until there is a leader, and return its name."""
 
         def find(answers: dict[str, StatusAnswer]) -> str | None:
-            leaders = [answer for answer in answers.values() if answer.role == "leader"]
+            leaders = [answer for answer in answers.values() if answer.role == LEADER]
             if not leaders:
                 return None
             latest = max(leaders, key=lambda answer: answer.term)
@@ -208,7 +209,7 @@ class LocalCluster:
         )
 
         def find(answers: dict[str, StatusAnswer]) -> bool | None:
-            ready = {name for name, answer in answers.items() if answer.state == "ready"}
+            ready = {name for name, answer in answers.items() if answer.state == READY}
             return True if expected <= ready else None
 
         self._wait(f"{', '.join(sorted(expected))} to be ready", find, timeout)

@@ -26,12 +26,12 @@ from raftudp.server.replica.received import Origin
 from raftudp.server.replica.snapshots.digest_requests import Digests
 
 ROLE_NAMES: Final[dict[Role, ReplicaRole]] = {
-    Role.EMPTY: "blank",
-    Role.LEARNER: "learner",
-    Role.FOLLOWER: "follower",
-    Role.PRE_CANDIDATE: "candidate",
-    Role.CANDIDATE: "candidate",
-    Role.LEADER: "leader",
+    Role.EMPTY: replica_states.EMPTY,
+    Role.LEARNER: replica_states.LEARNER,
+    Role.FOLLOWER: replica_states.FOLLOWER,
+    Role.PRE_CANDIDATE: replica_states.CANDIDATE,
+    Role.CANDIDATE: replica_states.CANDIDATE,
+    Role.LEADER: replica_states.LEADER,
 }
 
 
@@ -88,20 +88,20 @@ class SelfReport:
     def state_of(self, status: ServerStatus) -> ReplicaState:
         """The replica's state that follows from the server's status. See `Replica.state`."""
         if status.is_quorum_lost:
-            return "quorum-lost"
+            return replica_states.QUORUM_LOST
         if status.is_left_behind:
             return replica_states.OUTDATED
 
         if status.cluster is None:
             if status.is_everyone_empty and self._expects_cluster():
-                return "total-loss"
+                return replica_states.TOTAL_LOSS
             knows_of_one = self._expects_cluster() or status.cluster_seen is not None
             return replica_states.CATCHING_UP if knows_of_one else replica_states.NOT_INITIALISED
         if status.leader is None:
-            return "no-quorum"
+            return replica_states.NO_QUORUM
         if self._joined_at is None or self._state_machine.last_applied < self._joined_at:
             return replica_states.CATCHING_UP
-        return replica_states.CATCHING_UP if self._machine_stopped_at() else "ready"
+        return replica_states.CATCHING_UP if self._machine_stopped_at() else replica_states.READY
 
     def hello(self, request: int, status: ServerStatus) -> wire.HelloAnswer:
         """The answer to a Hello."""

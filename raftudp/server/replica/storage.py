@@ -3,7 +3,7 @@
 from typing import Protocol
 
 from raftudp.core.consensus.outputs import Outputs
-from raftudp.formats.wire.replica_states import Durability
+from raftudp.formats.wire.replica_states import MEMORY, Durability
 
 
 class Storage(Protocol):
@@ -28,7 +28,7 @@ class Storage(Protocol):
 class MemoryStorage:
     """Stores nothing. The core's log in memory is the only copy, so every write is done at once."""
 
-    durability: Durability = "memory"
+    durability: Durability = MEMORY
 
     def write(self, outputs: Outputs) -> bool:  # noqa: ARG002  # the protocol's argument
         """Write nothing, and report the write as durable."""

@@ -14,7 +14,7 @@ from raftudp.core.consensus.outputs import Outputs
 from raftudp.core.consensus.vocabulary import Entry, Index, ServerId
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.errors import ConfigurationError, StorageError
-from raftudp.formats.wire.replica_states import Durability
+from raftudp.formats.wire.replica_states import DISK, Durability
 from raftudp.limits import (
     DISK_ENTRY_COST_BYTES,
     SNAPSHOT_BYTES_PER_LOG_WORK,
@@ -36,7 +36,7 @@ class DiskStorage:
     `SnapshotFiles`.
     """
 
-    durability: Durability = "disk"
+    durability: Durability = DISK
 
     def __init__(
         self, writer: DiskWriter, instance: StoredInstance | None, snapshot_bytes: int

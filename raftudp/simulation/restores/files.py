@@ -117,8 +117,8 @@ def _facts(random: Random) -> BackupFacts:
     cluster = Cluster(random.randbytes(16), FIRST_EPOCH, bytes(16))
     revision = random.randint(*_REVISIONS)
     return BackupFacts(
-        made_at="",
-        made_by="",
+        made_at=None,
+        made_by=None,
         cluster=cluster,
         index=revision,
         term=1,

@@ -234,8 +234,7 @@ class Pods:
         disk = process.disk
         if disk is not None and self.may_lose(process):
             process.crash()
-            disk.files.rot(random)
-            disk.is_damaged = True
+            disk.rot(random)
             self.last_loss_us = self._schedule.now_us
 
     def _in_force(self, cluster: Cluster) -> list[Membership]:

@@ -109,6 +109,11 @@ class Disk:
         self.is_damaged = False
         self.pending = ()
 
+    def rot(self, random: Random) -> None:
+        """Damage the stored data, so that the next process may start empty."""
+        self.files.rot(random)
+        self.is_damaged = True
+
 
 class SimulatedWriter:
     """Takes the place of `system.disk.writer.DiskWriter`."""

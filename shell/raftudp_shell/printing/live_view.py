@@ -11,7 +11,7 @@ from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.measurements import Measurements
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer, HistoryAnswer, PastEvent
 from raftudp.formats.wire.client_messages import StatusAnswer
-from raftudp.formats.wire.replica_states import ReplicaState
+from raftudp.formats.wire.replica_states import LEADER, READY, ReplicaState
 from raftudp_shell.parsing.texts import visible
 
 BOLD: Final = "1"
@@ -161,7 +161,7 @@ class LiveView:
             self._note(f"{name} does not answer")
         elif before is None and not is_new:
             self._note(f"{name} answers again")
-        elif state == "ready" and not is_new:
+        elif state == READY and not is_new:
             self._note(f"{name} is ready again")
 
     def lines(self, columns: int, rows: int) -> list[Line]:
@@ -205,7 +205,7 @@ class LiveView:
                 styles.append(RED)
                 continue
 
-            follower = None if answer.role == "leader" else followers.get(name)
+            follower = None if answer.role == LEADER else followers.get(name)
             rtt_us = None if follower is None else follower.rtt_us
             rows.append(
                 (

@@ -13,6 +13,7 @@ from raftudp.diagnosis.causes import Cause
 from raftudp.diagnosis.failed_request import NO_KEY, with_errors
 from raftudp.diagnosis.reports import failure_report, send_errors_of
 from raftudp.errors import ClientError, NotDone, RaftudpError
+from raftudp.formats.wire import replica_states
 from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp_shell.parsing.arguments import LEADER, candidates
 
@@ -68,7 +69,7 @@ def is_kubernetes(address: str) -> bool:
 def _members(reports: Iterable[ServerReport]) -> set[str]:
     """The members according to the latest leader. Empty if no leader answers."""
     answers = [report.answer for report in reports if report.answer is not None]
-    leaders = [answer for answer in answers if answer.role == "leader"]
+    leaders = [answer for answer in answers if answer.role == replica_states.LEADER]
     latest = max(leaders, key=lambda answer: answer.term, default=None)
     return set() if latest is None else {member.name for member in latest.membership.members}
 

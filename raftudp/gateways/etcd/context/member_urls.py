@@ -16,6 +16,7 @@ from cryptography import x509
 
 from raftudp.common import pem
 from raftudp.errors import ClientError
+from raftudp.formats.wire.replica_states import LEADER
 from raftudp.gateways.etcd.etcd_settings import EtcdSettings
 from raftudp.gateways.shared.gateway import Gateway
 from raftudp.gateways.shared.proxies import ip_address_in
@@ -144,7 +145,7 @@ class MemberUrls:
 
         while True:
             statuses = [one for one in self._gateway.statuses.values() if one.cluster]
-            led = next((one.cluster for one in statuses if one.role == "leader"), None)
+            led = next((one.cluster for one in statuses if one.role == LEADER), None)
             if led is not None and (led != announced_in or clock() >= renewal_s):
                 with suppress(ClientError):
                     await self._announce(listen, led.cluster_id.hex())

@@ -11,6 +11,7 @@ from functools import partial
 from typing import Any, Final
 
 from raftudp.errors import ClientError
+from raftudp.formats.wire.replica_states import LEADER
 from raftudp.gateways.etcd.context.latest_revision import LatestRevision
 from raftudp.gateways.etcd.protocol import failures
 from raftudp.gateways.etcd.protocol.failures import Code, EtcdError
@@ -188,7 +189,7 @@ class OpenStreams:
         # One sign is not enough: a busy leader reads late, and a status check can miss the leader
         # because of an election or a lost datagram.
         statuses = self._gateway.statuses.values()
-        return self.latest.is_late and not any(status.role == "leader" for status in statuses)
+        return self.latest.is_late and not any(status.role == LEADER for status in statuses)
 
     async def _is_leader_busy(self) -> bool:
         """Whether there is a leader, although a read has timed out."""

@@ -6,6 +6,7 @@ from raftudp.core.store.keys.intervals import NO_END
 from raftudp.diagnosis.figures import measurements_of
 from raftudp.diagnosis.measurements import Measurements
 from raftudp.formats.wire.client_messages import StatusAnswer
+from raftudp.formats.wire.replica_states import LEADER
 from raftudp.gateways.etcd.context.etcd_caller import MEMBER_ID, EtcdCaller
 from raftudp.gateways.etcd.protocol.failures import Code, EtcdError
 from raftudp.gateways.etcd.protocol.messages import Proto, pb
@@ -40,9 +41,9 @@ async def _ask_replica(caller: EtcdCaller) -> _Replica:
     if not answers:
         return _Replica(None, Measurements())
 
-    address, answer = max(answers.items(), key=lambda one: (one[1].role == "leader", one[1].term))
+    address, answer = max(answers.items(), key=lambda one: (one[1].role == LEADER, one[1].term))
     diagnosis = (await client.ask_diagnosis([address])).get(address)
-    return _Replica(answer if answer.role == "leader" else None, measurements_of(diagnosis))
+    return _Replica(answer if answer.role == LEADER else None, measurements_of(diagnosis))
 
 
 async def list_members(caller: EtcdCaller, _request: Proto) -> Proto:

@@ -11,7 +11,7 @@ from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.formats.wire.admin_messages import HistoryAnswer, PastEvent
 from raftudp.formats.wire.client_messages import Follower, StatusAnswer
-from raftudp.formats.wire.replica_states import ReplicaState
+from raftudp.formats.wire.replica_states import CANDIDATE, ReplicaState
 from raftudp.limits import PAGE_COMMITS_MAXIMUM, PAGE_EVENTS_MAXIMUM
 from raftudp.server.runtime.log.log_messages import message_of, state_message
 from raftudp.server.runtime.log.telemetry import snake_case
@@ -45,7 +45,7 @@ def role_of(answer: StatusAnswer, history: HistoryAnswer | None) -> str:
     """The role of a server."""
     # A status also says `candidate` for a server that asks for pre-votes. Only its history
     # distinguishes the two.
-    if answer.role != "candidate" or history is None:
+    if answer.role != CANDIDATE or history is None:
         return answer.role
     attempts = [e for e in history.events if e.action in {Action.PRE_CAMPAIGN, Action.TIMEOUT}]
     is_candidate = any((e.action, e.term) == (Action.TIMEOUT, answer.term) for e in attempts[-1:])

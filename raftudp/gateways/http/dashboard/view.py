@@ -14,12 +14,12 @@ from raftudp.diagnosis.commands import INIT
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.voters import Voters
-from raftudp.formats.wire.replica_states import ReplicaRole
+from raftudp.formats.wire.replica_states import EMPTY, LEARNER, ReplicaRole
 from raftudp.gateways.http.dashboard.recorder import role_of
 from raftudp.operations.local.controls import ControlAction, Faults, RunningAction
 from raftudp.timeline.events import LaneRole
 
-_ROLES: Final[dict[ReplicaRole, str]] = {"blank": "empty", "learner": "catching up"}
+_ROLES: Final[dict[ReplicaRole, str]] = {EMPTY: "empty", LEARNER: "catching up"}
 _WITHOUT_MAJORITY: Final = {Cause.MEMBERS_DOWN, Cause.MEMBERS_CATCHING_UP, Cause.QUORUM_LOST}
 """The values of `Finding.cause` which mean that there is no majority. The page then shows no
 leader, because a server that still claims to lead will step down.

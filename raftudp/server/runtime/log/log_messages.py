@@ -6,9 +6,17 @@ from typing import Final
 from raftudp.core.consensus.trace import DISK_BEHIND, HANDOVER, Action, TraceEvent
 from raftudp.core.store.commands import Outcome
 from raftudp.errors import DatagramRefusal
-from raftudp.formats.wire import replica_states
 from raftudp.formats.wire.client_messages import RefusalReason
-from raftudp.formats.wire.replica_states import ReplicaState
+from raftudp.formats.wire.replica_states import (
+    CATCHING_UP,
+    NO_QUORUM,
+    NOT_INITIALISED,
+    OUTDATED,
+    QUORUM_LOST,
+    READY,
+    TOTAL_LOSS,
+    ReplicaState,
+)
 from raftudp.server.replica.received import outcome_label
 
 EVENTS: Final[Mapping[Action, str]] = {
@@ -76,14 +84,14 @@ FINAL_EVENTS: Final = frozenset({"wrong_setting", "machine_refused", "storage_fa
 text.
 """
 STATES: Final[Mapping[ReplicaState, str]] = {
-    "ready": "{server} is ready.",
-    replica_states.NOT_INITIALISED: "{server} is empty, and belongs to no cluster.",
-    replica_states.CATCHING_UP: "{server} is catching up.",
-    "no-quorum": "{server} knows no leader, so it cannot serve reads and writes.",
-    "quorum-lost": "Quorum lost: a majority of the members lost their data."
+    READY: "{server} is ready.",
+    NOT_INITIALISED: "{server} is empty, and belongs to no cluster.",
+    CATCHING_UP: "{server} is catching up.",
+    NO_QUORUM: "{server} knows no leader, so it cannot serve reads and writes.",
+    QUORUM_LOST: "Quorum lost: a majority of the members lost their data."
     " Reads and writes are refused.",
-    "total-loss": "Total loss: all servers are empty, and the data of the cluster is lost.",
-    replica_states.OUTDATED: "{server} is too old for the data of its cluster.",
+    TOTAL_LOSS: "Total loss: all servers are empty, and the data of the cluster is lost.",
+    OUTDATED: "{server} is too old for the data of its cluster.",
 }
 
 REFUSED: Final[Mapping[DatagramRefusal, str]] = {

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple, get_args
 
 from raftudp.common.histogram import Histogram
-from raftudp.formats.wire.replica_states import ReplicaRole, ReplicaState
+from raftudp.formats.wire.replica_states import READY, ReplicaRole, ReplicaState
 
 LIVE_WITHIN_US: Final = 5_000_000
 """The time without an iteration after which the event loop counts as stuck."""
@@ -155,4 +155,4 @@ class HealthState:
             return False, snapshot.readiness_obstacle
 
         text = f"{snapshot.state}: {snapshot.what_to_do}" if snapshot.what_to_do else snapshot.state
-        return snapshot.state == "ready", text
+        return snapshot.state == READY, text

@@ -23,6 +23,7 @@ from prometheus_client.registry import Collector
 
 from raftudp.common.clock import monotonic_us
 from raftudp.common.histogram import BOUNDS_US, Histogram
+from raftudp.formats.wire.replica_states import READY
 from raftudp.server.runtime.status.health import (
     COUNTERS,
     GAUGES,
@@ -68,7 +69,7 @@ class StatusCollector(Collector):
         build.add_metric([__version__], 1)
         yield build
 
-        ready = int(snapshot.state == "ready")
+        ready = int(snapshot.state == READY)
         yield GaugeMetricFamily("raftudp_ready", "1 when ready to serve", value=ready)
 
         for name, value in snapshot.gauges.items():

@@ -9,7 +9,7 @@ import logging
 from typing import Final
 
 from raftudp.common.sizes import size_text
-from raftudp.formats.wire.replica_states import ReplicaState
+from raftudp.formats.wire.replica_states import READY, ReplicaState
 from raftudp.server.runtime.log.telemetry import Telemetry
 
 FITTING_PERCENT: Final = 125
@@ -39,7 +39,7 @@ class MemoryCheck:
         """Return why a replica in the state `ready` must fail its readiness probe, and what to do.
         Return None in all other cases. The first failure is logged.
         """
-        if self._has_passed or state != "ready":
+        if self._has_passed or state != READY:
             return None
         if store_bytes * 100 <= limit_bytes * FITTING_PERCENT:
             self._has_passed = True

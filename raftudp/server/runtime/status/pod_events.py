@@ -9,7 +9,7 @@ from typing import Final
 
 from raftudp.diagnosis.commands import kubectl_command
 from raftudp.errors import KubernetesError
-from raftudp.formats.wire.replica_states import ReplicaState
+from raftudp.formats.wire.replica_states import OUTDATED, QUORUM_LOST, TOTAL_LOSS, ReplicaState
 from raftudp.system.kubernetes.api import KubernetesApi, Object, object_path
 from raftudp.system.network.addresses import Starter, start_thread
 
@@ -28,9 +28,9 @@ STOPPING: Final = frozenset({WAITS_FOR_OTHERS, MAY_HOLD_ONLY_COPY})
 include the command that shows how to end the wait safely, and the one that ends the pod at once.
 """
 REASONS_OF_STATES: Final[dict[ReplicaState, str]] = {
-    "quorum-lost": "QuorumLost",
-    "total-loss": "TotalLoss",
-    "outdated": "Outdated",
+    QUORUM_LOST: "QuorumLost",
+    TOTAL_LOSS: "TotalLoss",
+    OUTDATED: "Outdated",
 }
 """The `reason` of the Kubernetes Event for each replica state that only an administrator can
 resolve, by state.

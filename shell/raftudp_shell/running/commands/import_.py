@@ -14,6 +14,7 @@ from raftudp.common.sizes import size_text
 from raftudp.common.sqlite import NO_SQLITE, has_sqlite
 from raftudp.common.user_text import decode_chunks, is_encoding
 from raftudp.errors import ClientError, NotDone, TextError
+from raftudp.formats.wire.replica_states import LEADER
 from raftudp.limits import (
     IMPORT_BYTES_MAXIMUM,
     KEY_BYTES_MAXIMUM,
@@ -319,7 +320,7 @@ def _data_use(context: CommandContext) -> DataUse | None:
     """Return the leader's data size and data limit, or None if the leader does not report them."""
     try:
         reports = context.client.status()
-        leaders = [one.server for one in reports if one.answer and one.answer.role == "leader"]
+        leaders = [one.server for one in reports if one.answer and one.answer.role == LEADER]
         answers = context.client.ask_diagnosis(leaders)
     except ClientError:
         return None

@@ -26,6 +26,7 @@ from raftudp.diagnosis.figures import measurements_of
 from raftudp.diagnosis.voters import SAFE_MEMBERS, tolerated_failures
 from raftudp.errors import NotDone
 from raftudp.formats.wire.client_messages import StatusAnswer
+from raftudp.formats.wire.replica_states import DISK
 from raftudp.system.kubernetes.pod_names import set_and_ordinal
 from raftudp_shell.parsing.texts import visible
 from raftudp_shell.printing.command_results import (
@@ -212,7 +213,7 @@ def _start_advice(context: CommandContext, best: StatusAnswer, name: str, runnin
         return _pod_advice(context.places.namespace, name, running | members | followers)
 
     command = start_command([name]) if is_own_process else _serve_command(context, best, name)
-    has_directory = best.durability == "disk" and command.runs_raftudp
+    has_directory = best.durability == DISK and command.runs_raftudp
     if has_directory and best.membership.member(name) is not None:
         return f". {START_WITH_DISK.found(servers=[name])}"
 

@@ -11,6 +11,7 @@ from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.plan_rules import objection_to_wipe
 from raftudp.diagnosis.voters import SAFE_MEMBERS
 from raftudp.errors import NotDone, OutcomeUnknown
+from raftudp.formats.wire.replica_states import MEMORY
 from raftudp_shell.printing.command_results import CommandResult, failed_action, server_action
 from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.findings import evidence_of, urgent_advice
@@ -48,7 +49,7 @@ def _losing_data(context: CommandContext, names: Sequence[str]) -> dict[str, byt
     instance_ids = {}
     for name in names:
         answer = context.servers.require_answer(name)
-        if answer.durability == "memory" and not _waits_for_others(context, name):
+        if answer.durability == MEMORY and not _waits_for_others(context, name):
             instance_ids[name] = answer.instance_id
     return instance_ids
 
