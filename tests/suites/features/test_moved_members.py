@@ -57,7 +57,10 @@ def test_another_cluster_at_the_listed_address_moves_no_member(
         cluster.kill("ss-0")
 
         addresses = {"ss-0": cluster.addresses["ss-0"], **new_addresses("ss-1")}
+        # While the server at that address is still empty, the others would make it their member.
+        cluster.pause("ss-1", "ss-2")
         with with_same_key(cluster, addresses) as other:
+            cluster.resume("ss-1", "ss-2")
             wait_for(client, "the other cluster", lambda seen: "ss-0" in seen)
             client.ask_status([addresses["ss-0"]], timeout=TIMEOUT_S)
 
