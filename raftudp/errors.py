@@ -68,9 +68,14 @@ class RaftudpError(Exception):
         is_final: bool = False,
     ) -> None:
         super().__init__(*arguments)
-        self.finding = finding
-        self.is_overload = is_overload
-        self.is_final = is_final
+
+        # Only what was given is stored, because a user's subclass may have other defaults.
+        if finding is not None:
+            self.finding = finding
+        if is_overload:
+            self.is_overload = True
+        if is_final:
+            self.is_final = True
 
     def __reduce__(self) -> tuple[object, ...]:
         # By default, pickle calls the class with `args`. That fails for errors whose constructor
@@ -241,7 +246,8 @@ class Compacted(NotDone):
 
     def __init__(self, *arguments: object, revision: int = 0) -> None:
         super().__init__(*arguments)
-        self.revision = revision
+        if revision:
+            self.revision = revision
 
 
 class FutureRevision(NotDone):
@@ -352,7 +358,8 @@ class ChangesLost(ClientError):
 
     def __init__(self, *arguments: object, begins_after: int | None = None) -> None:
         super().__init__(*arguments)
-        self.begins_after = begins_after
+        if begins_after is not None:
+            self.begins_after = begins_after
 
 
 class BackupGone(ClientError):

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from raftudp import AsyncClient, Client, Item
+from raftudp import AsyncClient, ChangesLost, Client, ClientError, Compacted, Item, NotDone
 from raftudp.client.steps import AdminSteps
 from raftudp.formats.wire.admin_messages import ForceSkip, SkipCommand
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
@@ -142,3 +142,22 @@ def test_a_list_names_its_revision(servers: ScriptedServers) -> None:
         items = client.list()
     assert items == [Item(b"a", b"1", revision)]
     assert items.revision == copy.deepcopy(items).revision == revision
+
+
+@pytest.mark.parametrize(
+    ("base", "name", "value"),
+    [
+        (NotDone, "is_overload", True),
+        (NotDone, "finding", "a diagnosis"),
+        (NotDone, "is_final", True),
+        (Compacted, "revision", 7),
+        (ChangesLost, "begins_after", 7),
+    ],
+)
+def test_a_subclass_of_an_error_keeps_its_own_defaults(
+    base: type[ClientError], name: str, value: object
+) -> None:
+    """A program's tests may define such errors, in order to imitate a failing cluster."""
+    subclass = type("OwnError", (base,), {name: value})
+
+    assert getattr(subclass("text"), name) == value
