@@ -1,4 +1,4 @@
-"""A client that waits for a lock while `raftudp up` is restarted."""
+"""A client that holds a lock, or waits for one, while `raftudp up` is restarted."""
 
 import asyncio
 import os
@@ -6,8 +6,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from raftudp import AsyncClient, AsyncHeld
+import pytest
+
+from raftudp import AsyncClient, AsyncHeld, Client
 from raftudp.client.client_base import state_of
+from raftudp.client.connection import followed_up
 from raftudp.common.connection import recorded
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
@@ -45,3 +48,19 @@ async def test_an_attempt_at_a_lock_does_not_keep_the_old_cluster(
         with recorded_up(servers, tmp_path / "new", KEY, run=2):
             await client.put("a", "1", timeout=10)
             assert await leader == "led"
+
+
+def test_a_held_lock_keeps_the_old_cluster(
+    servers: ScriptedServers, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The block's writes must not reach a cluster in which another client may have the lock."""
+    monkeypatch.setattr(followed_up, "CHECK_S", 0)
+    with recorded_up(servers, tmp_path / "old", KEY, run=1):
+        client = Client(timeout=20)
+    destination = state_of(client).destination
+
+    with client, client.lock("n", ttl=600):
+        with recorded_up(servers, tmp_path / "new", KEY, run=2):
+            client.put("a", "1")
+
+        assert destination.places.key_file == str(tmp_path / "old")
