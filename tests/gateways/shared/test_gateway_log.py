@@ -40,6 +40,19 @@ def test_the_audit_line_of_a_change(tmp_path: Path) -> None:
     ]
 
 
+@pytest.mark.parametrize("log_format", [LogFormat.TEXT, LogFormat.CONSOLE])
+def test_a_text_line_has_plain_words(tmp_path: Path, log_format: LogFormat) -> None:
+    """These formats would show the `repr` of an enum."""
+    with (tmp_path / "log").open("w") as file:
+        log = GatewayLog(log_format, "info", file.fileno())
+        fields = denial_fields(KeyRight.WRITE, b"a")
+        log.audit("app", "::1", Operation.PUT, Outcome.NOT_DONE, **fields)
+
+    line = (tmp_path / "log").read_text()
+    assert "put by app: not done." in line
+    assert "<" not in line
+
+
 def test_different_keys_have_different_texts() -> None:
     """A backslash in a usual key stays as it is."""
     pieces = (b"\\", b"x", b"ff", b"5c", b"\xff", b"\xc3", b"\xa9")
