@@ -13,7 +13,7 @@ from raftudp.gateways.etcd.etcd_settings import EtcdSettings
 from raftudp.gateways.etcd.loading import etcd_api
 from raftudp.gateways.etcd.protocol.messages import pb
 from raftudp.gateways.etcd.transport.http2_request import DISCARD_S
-from raftudp.limits import ETCD_MESSAGE_BYTES_MAXIMUM, MIB
+from raftudp.limits import ETCD_HEAD_BYTES_MAXIMUM, ETCD_MESSAGE_BYTES_MAXIMUM, MIB
 from tests.gateways.etcd.raw_http2 import (
     CREATE,
     DATA,
@@ -330,3 +330,14 @@ def test_pages_of_other_sites_are_refused(
     if "host" not in changes:  # two different names may count as malformed
         assert response.headers[":status"] == status
     assert (world.store.value(b"a") is not None) == (status == "200")
+
+
+def test_a_request_without_a_token_must_be_small(client: RawClient) -> None:
+    """A login is read before its caller is known. It is refused for its announced size."""
+    fields = grpc_fields("Auth/Authenticate", {"token": None})
+    only_the_prefix = b"\0" + (ETCD_HEAD_BYTES_MAXIMUM + 1).to_bytes(4)
+
+    response = client.call(fields, only_the_prefix)
+
+    assert response.status == 8
+    assert str(ETCD_HEAD_BYTES_MAXIMUM) in response.headers["grpc-message"]
