@@ -3,8 +3,10 @@
 import gc
 import weakref
 
+from raftudp.gateways.etcd.context.open_streams import OpenStream
 from raftudp.gateways.etcd.transport.grpc_call import GrpcCall
-from tests.gateways.etcd.raw_http2 import READ, RawClient, reset
+from tests.gateways.etcd.raw_http2 import CREATE, READ, WATCH, RawClient, reset
+from tests.gateways.http.world import GatewayWorld
 
 
 def test_a_cancelled_call_is_freed_without_the_collector(client: RawClient) -> None:
@@ -26,3 +28,18 @@ def test_a_cancelled_call_is_freed_without_the_collector(client: RawClient) -> N
         assert not any(call() for call in calls)
     finally:
         gc.enable()
+
+
+def test_a_cancelled_stream_is_freed(world: GatewayWorld, client: RawClient) -> None:
+    def open_streams() -> set[OpenStream]:
+        gc.collect()
+        return {each for each in gc.get_objects() if type(each) is OpenStream}
+
+    earlier = open_streams()
+    stream = client.begin(WATCH, CREATE, ends=False)
+    world.until(lambda: open_streams() - earlier)
+
+    client.send(reset(stream))
+    assert client.works() and client.works()
+
+    assert not open_streams() - earlier
