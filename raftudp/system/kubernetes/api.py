@@ -57,7 +57,7 @@ class ObjectEvent(NamedTuple):
 
 
 def object_path(group: str, namespace: str, plural: str, name: str | None = None) -> str:
-    """The URL path of an object, or of all objects of a kind if `name` is empty. `group` is the API
+    """The URL path of an object, or of all objects of a kind if `name` is None. `group` is the API
     prefix, such as `api/v1` or `apis/apps/v1`.
     """
     path = f"/{group}/namespaces/{quote(namespace, safe='')}/{plural}"

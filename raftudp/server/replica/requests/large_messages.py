@@ -90,7 +90,7 @@ class _Client:
         """
         self.latest_transfer: dict[int, int] = {}
         """The number of the latest transfer (one message sent in parts) that answers each request,
-        by request number. `is_answered` is true for these requests.
+        by request number. `LargeMessages.note_request` returns True for these requests.
         """
         self.answered: deque[tuple[int, Sequence[int], int]] = deque()
         """The large answers that the client has recently acknowledged in full, oldest first.
