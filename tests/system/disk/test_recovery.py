@@ -431,6 +431,20 @@ def test_a_membership_is_remembered_after_its_segment_is_deleted() -> None:
     assert life is not None and life.state.was_member
 
 
+def test_a_membership_that_only_a_snapshot_has_is_remembered() -> None:
+    """No entry and no header of a segment names this instance."""
+    files = SimulatedFiles()
+    log = reopen(files).log
+    log.begin(ME)
+    write(log, Outputs(joined_cluster=CLUSTER, hard_state=HardState(1, None)))
+    save_snapshot(files, 9, 1)
+    log.adopt_snapshot(ASIDE, 9)
+    write(log, Outputs(installed=head_at(9, 1)))
+
+    life = reopen(files).instance
+    assert life is not None and life.state.was_member
+
+
 def test_a_process_that_ended_before_its_first_batch_left_nothing() -> None:
     """It had only created the segment. The next start is empty, and reports no damage."""
     files = SimulatedFiles()
