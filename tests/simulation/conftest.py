@@ -15,6 +15,7 @@ QUICK = {
     "test_determinism.py",
     "test_command.py",
     "test_exactly_once.py",
+    "test_final_checks.py",
     "test_planned_actions.py",
     "test_two_holders.py",
 }
