@@ -150,6 +150,7 @@ def test_each_measurement_arrives(field: str) -> None:
     [
         (Measurements(), ()),
         (Measurements(pause_us=0), (("pause_us", 0),)),
+        (Measurements(stop_left_s=0), (("stop_left_s", 0),)),
         (Measurements(has_refused_write=True), (("data_full", 1),)),
         (Measurements(lost_writes=LostWrites(None)), (("writes_lost:", 1),)),
         (Measurements(machine=ReportedMachine()), (("machine:", 0),)),
