@@ -1,5 +1,6 @@
 """The command `restore` against a real store without a network: empty clusters and failures."""
 
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -19,11 +20,14 @@ from raftudp.core.store.restores.commands import (
     RestoreBlock,
     SwitchRestore,
 )
+from raftudp.diagnosis.figures import figures_of
+from raftudp.diagnosis.measurements import Measurements, ReportedMachine
 from raftudp.errors import BackupError, FoundingError, NoAnswer, NotDone, OutcomeUnknown
 from raftudp.feature_level import FLOOR
 from raftudp.limits import (
     ACCESS_PREFIX,
     LOGIN_RECORD_PREFIX,
+    MACHINE_NAME_BYTES_MAXIMUM,
     RESTORE_BLOCK_RECORDS_MAXIMUM,
     RESTORE_BLOCK_SLICES_MAXIMUM,
     SYSTEM_RESERVE_BYTES,
@@ -266,6 +270,40 @@ def test_a_lost_cluster_is_replaced_only_after_a_confirmation(place: Path) -> No
             loss=loss,
         )
     assert admin.marked() == before
+
+
+def test_a_failure_before_the_first_step_says_that_a_new_cluster_is_closed(place: Path) -> None:
+    """The command has created the cluster, so "nothing was changed" would be wrong."""
+    target = Target()
+    target.before[BeginRestore] = OutcomeUnknown("no leader", None)
+
+    with pytest.raises(BackupError, match="has no data yet, and refuses reads and writes"):
+        run_restore(place, target, create=lambda *_: CreatedCluster(HERE, is_new=True, notices=()))
+
+
+@pytest.mark.parametrize("name", ["Pad", "P" * MACHINE_NAME_BYTES_MAXIMUM], ids=["short", "long"])
+def test_a_cluster_is_only_created_for_the_state_machine_of_the_backup(
+    place: Path, monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    """An empty server reports only the beginning of a long name."""
+
+    def create_cluster(*_: object, before_creation: Callable[[], None]) -> CreatedCluster:
+        before_creation()
+        return CreatedCluster(HERE, is_new=True, notices=())
+
+    def target_with(machine: ReportedMachine) -> Target:
+        target = Target()
+        target.figures |= dict(figures_of(Measurements(machine=machine)))
+        return target
+
+    monkeypatch.setattr("raftudp.operations.administration.restore.create_cluster", create_cluster)
+    backed_up(Source(data=stream(machine=[MachineSlice(name, 2, b"state")])), place / "own")
+
+    for other in (ReportedMachine(), ReportedMachine(name, 1), ReportedMachine("Other", 2)):
+        with pytest.raises(BackupError, match=r"(?s)No cluster was created.*ss-0 does not run it"):
+            run_restore(place, target_with(other), file="own")
+
+    assert run_restore(place, target_with(ReportedMachine(name, 2)), file="own").is_changed
 
 
 def test_silent_servers_are_not_written_to(place: Path) -> None:
