@@ -5,7 +5,6 @@ from a peer that sent bytes that are not a valid message. Decoding an invalid da
 raises only a `RemoteError`.
 """
 
-import copy
 from enum import StrEnum
 from typing import Final, NamedTuple, Protocol, Self
 
@@ -100,12 +99,6 @@ class RaftudpError(Exception):
             self.is_final = why.is_final
         self.args = (f"{self}{why}",)
         return self
-
-    def introduced_by(self, beginning: str) -> Self:
-        """Return a copy of this error, whose message has `beginning` in front."""
-        error = copy.copy(self)
-        error.args = (beginning,)
-        return error.because(self)
 
     @property
     def without_advice(self) -> str:

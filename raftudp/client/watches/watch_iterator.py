@@ -1,5 +1,6 @@
 """Watches of a prefix: the logic that both clients share, and the blocking `Watch`."""
 
+import copy
 import threading
 from abc import ABC, abstractmethod
 from typing import Self
@@ -61,7 +62,7 @@ class WatchState(NotCopied, ABC):
             result = error
 
         if isinstance(result, NoAnswer | NotDone):
-            result = result.introduced_by(NOT_BEGUN)
+            result = _not_begun(result)
         if self._first_result is None:  # two blocks can begin at once
             self._first_result = result
 
@@ -144,6 +145,13 @@ class WatchState(NotCopied, ABC):
         self._require_process()
         with self._lock:
             return list(iter(self._progress.next_change, None))
+
+
+def _not_begun(cause: ClientError) -> ClientError:
+    """Return an error like `cause`, whose text says that it is from the start of the block."""
+    error = copy.copy(cause)
+    error.args = (NOT_BEGUN,)
+    return error.because(cause)
 
 
 class Watch(WatchState):

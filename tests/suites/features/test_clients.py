@@ -280,7 +280,7 @@ def test_a_state_machine_of_the_user(client: Any, done: Any) -> None:
 
 @tries(
     *("InvalidRequest", "NotDone", "ClientError", "ConfigurationError"),
-    RaftudpError="because introduced_by of_setting without_advice",
+    RaftudpError="because of_setting without_advice",
 )
 def test_errors_have_a_common_base(client: Any, done: Any) -> None:
     with pytest.raises(raftudp.InvalidRequest) as raised:
@@ -290,7 +290,6 @@ def test_errors_have_a_common_base(client: Any, done: Any) -> None:
         done(client.put("a", "", lease=404))
     error = raftudp.ConfigurationError.of_setting("name", "is empty")
     assert error.without_advice == str(error) and str(error).startswith("--name")
-    assert str(error.introduced_by("first: ")) == f"first: {error}"
     assert "the reason" in str(error.because("the reason"))
 
 

@@ -69,7 +69,7 @@ INTERNAL = {
     *("processes", "create", "close_clients", "wait_until_answering"),  # of LocalCluster
     *("Client.keys", "AsyncClient.keys", "with_numbers", "advance_revision"),
     *("of_setting", "because", "without_advice", "setting", "outcome"),  # of errors
-    *("introduced_by", "is_final", "route"),  # of errors
+    *("is_final", "route"),  # of errors
 }
 """Members that only other modules of raftudp use."""
 Function = ast.FunctionDef | ast.AsyncFunctionDef
