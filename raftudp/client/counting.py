@@ -3,7 +3,8 @@
 `increment` normally sends one `Increment` command. It falls back to a read and a conditional write,
 as in `update`, if a subclass of the client must see the values (it overrides `get` or
 `compare_and_set`), or if the command can't handle the key or a number, such as one with over 18
-digits or with white space.
+digits or with white space. It also does so for the key of the client's own `present` block, because
+the command can't check whose lease a key has.
 """
 
 import re
@@ -21,7 +22,8 @@ from raftudp.client.coroutines import awaited
 from raftudp.client.keys.failures import error_of
 from raftudp.client.keys.keyspace import new_lease_id
 from raftudp.client.overrides import overrides_any
-from raftudp.client.requests import ListKeys, ReadRange, check_limits, check_ttl
+from raftudp.client.present_writes import PresentKey, present_key
+from raftudp.client.requests import ListKeys, ReadRange, check_limits
 from raftudp.client.results import Executed, Listing, RangeKeys
 from raftudp.core.store.keys.commands import Failure, GetRange, GrantLease, Increment, RevokeLease
 from raftudp.core.store.keys.counters import NEEDS_TTL, from_receipt
@@ -79,23 +81,24 @@ async def increment(
     """Add to a counter, and return its new value."""
     if type(by) is not int:
         raise InvalidRequest(f"`by` is an integer, not {by!r}")
-    ttl_ms = 0
-    if ttl is not None:
-        ttl_ms = calls.in_ms(ttl)
-        check_ttl(ttl_ms)
+    ttl_ms = 0 if ttl is None else calls.checked_ms(ttl)
 
     state = state_of(client)
     began_s = state.waits.now_s()
     timeout_s = calls.call_timeout(timeout, state.timeout_s)
+    present = present_key(state, key, timeout_s) if state.own_locks.present_keys else None
+    if present is not None and await present.exists_without_lease():
+        present = None
+
     scope = ChangeScope(state)  # one for the command and the loop, which is its retry
-    if abs(by) <= COUNTER_MAXIMUM and not overrides_any(client, _USED_METHODS):
+    if present is None and abs(by) <= COUNTER_MAXIMUM and not overrides_any(client, _USED_METHODS):
         command = Increment(calls.in_bytes(key), by, new_lease_id() if ttl_ms else 0, ttl_ms)
         if (number := await scope.run(_by_command, state, command, timeout_s)) is not None:
             return number
-        timeout_s -= state.waits.now_s() - began_s
 
+    timeout_s -= state.waits.now_s() - began_s
     call = ContendedCall(state, key, timeout_s, scope)
-    return await call.run(partial(_attempt, client, key, by, ttl_ms))
+    return await call.run(partial(_attempt, client, key, by, ttl_ms, present=present))
 
 
 async def _by_command(state: ClientState, command: Increment, timeout_s: float) -> int | None:
@@ -112,11 +115,21 @@ async def _by_command(state: ClientState, command: Increment, timeout_s: float) 
 
 
 async def _attempt(
-    client: ClientBase, key: str | bytes, by: int, ttl_ms: int, call: ContendedCall
+    client: ClientBase,
+    key: str | bytes,
+    by: int,
+    ttl_ms: int,
+    call: ContendedCall,
+    *,
+    present: PresentKey | None,
 ) -> int | Conflict:
     """Read the counter, and write it unless it has changed."""
     state = state_of(client)
-    item = await awaited(client.get(key, timeout=call.begin_request()))
+    if present is None:
+        item = await awaited(client.get(key, timeout=call.begin_request()))
+    else:
+        item = await present.read(lambda: client.get(key, timeout=call.begin_request()))
+
     before = None if item is None else item.value
     if before is not None and not _INTEGER.fullmatch(before):
         text = f"not done: the value of {key!r} is not an integer. Write one, or delete the key"

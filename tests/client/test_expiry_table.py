@@ -9,8 +9,10 @@ from typing import Any, NamedTuple
 import pytest
 
 import raftudp
-from raftudp import InvalidRequest, KeyNotFound
+from raftudp import InvalidRequest, KeyNotFound, NotDone
 from raftudp.client.coroutines import awaited
+from raftudp.core.store.commands import Delete
+from raftudp.core.store.keys.commands import RevokeLease
 from tests.client.expiry_calls import Connect, both_clients, entered, run_job
 from tests.in_memory_cluster import InMemoryCluster, one_replica
 from tests.suites.manual import DOCS
@@ -67,15 +69,17 @@ async def prepare(client: Any, state: str, blocks: AsyncExitStack) -> None:
             pytest.fail(f"the table has the new column {state!r}")
 
 
-async def make_call(client: Any, call: str, blocks: AsyncExitStack) -> str | None:
+async def make_call(
+    client: Any, call: str, blocks: AsyncExitStack, value: str | None = None
+) -> str | None:
     """Run a call as the table has it. Returns the table's word for its failure, or None."""
     item = await awaited(client.get(KEY))
-    value = "2" if item else "1"  # what an increment writes
+    value = value or ("2" if item else "1")  # what an increment writes
     names = {
         "client": client,
         "key": KEY,
         "value": value,
-        "pairs": {KEY: value},
+        "pairs": {KEY: value, "other": value},
         "function": lambda _: value,
         "old": item and item.value,
         "revision": item.revision if item else 1,
@@ -94,6 +98,8 @@ async def make_call(client: Any, call: str, blocks: AsyncExitStack) -> str | Non
         return "refused"
     except KeyNotFound:
         return "`KeyNotFound`"
+    except NotDone:
+        return "`NotDone`"
     return None
 
 
@@ -127,6 +133,49 @@ async def test_a_cell(new_client: Connect, call: str, state: str, result: str) -
             assert after == before
         else:
             assert (after.value == before.value) == call.startswith("renew")
+
+
+BLOCK_CELLS = [(call, result) for call, state, result in cells() if "present" in state]
+
+
+@both_clients
+@pytest.mark.parametrize(("call", "result"), BLOCK_CELLS)
+@pytest.mark.parametrize("loss", ["delete", "revoke"])
+async def test_a_call_while_the_key_of_a_block_is_gone(
+    new_client: Connect, call: str, result: str, loss: str
+) -> None:
+    replicas = one_replica()
+    async with entered(new_client(replicas)) as client, AsyncExitStack() as blocks:
+        await prepare(client, "own `present` block", blocks)
+        before = stored(replicas)
+        replicas.write(Delete(KEY.encode()) if loss == "delete" else RevokeLease(before.lease))
+
+        failure = await make_call(client, call, blocks, value="2")
+
+        after = stored(replicas)
+        expected = "false" if call.startswith("renew") else result
+        assert (failure or await change_of(client, before, after)) == expected
+        assert after.value == (None if failure else b"2")
+
+
+@both_clients
+@pytest.mark.parametrize(("call", "result"), BLOCK_CELLS)
+async def test_a_call_after_a_successor_has_taken_the_key_of_a_block(
+    new_client: Connect, call: str, result: str
+) -> None:
+    replicas = one_replica()
+    async with entered(new_client(replicas)) as client, AsyncExitStack() as blocks:
+        await prepare(client, "own `present` block", blocks)
+        successor = await blocks.enter_async_context(entered(new_client(replicas)))
+        await prepare(successor, "own `present` block", blocks)
+        before = stored(replicas)
+
+        failure = await make_call(client, call, blocks)
+
+        after = stored(replicas)
+        expected = "`NotDone`" if result == "same end" else result
+        assert (failure or await change_of(client, before, after)) == expected
+        assert (after == before) == bool(failure)
 
 
 def writes_named_key(parameters: set[str]) -> bool:

@@ -208,7 +208,8 @@ def test_more_keys_are_asked_for_together_if_many_expire(
     """Each `step`-th key expires. `expected` has the number of questions in each round trip."""
     keys = [b"%03d" % number for number in range(1_000)]
     client.transact(put=dict.fromkeys(keys, ""))
-    client.transact(put=dict.fromkeys(keys[::step], ""), ttl=600)
+    expiring = keys[::step]
+    client.transact(put=dict.fromkeys(expiring, ""), ttl=dict.fromkeys(expiring, 600))
 
     with mock.patch.object(many_keys, "run_blocking", wraps=many_keys.run_blocking) as ask:
         assert many_keys.keys_with_ttl(client, keys) == set(keys[::step])

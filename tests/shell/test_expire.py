@@ -137,6 +137,39 @@ def test_a_transaction_with_ttl_under_the_condition_of_a_lock() -> None:
     assert (cluster.ttl_s(b"report"), cluster.ttl_s(b"raftudp/lock/job")) == (120, 600)
 
 
+def test_a_transaction_names_the_keys_that_expire() -> None:
+    cluster = one_replica()
+    line = 'submit transaction "expire a 2m" "write a 1" "write b 2" "write c 3" "expire c 5"'
+
+    assert run(cluster, line) is ExitStatus.DONE
+
+    assert values_of(cluster) == {b"a": b"1", b"b": b"2", b"c": b"3"}
+    assert (cluster.ttl_s(b"a"), cluster.ttl_s(b"c")) == (120, 5)
+    assert cluster.leader().state.ttls.get(b"b") is None
+
+
+@pytest.mark.parametrize(
+    ("rest", "advice"),
+    [
+        ('"write b 2" --ttl 2m', '"expire KEY TIME" for each key'),
+        ('"expire a 1m" --ttl 2m', '"expire KEY TIME" for each key'),
+        ('"expire b 1m"', "does not write 'b'"),
+        ('"expire a 1m" "expire a 2m"', "second time for this key"),
+        ('"expire a soon"', "'expire a soon': 'soon' is not a duration"),
+        ('"expire a"', "not a part of a transaction"),
+    ],
+)
+def test_a_wrong_time_in_a_transaction_writes_nothing(
+    capsys: Captured, rest: str, advice: str
+) -> None:
+    cluster = one_replica()
+
+    assert run(cluster, f'submit transaction "write a 1" {rest}') is ExitStatus.WRONG_USAGE
+
+    assert advice in " ".join(capsys.readouterr().err.split())
+    assert not values_of(cluster)
+
+
 def test_a_transaction_with_ttl_needs_the_level(capsys: Captured) -> None:
     cluster = InMemoryCluster(1).run_version(TIMED_TRANSACTIONS - 1).create_cluster()
     cluster.run_version(LEVEL_SUPPORTED).run(ELECTION_US)

@@ -2,11 +2,11 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from datetime import timedelta
+from functools import partial
 from typing import Any, Final
 
 from raftudp.client import calls
-from raftudp.client.calls import Expected, LeaseOrId
+from raftudp.client.calls import Expected, LeaseOrId, TransactionTtl
 from raftudp.client.keys.leases import AsyncLease
 from raftudp.client.locks.leader_loop import check_function
 from raftudp.client.locks.termination import drop_traceback
@@ -28,13 +28,13 @@ class AsyncJob[T](JobState[AsyncLease, T]):
         put: Mapping[Any, str | bytes] | None = None,
         delete: Iterable[str | bytes] = (),
         *,
-        ttl: float | timedelta | None = None,
+        ttl: TransactionTtl | None = None,
         lease: LeaseOrId | None = None,
         timeout: float | None = None,
     ) -> Transacted:
         """Remove the job and change keys, in one transaction. See `Job.finish`."""
-        changes = calls.transact(expect, put, delete, ttl, lease)
-        return await self._finish(changes, lease, timeout)
+        build = partial(calls.transact, expect, put, delete, ttl, lease)
+        return await self._finish(build, lease, timeout)
 
 
 class _FailedView[T](FailedViewCalls[T], AsyncTypedView[T]):

@@ -161,6 +161,7 @@ class QueueWorker[LeaseT: (Lease, AsyncLease), T](ABC):
             await self._put_aside(claim, lease, "its last worker has died, or lost the job")
             return False
 
+        may_retry = claim.attempt < queue.attempts
         try:
             job, call = self._new_job(claim, lease)
         except InvalidValue as error:
@@ -174,11 +175,13 @@ class QueueWorker[LeaseT: (Lease, AsyncLease), T](ABC):
             if outcome.was_told_of_loss or self._group.is_forked:
                 await self._give_back(claim, lease)
                 job.check()
+            if outcome.refusal is not None:  # another attempt would only repeat the job's work
+                may_retry = False
 
         if failure is None:
             return True
 
-        if claim.attempt < queue.attempts:
+        if may_retry:
             await self._end(queue.postpone, claim, lease)
         else:
             await self._put_aside(claim, lease, failure)
@@ -216,6 +219,8 @@ class QueueWorker[LeaseT: (Lease, AsyncLease), T](ABC):
 
         if outcome.was_finish_called and not outcome.is_finished:
             failure = "its call of `finish` did not succeed"
+            if outcome.refusal is not None:
+                failure += f": {outcome.refusal}"
             _LOG.error("%s failed: %s", self._describe_attempt(claim), failure)
             return failure
         return None

@@ -66,18 +66,11 @@ class Query:
         Raises HttpError if it is invalid or out of range.
         """
         text = self.text(name)
-        if text is None:
-            return None
-        try:
-            seconds = parse_duration(text)
-        except ValueError as error:
-            raise HttpError(400, f"{name}: {error}") from None
-        if not minimum_s <= seconds <= maximum_s:
-            raise HttpError(400, f"{name} is {minimum_s} to {maximum_s:,} seconds, not {text!r}")
-        return seconds
+        return None if text is None else _seconds_in(text, name, minimum_s, maximum_s)
 
     def ttl_s(self) -> float | None:
-        return self.seconds("ttl", TTL_MS_MINIMUM // 1_000, TTL_MS_MAXIMUM // 1_000)
+        text = self.text("ttl")
+        return None if text is None else ttl_in(text, "ttl")
 
     def limit(self) -> int:
         """The parameter `limit`: the maximum number of items on a page. `LIST_ITEMS_MAXIMUM` if it
@@ -109,6 +102,22 @@ class Query:
 def refuse_parameters(request: Request) -> None:
     """Raise HttpError if the request has a query parameter. For routes that take none."""
     Query(request)
+
+
+def ttl_in(text: str, name: str) -> float:
+    """Parse a time to live into seconds. Raises an HttpError that calls it `name`."""
+    return _seconds_in(text, name, TTL_MS_MINIMUM // 1_000, TTL_MS_MAXIMUM // 1_000)
+
+
+def _seconds_in(text: str, name: str, minimum_s: int, maximum_s: int) -> float:
+    try:
+        seconds = parse_duration(text)
+    except ValueError as error:
+        raise HttpError(400, f"{name}: {error}") from None
+
+    if not minimum_s <= seconds <= maximum_s:
+        raise HttpError(400, f"{name} is {minimum_s} to {maximum_s:,} seconds, not {text!r}")
+    return seconds
 
 
 def lease_in(text: str) -> int:

@@ -1,5 +1,6 @@
 """The log of a gateway, with its audit lines."""
 
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from itertools import repeat
 from pathlib import Path
@@ -28,6 +29,11 @@ URGENT_BYTES_MAXIMUM: Final = 512 * KIB
 STALLED: Final = "this gateway can't write its audit log: check the reader of its standard output"
 _SHORT_KEYS_BYTES: Final = LISTED_BYTES_MAXIMUM // 6
 """The size up to which any keys fit into one line. A byte takes up to six characters in JSON."""
+
+type AuditedTtl = float | Mapping[bytes, float] | None
+"""The time to live in seconds that a write gives all its keys, or the time of each key that gets
+one. None if no key expires.
+"""
 
 
 class _OtherLines:
@@ -142,16 +148,19 @@ class GatewayLog:
         keys: Sequence[bytes],
         size_bytes: int,
         leases: Sequence[int] = (),
-        ttl_s: float | None = None,
+        ttl_s: AuditedTtl = None,
     ) -> None:
-        """Write the audit lines of a write: usually one, but more for many keys or several leases.
+        """Write the audit lines of a write: usually one, but more for many keys, leases or times.
 
         `change` is the tuple (token name, address, operation, outcome). `leases` has the lease of
         each key, or 0 for a key without one; it may be empty if no key has one. For a write
-        without keys, it has the lease that the write is about. `ttl_s` is the time to live that
-        the write gives its keys, if any.
+        without keys, it has the lease that the write is about.
         """
         token_name, address, operation, outcome = change
+        if ttl_s and isinstance(ttl_s, Mapping):
+            self._audit_parts(change, _lines_by_time(keys, ttl_s), size_bytes)
+            return
+
         texts = list(map(key_text, keys))
         expiry = {} if ttl_s is None else {"ttl_s": ttl_s}
         fits = len(keys) == 1 or sum(map(len, keys)) + len(keys) <= _SHORT_KEYS_BYTES
@@ -161,8 +170,15 @@ class GatewayLog:
             )
             return
 
-        for line in numbered(_lines_by_lease(texts, leases)):
-            self.audit(token_name, address, operation, outcome, **line, bytes=size_bytes, **expiry)
+        lines = [line | expiry for line in _lines_by_lease(texts, leases)]
+        self._audit_parts(change, lines, size_bytes)
+
+    def _audit_parts(
+        self, change: tuple[str, str, Operation, Outcome], lines: list[LineFields], size_bytes: int
+    ) -> None:
+        token_name, address, operation, outcome = change
+        for line in numbered(lines):
+            self.audit(token_name, address, operation, outcome, **line, bytes=size_bytes)
             size_bytes = 0  # so that a sum over all lines is right
 
     def audit_users(
@@ -204,5 +220,20 @@ def _lines_by_lease(keys: Sequence[str], leases: Sequence[int]) -> list[LineFiel
         for line in split_lists({"keys": own_keys}):
             if lease:
                 line["lease"] = lease_text(lease)
+            lines.append(line)
+    return lines
+
+
+def _lines_by_time(keys: Sequence[bytes], ttls_s: Mapping[bytes, float]) -> list[LineFields]:
+    """The fields `keys` and `ttl_s` for each line of a write. A line's keys have the same time."""
+    keys_by_time: dict[float | None, list[str]] = defaultdict(list)
+    for key in keys:
+        keys_by_time[ttls_s.get(key)].append(key_text(key))
+
+    lines = []
+    for ttl_s, own_keys in keys_by_time.items():
+        for line in split_lists({"keys": own_keys}):
+            if ttl_s is not None:
+                line["ttl_s"] = ttl_s
             lines.append(line)
     return lines

@@ -15,7 +15,7 @@ from raftudp.gateways.shared.authentication import (
 )
 from raftudp.gateways.shared.connections import Connection
 from raftudp.gateways.shared.gateway import Gateway
-from raftudp.gateways.shared.gateway_log import STALLED
+from raftudp.gateways.shared.gateway_log import STALLED, AuditedTtl
 from raftudp.gateways.shared.responses import HttpError, LogStalled
 from raftudp.gateways.shared.turns import MESSAGE_WORK
 
@@ -115,7 +115,7 @@ class KnownCaller:
         *keys: bytes,
         size_bytes: int = 0,
         leases: tuple[int, ...] = (),
-        ttl_s: float | None = None,
+        ttl_s: AuditedTtl = None,
         has_waited: bool = False,
     ) -> AuditedWrite:
         """A context manager around one write, which logs an audit line when it exits. `size_bytes`
@@ -152,7 +152,7 @@ class KnownCaller:
         leases: tuple[int, ...],
         error: BaseException | None,
         *,
-        ttl_s: float | None = None,
+        ttl_s: AuditedTtl = None,
     ) -> None:
         """Write the audit line of a finished write, and count its bytes if it succeeded. `error` is
         the exception that ended the write, or None.
@@ -207,7 +207,7 @@ class AuditedWrite:
         keys: tuple[bytes, ...],
         size_bytes: int,
         leases: tuple[int, ...],
-        ttl_s: float | None,
+        ttl_s: AuditedTtl,
         has_waited: bool,
         finishes: bool,
     ) -> None:

@@ -2,6 +2,7 @@
 
 from raftudp.core.store.keys.leases import lease_id
 from raftudp.core.store.keys.records import key_value_of
+from raftudp.core.store.keys.times_to_live import ttl_from
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.models.witness import Model
@@ -26,3 +27,9 @@ def check_store(server: str, machine: ReplicatedState, model: Model) -> None:
     timed = [key for key, _ in store.ttls.records.items()]
     if (leases, timed) != (set(model.keyspace.leases), model.timed_keys):
         raise Violation("store", f"{server} has timers for {sorted(leases)}, {timed}")
+
+    for key, record in store.ttls.records.items():
+        ttl = ttl_from(record)
+        given_ms = model.transaction_ttls_ms.get((key, ttl.renewed_at))
+        if given_ms not in (None, ttl.ttl_ms):
+            raise Violation("store", f"{server} gives {key!r} {ttl.ttl_ms} ms, not {given_ms}")

@@ -41,6 +41,8 @@ a time to live.
 """
 LEVEL_OF_TIMED_TRANSACTIONS: Final = 13
 """The lowest feature level at which a transaction can have a time to live."""
+LEVEL_OF_TIME_PER_KEY: Final = 14
+"""The lowest feature level at which each put of a transaction can have its own time to live."""
 _LEVELS: Final[dict[type, int]] = {
     Transaction: 1,
     **dict.fromkeys((PutWithTtl, RenewTtl, ExpireKey), 2),
@@ -56,6 +58,8 @@ def level_needed(operation: Operation) -> int:
     """
     if isinstance(operation, AdvanceEpoch) and operation.confirmed is not None:
         return 6
+    if isinstance(operation, Transaction) and operation.ttls_ms:
+        return LEVEL_OF_TIME_PER_KEY
     if isinstance(operation, Transaction | Txn) and operation.ttl_ms:
         return LEVEL_OF_TIMED_TRANSACTIONS
     return _LEVELS.get(type(operation), 0)

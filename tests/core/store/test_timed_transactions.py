@@ -1,4 +1,6 @@
-"""From feature level 13 on, a transaction can give its keys a time to live."""
+"""From feature level 13 on, a transaction can give its keys a time to live. From level 14 on, the
+times can differ.
+"""
 
 import pytest
 
@@ -6,7 +8,7 @@ from raftudp.core.store.commands import Outcome, Put, Transaction
 from raftudp.core.store.keys.commands import GrantLease, PutKey, Txn
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.errors import DecodeError
-from raftudp.feature_level import TIMED_TRANSACTIONS
+from raftudp.feature_level import TIME_PER_KEY, TIMED_TRANSACTIONS
 from raftudp.formats.encoding import cbor
 from raftudp.formats.encoding.keyspace import decode_operation, encode_operation
 from raftudp.formats.encoding.records import decode_command, encode_command
@@ -24,6 +26,7 @@ TTL_MS = 5_000
 KEYS = (b"a", b"b", b"c")
 SHORT = Transaction((), tuple((key, b"1") for key in KEYS), (), TTL_MS)
 BRANCHED = Txn((), tuple(PutKey(key, b"1") for key in KEYS), ttl_ms=TTL_MS)
+MIXED = SHORT._replace(ttl_ms=0, ttls_ms=(TTL_MS, 0, 2 * TTL_MS))
 both_kinds = pytest.mark.parametrize("timed", [SHORT, BRANCHED], ids=["Transaction", "Txn"])
 
 
@@ -127,3 +130,66 @@ def test_only_a_time_within_the_limits_is_decoded(timed: Transaction | Txn) -> N
 def test_a_time_does_not_lift_the_restriction_to_prefixes() -> None:
     restricted = BRANCHED._replace(within=(b"own/",))
     assert decode_operation(Txn, encode_operation(restricted)) == restricted
+
+
+# ---- a time for each key
+
+
+def test_each_key_gets_its_own_time_and_the_others_lose_theirs() -> None:
+    machine = at_level(TIME_PER_KEY)
+    execute(machine, SHORT, MIXED)
+
+    assert times_ms(machine) == {b"a": TTL_MS, b"c": 2 * TTL_MS}
+    assert machine.get(b"b").value == b"1"
+
+
+def test_only_the_keys_with_a_time_count_as_timed() -> None:
+    machine = at_level(TIME_PER_KEY)
+    untimed = SHORT._replace(ttl_ms=0)
+
+    assert MIXED.timed_count == 2
+    assert machine.work_of(untimed) < machine.work_of(MIXED) < machine.work_of(SHORT)
+
+
+def test_below_their_level_different_times_act_like_an_unreadable_entry() -> None:
+    """That is what they are for a replica of 0.14.0."""
+    machine = at_level(TIME_PER_KEY - 1)
+    assert apply(machine, write(1, MIXED)).outcome is Outcome.INVALID
+
+    older = at_level(TIME_PER_KEY - 1)
+    older.apply_command(3, 1, b"unreadable")
+    assert machine.digest() == older.digest()
+
+
+def test_times_at_their_limits_are_decoded() -> None:
+    command = write(1, MIXED._replace(ttls_ms=(0, TTL_MS_MINIMUM, TTL_MS_MAXIMUM)))
+
+    assert decode_command(encode_command(command)) == command
+
+
+@pytest.mark.parametrize(
+    "ttls_ms",
+    [
+        (0, TTL_MS),
+        (0, 0, 0, TTL_MS),
+        (0, 0, 0),
+        (TTL_MS, TTL_MS, TTL_MS),
+        (0, TTL_MS, TTL_MS_MINIMUM - 1),
+        (0, 0, TTL_MS_MAXIMUM + 1),
+        (0, 0, -TTL_MS),
+    ],
+)
+def test_a_wrong_list_of_times_is_not_decoded(ttls_ms: tuple[int, ...]) -> None:
+    data = encode_command(write(1, MIXED._replace(ttls_ms=ttls_ms)))
+
+    with pytest.raises(DecodeError):
+        decode_command(data)
+
+
+def test_an_empty_list_of_times_is_not_decoded() -> None:
+    """It would need no level, so a replica of 0.14.0 would apply the log differently."""
+    data = encode_command(write(1, Transaction((), (), (b"a",), ttls_ms=(0,))))
+    emptied = data.removesuffix(cbor.encode([0])) + cbor.encode([])
+
+    with pytest.raises(DecodeError, match="list of different times"):
+        decode_command(emptied)

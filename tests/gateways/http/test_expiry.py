@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from raftudp.core.store.commands import PutWithTtl
-from raftudp.feature_level import LEVEL_SUPPORTED, TIMED_TRANSACTIONS
+from raftudp.feature_level import LEVEL_SUPPORTED, TIME_PER_KEY, TIMED_TRANSACTIONS
 from tests.gateways.http.world import GatewayWorld, Served
 from tests.in_memory_cluster import ELECTION_US, InMemoryCluster
 
@@ -23,8 +23,13 @@ def test_the_keys_of_a_transaction_expire(
 ) -> None:
     body = transaction(http, has_lock=has_lock)
 
-    assert http("POST /v1/transaction?ttl=2m", body).status == 200
-    assert world.store.ttl_s(b"a") == world.store.ttl_s(b"b") == 120
+    assert http("POST /v1/transaction", body | {"ttl": {"a": 120}}).status == 200
+    assert world.store.ttl_s(b"a") == 120
+    assert "raftudp-lifetime" not in http("GET /v1/keys/b?lifetime").headers
+
+    times = [{"key": {"base64": "YQ=="}, "value": 1.5}, {"key": "b", "value": "2m"}]
+    assert http("POST /v1/transaction", body | {"ttl": times}).status == 200
+    assert (world.store.ttl_s(b"a"), world.store.ttl_s(b"b")) == (1.5, 120)
     if has_lock:
         assert world.store.ttl_s(b"raftudp/lock/job") == 600
 
@@ -33,9 +38,16 @@ def test_the_keys_of_a_transaction_expire(
 
 
 @pytest.mark.parametrize("has_lock", [False, True])
-@pytest.mark.parametrize("level", [11, TIMED_TRANSACTIONS - 1])
+@pytest.mark.parametrize(
+    ("level", "times", "needed"),
+    [
+        (11, {"a": 60, "b": 60}, TIMED_TRANSACTIONS),
+        (TIMED_TRANSACTIONS - 1, {"a": 60, "b": 60}, TIMED_TRANSACTIONS),
+        (TIME_PER_KEY - 1, {"a": 60}, TIME_PER_KEY),
+    ],
+)
 def test_a_transaction_with_ttl_needs_the_level(
-    world: GatewayWorld, level: int, has_lock: bool
+    world: GatewayWorld, level: int, times: dict[str, int], needed: int, has_lock: bool
 ) -> None:
     """The refusal changes nothing, and is not remembered for its `Idempotency-Key`."""
     world.store = InMemoryCluster(1).run_version(level).create_cluster()
@@ -43,7 +55,7 @@ def test_a_transaction_with_ttl_needs_the_level(
     http = world.gateway()
     token = world.add_token("shop", write=[""])
     body = transaction(http, has_lock=has_lock)
-    request = ("POST /v1/transaction?ttl=60", body, {"Idempotency-Key": "first"}, token)
+    request = ("POST /v1/transaction", body | {"ttl": times}, {"Idempotency-Key": "first"}, token)
 
     refused = http(*request)
     assert (refused.status, refused["outcome"]) == (501, "not done")
@@ -52,17 +64,27 @@ def test_a_transaction_with_ttl_needs_the_level(
     assert world.lines("audit")[-1]["outcome"] == "not done"
     assert http(*request).status == 501
 
-    world.store.raise_level(TIMED_TRANSACTIONS)
+    world.store.raise_level(needed)
     assert http(*request).status == 200
     assert world.store.ttl_s(b"a") == 60
 
 
 @pytest.mark.parametrize(
     ("query", "fields", "advice"),
-    [("", {"ttl": 60}, "add ?ttl=SECONDS"), ("?ttl=0", {}, "ttl is 1 to"), ("?tll=9", {}, "ttl")],
+    [
+        ("", {"ttl": 60}, "write ttl as {KEY:"),
+        ("", {"ttl": {"b": 60}}, "ttl has the key 'b', but put does not"),
+        ("", {"ttl": {"a": 0}}, "the ttl of 'a' is 1 to"),
+        ("", {"ttl": {"a": True}}, "not a duration"),
+        ("", {"ttl": {"a": None}}, "not a duration"),
+        ("?ttl=60", {"ttl": {"a": 60}}, '"ttl": {KEY: SECONDS}'),
+        ("?ttl=60", {"put": {"a": "1", "b": "1"}}, '"ttl": {KEY: SECONDS}'),
+        ("?ttl=0", {}, "ttl is 1 to"),
+        ("?tll=9", {}, "ttl"),
+    ],
 )
 def test_a_wrong_ttl_of_a_transaction_writes_nothing(
-    http: Served, world: GatewayWorld, query: str, fields: dict[str, int], advice: str
+    http: Served, world: GatewayWorld, query: str, fields: dict[str, object], advice: str
 ) -> None:
     answer = http(f"POST /v1/transaction{query}", {"put": {"a": "1"}, **fields})
 
@@ -93,9 +115,33 @@ def test_audit_lines_show_the_ttl(http: Served, world: GatewayWorld) -> None:
 def test_each_audit_line_of_a_large_transaction_shows_the_ttl(
     http: Served, world: GatewayWorld
 ) -> None:
-    http("POST /v1/transaction?ttl=40", {"put": {letter * 3_000: "" for letter in "ab"}})
+    put = {letter * 3_000: "" for letter in "ab"}
+    http("POST /v1/transaction", {"put": put, "ttl": dict.fromkeys(put, 40)})
 
     assert [line["ttl_s"] for line in world.lines("audit")] == [40, 40]
+
+
+def test_keys_with_different_times_get_separate_audit_lines(
+    http: Served, world: GatewayWorld
+) -> None:
+    times = {"a": 40, "c": 50, "d": 40}
+    http("POST /v1/transaction", {"put": dict.fromkeys("abcd", ""), "delete": ["e"], "ttl": times})
+
+    lines = world.lines("audit")
+    assert [(line["keys"], line.get("ttl_s"), line["part"], line["bytes"]) for line in lines] == [
+        (["a", "d"], 40, 1, 4),
+        (["b", "e"], None, 2, 0),
+        (["c"], 50, 3, 0),
+    ]
+
+
+def test_a_plain_ttl_is_for_the_only_written_key(http: Served, world: GatewayWorld) -> None:
+    body = {"expect": {"b": None}, "put": {"a": "1"}, "delete": ["c"]}
+
+    assert http("POST /v1/transaction?ttl=2m", body).status == 200
+    assert world.store.ttl_s(b"a") == 120
+    (line,) = world.lines("audit")
+    assert (line["keys"], line["ttl_s"]) == (["a", "c"], 120)
 
 
 @pytest.mark.parametrize("path", ["/v1/keys/cart?", "/v1/keys?key=cart&"])

@@ -11,7 +11,7 @@ import pytest
 from raftudp.core.store.commands import Operation, Put, PutWithTtl, Transaction
 from raftudp.core.store.keys.commands import GrantLease, Increment, PutKey, Txn
 from raftudp.core.store.keys.times_to_live import TimesToLive
-from raftudp.feature_level import LASTING_TIMES, TIMED_TRANSACTIONS
+from raftudp.feature_level import LASTING_TIMES, TIME_PER_KEY, TIMED_TRANSACTIONS
 from raftudp.limits import ITERATION_SHARE_WORK, LOCK_PREFIX
 from raftudp.server.replica.expiry.ttl_expiry import LeaseExpiry, TtlExpiry
 from raftudp.server.replica.requests.write_admission import THROTTLED_KEYS_MAXIMUM, WriteAdmission
@@ -132,16 +132,18 @@ def test_a_larger_txn_is_refused_until_expiry_has_caught_up(burst: Crowd) -> Non
 
 
 def test_only_a_write_with_a_time_pays_for_the_check_of_late_expiry() -> None:
-    crowd = Crowd(metered_cluster(level=TIMED_TRANSACTIONS), 1)
+    crowd = Crowd(metered_cluster(level=TIME_PER_KEY), 1)
     timed = [timed_transaction(0, 1), Txn((), (PutKey(b"a"),), ttl_ms=TTL_MS)]
     timed_counter = Increment(b"b", 1, 1, TTL_MS)
+    partly_timed = timed_transaction(1, 2)._replace(ttl_ms=0, ttls_ms=(0, TTL_MS))
 
     with mock.patch.object(WriteAdmission, "adds_to_late_expiry", return_value=False) as check:
         for operation in (*timed, timed_counter):
             crowd.execute([operation._replace(ttl_ms=0)])
             crowd.execute([operation])
+        crowd.execute([partly_timed])
 
-    assert [call.args[0] for call in check.call_args_list] == [*timed, timed_counter]
+    assert [call.args[0] for call in check.call_args_list] == [*timed, timed_counter, partly_timed]
 
 
 def test_a_large_lease_ends_although_slowed_writes_fill_the_log() -> None:

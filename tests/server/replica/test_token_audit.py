@@ -11,7 +11,7 @@ from raftudp.core.store.keys.commands import DeleteRange, PutKey, Txn
 from raftudp.core.store.keys.records import KeyValue, record_of
 from raftudp.core.store.keys.slices import RecordsSlice
 from raftudp.core.store.restores.commands import BeginRestore, RestoreBlock, Source, SwitchRestore
-from raftudp.feature_level import RESTORES, TIMED_TRANSACTIONS
+from raftudp.feature_level import RESTORES, TIME_PER_KEY
 from raftudp.formats.encoding.stored_tokens import StoredTokens, TokenHash
 from raftudp.formats.wire.admin_messages import RaiseLevel
 from raftudp.gateways.shared.access.tokens import record_key
@@ -91,12 +91,14 @@ def test_a_line_has_the_time_to_live(
     cluster: InMemoryCluster, client: InMemoryClient, leader: Node
 ) -> None:
     """A token that the same transaction deletes has none."""
-    client.command(leader, RaiseLevel(TIMED_TRANSACTIONS))
+    client.command(leader, RaiseLevel(TIME_PER_KEY))
     client.execute(PutWithTtl(KEY, b"hash", 1_500, None, None))
     client.execute(Transaction((), ((KEY, b"hash"),), (record_key("other"),), ttl_ms=60_000))
     client.execute(Put(KEY, b"hash"))
+    puts = ((b"a", b""), (KEY, b"hash"), (record_key("other"), b"hash"))
+    client.execute(Transaction((), puts, (), ttls_ms=(1_000, 2_000, 0)))
 
-    assert [line.get("ttl_s") for line in audit_lines(cluster)] == [1.5, 60, None, None]
+    assert [line.get("ttl_s") for line in audit_lines(cluster)] == [1.5, 60, None, None, 2, None]
 
 
 @pytest.mark.parametrize("expires_s", [10**12, 10**18, 10**30])

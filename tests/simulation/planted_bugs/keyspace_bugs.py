@@ -93,7 +93,18 @@ def _wait_too_short(self: LeaseExpiry, lease: TimeToLive) -> int:
 @replaces(KeyspaceExecutor, "change_in_steps")
 def _change_without_time(self: KeyspaceExecutor, changes: KeyWrites, index: int) -> Stepwise[None]:
     """The keys of a `Transaction` with a time to live are permanent."""
-    return _change_in_steps(self, replace(changes, ttl_ms=0), index)
+    return _change_in_steps(self, replace(changes, ttl_ms=0, ttls_ms=()), index)
+
+
+@bug("transaction-gives-one-time", ["store"], settings=SHORT._replace(faults=(), seconds=10))
+@replaces(KeyspaceExecutor, "change_in_steps")
+def _change_with_longest_time(
+    self: KeyspaceExecutor, changes: KeyWrites, index: int
+) -> Stepwise[None]:
+    """The keys of a `Transaction` that have a time to live all get the longest one."""
+    longest_ms = max(changes.ttls_ms, default=0)
+    ttls_ms = [longest_ms if ttl_ms else 0 for ttl_ms in changes.ttls_ms]
+    return _change_in_steps(self, replace(changes, ttls_ms=ttls_ms), index)
 
 
 @bug("txn-times-a-leased-key", ["keyspace", "store", "watch"], settings=QUIET._replace(seconds=10))

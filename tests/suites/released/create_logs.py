@@ -122,6 +122,9 @@ def draw(random: Random, machine: ReplicatedState) -> Any:
     operation = choice(random.choices((older, newer, rare), weights)[0])
     if isinstance(operation, c.Transaction | k.Txn) and random.random() < 0.3:
         return operation._replace(ttl_ms=ttl_ms)
+    if isinstance(operation, c.Transaction) and len(operation.puts) > 1 and random.random() < 0.6:
+        ttls_ms = random.choices((0, 0, *TTLS_MS), k=len(operation.puts))
+        return operation._replace(ttls_ms=tuple(ttls_ms))
     return operation
 
 

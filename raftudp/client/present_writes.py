@@ -1,0 +1,179 @@
+"""The writes that keep the expiry of a key, while their client has a `present` block for that key.
+
+They go through the block. So they set the value that it restores, they create a vanished key under
+its lease, and they never write over another lease, such as that of the process's successor.
+"""
+
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from typing import Final
+
+from raftudp.client import calls
+from raftudp.client.client_base import ClientState
+from raftudp.client.coroutines import awaited
+from raftudp.client.keys.presence import WRITE_POLL_US, PresenceJob
+from raftudp.client.keys.transactions import exists, matches, receipt_of
+from raftudp.client.requests import Get, check_limits
+from raftudp.client.results import Executed, Found, Swapped, Written
+from raftudp.core.store.keys.commands import Compare, PutKey, Relation, Target, Txn
+from raftudp.core.store.keys.items import Item
+from raftudp.errors import InvalidRequest, LeaseExists, LeaseNotFound, NoAnswer, NotDone
+
+_NOT_EXECUTED: Final = (InvalidRequest, NoAnswer, NotDone)
+
+
+def present_key(state: ClientState, key: object, timeout: float | None) -> PresentKey | None:
+    """Begin a call for `key`. Returns None unless the client has an open block for that key."""
+    by_key = state.own_locks.present_keys
+    if not by_key or not isinstance(key, str | bytes):  # a subclass may take other types
+        return None
+
+    name = calls.in_bytes(key)
+    jobs = by_key.get(name, ())
+    blocks = [job for job in jobs if isinstance(job, PresenceJob) and job.is_open]
+    if not blocks:
+        return None
+    return PresentKey(state, name, blocks, calls.call_timeout(timeout, state.timeout_s))
+
+
+class PresentKey:
+    """One call for a key that has an open block, or several nested ones. Its methods raise NotDone
+    if the key has the lease of none of them, but another one.
+    """
+
+    def __init__(
+        self, state: ClientState, key: bytes, blocks: list[PresenceJob], timeout_s: float
+    ) -> None:
+        self._state = state
+        self._key = key
+        self._blocks = blocks
+        self._end_s = state.waits.now_s() + timeout_s
+        self._writable_leases = (0, *(block.lease for block in blocks))
+        """The leases with which the key may be written. 0 stands for a key that has none."""
+
+    async def put(self, value: bytes, *, must_exist: bool) -> Written:
+        """Write the value, also if the key has vanished, unless it `must_exist`."""
+        change = self._change(exists(self._key), value)
+        with self._writing(value, expected=None) as remember:
+            while True:
+                swapped = await self._send(change)
+                if not swapped and must_exist:
+                    raise calls.absent(self._key)
+                if not swapped:
+                    swapped = await self._create(value)
+                if swapped:
+                    remember(swapped.revision)
+                    return Written(swapped.revision, swapped.request_id)
+
+    async def compare_and_set(self, expected: bytes | int, value: bytes) -> Swapped:
+        """Write the value if the key has this value or revision. 0 stands for an absent key."""
+        change = self._change(matches(self._key, expected), value)
+        with self._writing(value, expected) as remember:
+            if expected == 0:
+                swapped = await self._create(value)
+            else:
+                swapped = await self._send(change)
+
+            if swapped:
+                remember(swapped.revision)
+            return swapped
+
+    async def read(self, get: Callable[[], Awaitable[Item | None] | Item | None]) -> Item | None:
+        """Read the key with `get` in order to change it. A vanished key is first written again."""
+        item = await awaited(get())
+        if item is None:
+            await self._restore()
+            item = await awaited(get())
+
+        if item is not None and item.lease not in self._writable_leases:
+            raise self._taken()
+        return item
+
+    async def exists_without_lease(self) -> bool:
+        """Whether a write has taken the key from the block, and has given it no other lease."""
+        found = await calls.run(self._state, Get(self._key), Found, self._left_s())
+        return found.item is not None and not found.item.lease
+
+    def _change(self, condition: Compare, value: bytes) -> Txn:
+        """Build the transaction that writes an existing key. Raises InvalidRequest."""
+        change = Txn((condition,), (PutKey(self._key, value, keeps_lease=True),))
+        check_limits(change)
+        return change
+
+    @contextmanager
+    def _writing(
+        self, value: bytes, expected: bytes | int | None
+    ) -> Iterator[Callable[[int | None], None]]:
+        """Tell the blocks of a running write. Yields the function that records its revision.
+
+        After an unknown outcome, the blocks take the value too, if it could follow their own.
+        """
+        with ExitStack() as stack:
+            latest_values = [block.latest for block in self._blocks]
+            versions = [stack.enter_context(latest.writing()) for latest in latest_values]
+
+            def remember(revision: int | None) -> None:
+                for latest, version in zip(latest_values, versions, strict=True):
+                    latest.learn(value, revision, version)
+
+            try:
+                yield remember
+            except _NOT_EXECUTED:
+                raise
+            except BaseException:
+                if expected in (None, 0, latest_values[0].value):
+                    remember(None)
+                raise
+
+    async def _restore(self) -> None:
+        """Write the key with the block's value, if it is absent. See `PresenceJob._restore`."""
+        latest = self._blocks[0].latest
+        earlier_writes = latest.running_writes()
+        while earlier_writes & latest.running_writes():
+            pause_s = min(WRITE_POLL_US / 1_000_000, self._left_s())
+            await self._state.waits.sleep(pause_s)
+
+        await self._create(latest.value)
+
+    async def _create(self, value: bytes) -> Swapped:
+        """Write the key under the lease of a block, if the key is absent."""
+        while True:
+            block = next((block for block in self._blocks if block.is_open), None)
+            if block is None:
+                raise calls.absent(self._key, needs_lease=True)
+
+            with suppress(LeaseNotFound):
+                return await self._send(block.creation(value))
+            with suppress(LeaseExists):  # the keeper was faster
+                await self._state.keyspace.execute(block.grant, self._left_s())
+
+    async def _send(self, write: Txn) -> Swapped:
+        """Execute a conditional write, unless the key has another lease."""
+        has_other_lease = tuple(
+            Compare(self._key, b"", Target.LEASE, Relation.NOT_EQUAL, lease)
+            for lease in self._writable_leases
+        )
+        guarded = Txn(has_other_lease, failure=(write,))
+        executed = await calls.run(self._state, guarded, Executed, self._left_s())
+
+        receipt, _ = receipt_of(executed)
+        if receipt.succeeded[0]:
+            raise self._taken()
+        return Swapped(receipt.succeeded[1], receipt.revision, executed.request_id)
+
+    def _left_s(self) -> float:
+        """The timeout of the call's next request. Raises NotDone if no time is left."""
+        left_s = self._end_s - self._state.waits.now_s()
+        if left_s <= 0:
+            raise NotDone(f"not done: the timeout ended before {self._name!r} could be written")
+        return left_s
+
+    def _taken(self) -> NotDone:
+        return NotDone(
+            f"not done: {self._name!r} has another lease than that of its `present` block. Another"
+            " process has probably taken over the key, so leave it to that process"
+        )
+
+    @property
+    def _name(self) -> str:
+        return self._key.decode(errors="backslashreplace")
