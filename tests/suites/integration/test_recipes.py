@@ -118,8 +118,9 @@ def test_a_look_keeps_the_cart(start: Start, client: Client) -> None:
 def test_the_result_of_a_job_is_typed_and_expires(start: Start, client: Client) -> None:
     start("python invoices.py").expect(r"Invoice\(total=7\)")
 
-    (invoice,) = client.list()
+    invoice, last = client.list()
     assert client.lifetime(invoice.key) > 80_000
+    assert client.lifetime(last.key) is None
 
 
 def test_a_bad_setting_is_ignored(start: Start) -> None:
@@ -163,10 +164,25 @@ def test_the_new_mailer_works_on_both_queues(start: Start, client: Client) -> No
 
 
 def test_a_process_is_listed_while_it_runs(start: Start, client: Client) -> None:
-    """SIGTERM deletes the key."""
+    """SIGTERM changes the key, and then deletes it."""
     member = start("python member.py")
     member.expect("10.0.0.7:8000")
+    (ready,) = client.list()
+
     assert member.stop() == 0 and client.list() == []
+    draining = next(client.watch("workers/", after=ready.revision))
+    assert b"draining" in draining.value
+
+
+def test_a_process_that_ends_leaves_the_key_of_its_successor(start: Start, client: Client) -> None:
+    old = start("python member.py")
+    old.expect("10.0.0.7:8000")
+    start("python member.py").expect("10.0.0.7:8000")
+
+    assert old.stop() == 0
+
+    old.expect("draining was not announced.*another lease")
+    assert b"ready" in client.get("workers/7").value
 
 
 def test_a_service_registers_again_after_its_lease_was_lost(start: Start, client: Client) -> None:
