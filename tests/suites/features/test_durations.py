@@ -1,4 +1,4 @@
-"""Each time to live can be a `timedelta`."""
+"""Each time to live can be a `timedelta`, and none can be False or 0."""
 
 from datetime import timedelta
 from typing import Any
@@ -27,6 +27,47 @@ def test_calls_take_a_timedelta(client: Any, other: Client, done: Any) -> None:
             done(client.put("f", "1", ttl=wrong))
         with pytest.raises(InvalidRequest):
             done(client.grant_lease(wrong))
+
+
+@pytest.mark.parametrize("ttl", [False, 0, ""])
+def test_a_false_time_does_not_make_a_key_permanent(
+    client: Any, other: Client, done: Any, ttl: object
+) -> None:
+    revision = other.put("a", "1", ttl=DAY).revision
+    view = client.view("", int)
+    calls = [
+        lambda: client.put("a", "2", ttl=ttl),
+        lambda: client.put("a", "2", ttl=ttl, must_exist=True),
+        lambda: client.compare_and_set("a", revision, "2", ttl=ttl),
+        lambda: client.transact(put={"a": "2"}, ttl=ttl),
+        lambda: client.update("a", lambda _: "2", ttl=ttl),
+        lambda: client.increment("new", ttl=ttl),
+        lambda: client.renew("a", ttl=ttl),
+        lambda: client.renew("a", revision, ttl),
+        lambda: view.put("a", 2, ttl=ttl),
+        lambda: view.update("a", lambda _: 2, ttl=ttl),
+        lambda: view.renew("a", ttl=ttl),
+    ]
+
+    for call in calls:
+        with pytest.raises(InvalidRequest, match="ttl"):
+            done(call())
+
+    assert other.list() == [(b"a", b"1", revision)]
+    assert days_left(other, "a") == 1
+
+
+def test_a_view_takes_none_for_no_expiry_and_refuses_a_false_lease(
+    client: Any, other: Client, done: Any
+) -> None:
+    view = client.view("", int)
+
+    with pytest.raises(InvalidRequest, match="expected a lease"):
+        done(view.put("a", 1, lease=False))
+    assert other.get("a") is None
+
+    done(view.put("a", 1, ttl=None, lease=None, keep_lease=False))
+    assert other.get("a").expires is False
 
 
 def test_blocks_take_a_timedelta(other: Client) -> None:
