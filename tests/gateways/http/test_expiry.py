@@ -160,6 +160,15 @@ def test_a_renewal_changes_only_the_time(
     assert world.store.ttl_s(b"cart") == ttl_s
 
 
+def test_a_put_without_a_body_empties_the_value(http: Served, world: GatewayWorld) -> None:
+    """A program may write a key whose existence is all that counts, as a sign of life."""
+    http("PUT /v1/keys/cart?ttl=600", b"tea")
+
+    assert http("PUT /v1/keys/cart?ttl=30").status == 200
+
+    assert (world.store.value(b"cart"), world.store.ttl_s(b"cart")) == (b"", 30)
+
+
 def test_only_a_key_with_its_own_time_is_renewed(http: Served, world: GatewayWorld) -> None:
     lease = http("POST /v1/leases?ttl=600")["lease"]
     http(f"PUT /v1/keys/leased?lease={lease}")
