@@ -150,6 +150,10 @@ def test_each_command_says_if_the_leader_cannot_tell(client: Client, capsys: Cap
 
         assert printed(capsys, client, f"ls --details --revision {revision}").endswith("unknown\n")
 
+        line = f"get a --details --revision {revision}"
+        assert printed(capsys, client, line).endswith("(time to live unknown)\n")
+        assert printed_json(capsys, client, line)[0]["expires"] is None
+
         assert run(client, f"revert a {revision}") is ExitStatus.DONE
         assert "can't tell" in capsys.readouterr().err
 

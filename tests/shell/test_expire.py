@@ -21,13 +21,13 @@ FIELDS = {"operation": "expire", "key": "cart", "value": None, "revision": None}
 def test_expire_changes_only_the_time(capsys: Captured, time: str, ttl_s: int) -> None:
     cluster = one_replica()
     printed(capsys, cluster, "put cart tea --ttl 10m")
-    before = printed(capsys, cluster, "get cart --details")
+    before = printed(capsys, cluster, "ls cart --details")
 
     text = printed(capsys, cluster, f"expire cart {time}")
 
     assert text == f"done: cart has a time to live of {time}, from now\n"
     assert cluster.ttl_s(b"cart") == ttl_s
-    assert printed(capsys, cluster, "get cart --details") == before
+    assert printed(capsys, cluster, "ls cart --details") == before
 
 
 def test_the_json_of_expire(client: Client, capsys: Captured) -> None:

@@ -17,7 +17,7 @@ from raftudp_shell.printing.command_results import (
     submit_fields,
 )
 from raftudp_shell.running.context import CommandCode, CommandContext
-from raftudp_shell.running.lifetimes import time_left_text, typed_ttl
+from raftudp_shell.running.lifetimes import ttl_text, typed_ttl
 
 
 def run(context: CommandContext, key: str, time: str) -> CommandResult:
@@ -34,7 +34,7 @@ def run(context: CommandContext, key: str, time: str) -> CommandResult:
         fields = _fields(key, CommandOutcome.NOT_DONE)
         return CommandResult(text, [fields], ExitStatus.FAILED, is_unmet_condition=True)
 
-    text = Unwrapped(f"done: {key} has a time to live of {time_left_text(ttl_s)}, from now")
+    text = Unwrapped(f"done: {key} has a time to live of {ttl_text(ttl_s)}, from now")
     return CommandResult(text, [_fields(key, CommandOutcome.DONE)])
 
 
