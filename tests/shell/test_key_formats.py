@@ -154,11 +154,6 @@ def test_the_user_says_whether_a_list_has_base64(name: str, value: bytes) -> Non
         ("A=1\nA=2\nB=1\nB=1", {"A": "2", "B": "1"}, "'A': the file has different values"),
         ('{"key":"a","value":"1","region":"eu"}', {"a": "1"}, "'region': not imported"),
         ('[{"key":"a","flags":7,"value":""}]', {"a": ""}, "'a': the flags of Consul"),
-        (
-            '{"header":{},"kvs":[{"key":"YQ==","value":"","lease":7}]}',
-            {"a": ""},
-            "'a': the key has",
-        ),
         ("A=1\nB\nC\nD\nE\nF", {"A": "1"}, "'B', 'C', 'D' and 2 more: left out"),
     ],
 )

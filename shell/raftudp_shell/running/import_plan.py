@@ -69,11 +69,13 @@ class ImportPlan:
     """What an import will change."""
 
     keys: int = 0
-    """The number of keys in the file, including unchanged ones. Locks and system keys count only
-    with --system.
+    """The number of keys in the file, including unchanged ones, but not skipped ones. Locks and
+    system keys count only with --system.
     """
     left_out: int = 0
     """The number of locks and system keys in the file that are skipped without --system."""
+    skipped: SomeKeys = field(default_factory=SomeKeys)
+    """The count, with an example, of the keys that --skip-expiring leaves out."""
     added: ChangeCount = field(default_factory=lambda: ChangeCount("add"))
     changed: ChangeCount = field(default_factory=lambda: ChangeCount("change"))
     expiring: SomeKeys = field(default_factory=SomeKeys)
@@ -120,6 +122,9 @@ class _Comparison:
             else:
                 rows = [(one.row, one.growth_bytes, one.present_value) for one in written]
                 self._staged.add_changes(rows)
+
+        for key in self._staged.skipped():
+            self._plan.skipped.add(key)
         return self._plan
 
     def _batches(self, *, has_system: bool) -> Iterator[list[_FileKey]]:

@@ -20,7 +20,7 @@ _FILTER_BYTES: Final = 2 * MIB
 _TABLES: Final = """
     PRAGMA journal_mode = OFF;
     PRAGMA cache_size = -8192;  -- KiB
-    CREATE TABLE wanted (key BLOB PRIMARY KEY, value BLOB);
+    CREATE TABLE wanted (key BLOB PRIMARY KEY, value BLOB);  -- a skipped key has no value
     CREATE TABLE changes (number INTEGER, growth INTEGER, present BLOB);
     CREATE TABLE states (key BLOB, state TEXT);
     BEGIN;
@@ -34,11 +34,11 @@ class StagedKeys:
 
     def __init__(self, database: sqlite3.Connection, prefix: bytes) -> None:
         self.prefix: Final = prefix
-        """The prefix that is put before each key of the file. `get` and assignments take keys
-        without the prefix, and the other methods return keys with it.
+        """The prefix that is put before each key of the file. `get`, `skip` and assignments take
+        keys without the prefix, and the other methods return keys with it.
         """
         self._database = database
-        self._batch: dict[bytes, bytes] = {}
+        self._batch: dict[bytes, bytes | None] = {}
         """The values that are not written to the database yet, by key including the prefix."""
         self._batch_bytes = 0
         self._seen = bytearray(_FILTER_BYTES)
@@ -57,7 +57,7 @@ class StagedKeys:
         if key in self._batch:
             return self._batch[key]
         row = self._database.execute(query, (key,)).fetchone()
-        return None if row is None else bytes(row[0])
+        return None if row is None else row[0]
 
     def __setitem__(self, key: bytes, value: bytes, /) -> None:
         bit = hash(key) % (8 * _FILTER_BYTES)
@@ -68,15 +68,26 @@ class StagedKeys:
         if self._batch_bytes >= _BATCH_BYTES:
             self._write_batch()
 
+    def skip(self, key: bytes) -> None:
+        """Leave out the key of the latest assignment, unless it is assigned again."""
+        self._batch[self.prefix + key] = None
+
     def _write_batch(self) -> None:
         replace_rows(self._database, "wanted", list(self._batch.items()))
         self._batch = {}
         self._batch_bytes = 0
 
     def wanted(self) -> Iterator[tuple[bytes, bytes, int]]:
-        """The keys of the file, sorted, each with its value and the number of its row."""
+        """The keys to import, sorted, each with its value and the number of its row."""
         self._write_batch()
-        return self._database.execute("SELECT key, value, rowid FROM wanted ORDER BY key")
+        query = "SELECT key, value, rowid FROM wanted WHERE value IS NOT NULL ORDER BY key"
+        return self._database.execute(query)
+
+    def skipped(self) -> Iterator[bytes]:
+        """The keys that `skip` has left out, sorted."""
+        self._write_batch()
+        rows = self._database.execute("SELECT key FROM wanted WHERE value IS NULL ORDER BY key")
+        return (key for (key,) in rows)
 
     def add_changes(self, changes: Sequence[tuple[int, int, bytes | None]]) -> None:
         """Record planned writes.

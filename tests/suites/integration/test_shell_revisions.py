@@ -185,7 +185,7 @@ def test_export_and_import_treat_leases_as_times_to_live(client: Client, shell: 
     assert Path("f").read_text().count('"expires": true') == 2
     client.put("changed", "2", lease=lease)
     shell("import f --dry-run", status=1)
-    assert 'it has "expires" for 2 keys' in shell.errors
+    assert "it marks 2 keys, such as 'leased', as expiring" in shell.errors
     assert "lease or time to live is removed from 3 keys" in shell("import f --dry-run --permanent")
     shell("import f --yes --permanent")
     assert [client.lifetime(key) for key in ("leased", "timed", "changed")] == [None] * 3

@@ -63,6 +63,7 @@ def run(
     encoding: str | None = None,
     system: bool = False,
     permanent: bool = False,
+    skip_expiring: bool = False,
 ) -> CommandResult:
     """Run `import FILE [--yes] [--dry-run] ...`, which previews the changes, asks for confirmation,
     and writes the file's keys.
@@ -80,14 +81,18 @@ def run(
 
     marked = SomeKeys()
 
-    def count_marked(key: bytes) -> None:
-        if system or not is_protected(start + key, b""):
+    def on_expiring(key: bytes) -> None:
+        if not system and is_protected(start + key, b""):
+            return  # it is left out anyway
+        if skip_expiring:
+            staged.skip(key)
+        else:
             marked.add(key)
 
     with ExitStack() as stack:
         try:
             staged = stack.enter_context(staged_keys(start))
-            found = _read(context, file, encoding, file_format, staged, on_expiring=count_marked)
+            found = _read(context, file, encoding, file_format, staged, on_expiring=on_expiring)
             if marked.count and not permanent:
                 raise _has_marked_keys(source, marked)
 
@@ -112,6 +117,8 @@ def run(
         if plan.left_out:
             left_out = counted(plan.left_out)
             context.say(f"Left out: {left_out} of locks or tokens. --system imports them too.")
+        if plan.skipped.count:
+            context.say(f"Left out as expiring: {plan.skipped}.")
         _check_values_exist(context, source, found, plan)
         if plan.expiring.count and yes and not (permanent or dry_run):
             raise NotDone(
@@ -124,9 +131,9 @@ def run(
 def _has_marked_keys(source: str, marked: SomeKeys) -> NotDone:
     """Return the refusal of a file with keys that are marked as expiring."""
     return NotDone(
-        f'nothing was imported from {source}: it has "expires" for {marked}, but imported keys'
-        " never expire. To leave such keys out, write the file with `export --skip-expiring`, or"
-        " remove their lines. To keep them for ever, add --permanent"
+        f"nothing was imported from {source}: it marks {marked}, as expiring, but imported keys"
+        " never expire. To leave such keys out, add --skip-expiring. To keep them for ever, add"
+        " --permanent"
     )
 
 
@@ -149,7 +156,12 @@ def _import(
     added = plan.added.keys
     changed = plan.changed.keys
     counts = dict(zip(_COUNTS, (added, changed, keys - added - changed), strict=True))
-    fields: JsonObject = {"operation": "import", "file": file, **counts}
+    fields: JsonObject = {
+        "operation": "import",
+        "file": file,
+        **counts,
+        "skipped": plan.skipped.count,
+    }
     if dry_run:
         context.show(_listing(staged, {**fields, "outcome": CommandOutcome.NOT_DONE}))
         objects = []
@@ -158,7 +170,9 @@ def _import(
 
     if not added + changed:
         known = ", which the cluster has already" if keys else ""
-        return CommandResult(f"nothing to import: {source} has {counted(keys)}{known}", objects)
+        apart = "apart from what is left out, " if plan.left_out or plan.skipped.count else ""
+        text = f"nothing to import: {apart}{source} has {counted(keys)}{known}"
+        return CommandResult(text, objects)
 
     head = f"Importing {source} {'would' if dry_run else 'will'} change this cluster:"
     preview = summary_of_counts(head, plan.added, plan.changed)
@@ -186,9 +200,15 @@ def _import(
 
 def _listing(staged: StagedKeys, fields: JsonObject) -> LongResult:
     """List each key of a dry run with its state. It shows no values, which may be secret."""
-    lines = (f"{state:8} {visible(text_of(key))}\n" for key, state in staged.states())
-    items = ({"key": text_or_base64(key), "state": state} for key, state in staged.states())
+    lines = (f"{state:8} {visible(text_of(key))}\n" for key, state in _states(staged))
+    items = ({"key": text_or_base64(key), "state": state} for key, state in _states(staged))
     return LongResult(lambda _: joined(lines), with_items(fields, items, {}))
+
+
+def _states(staged: StagedKeys) -> Iterator[tuple[bytes, str]]:
+    yield from staged.states()
+    for key in staged.skipped():
+        yield key, "skipped"
 
 
 def _read(
@@ -342,6 +362,7 @@ def failed_fields(failed: FailedCommand) -> JsonObject:
         "operation": "import",
         "file": failed.argument(0),
         **dict.fromkeys(_COUNTS),
+        "skipped": None,
         "outcome": failed.outcome,
     }
 

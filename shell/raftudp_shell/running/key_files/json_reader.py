@@ -52,7 +52,6 @@ _INCOMPLETE: Final = (
 _OTHER_FIELDS: Final = 'not imported: only the fields "key" and "value" are read.'
 _AS_KEYS: Final = " To import each field as a key, add --format json."
 _FLAGS: Final = "the flags of Consul are not stored."
-_LEASE: Final = "the key has a lease in etcd. Here it never expires."
 
 
 def read_json(
@@ -64,28 +63,25 @@ def read_json(
 ) -> KeyFile:
     """Parse a file in a JSON format, and call `add` with each key and value. If `file_format` is
     None, the format is detected from the beginning of the file. `on_expiring` is called with each
-    key that is marked with `EXPIRES`.
+    key that the file marks as expiring, after `add`.
 
     Raises ValueError, usually with the line number, if the file is invalid.
     """
     try:
-        reader = _reader_for(window, file_format, on_expiring, warnings)
-        return reader.read(add)
+        reader = _reader_for(window, file_format, warnings)
+        return reader.read(add, on_expiring)
     except RecursionError:
         raise ValueError("the JSON is nested too deeply") from None
 
 
 def _reader_for(
-    window: TextWindow,
-    file_format: FileFormat | None,
-    on_expiring: Callable[[bytes], None],
-    warnings: FileWarnings,
+    window: TextWindow, file_format: FileFormat | None, warnings: FileWarnings
 ) -> _Reader:
     is_guessed = file_format is None
     chosen = file_format or detect_format(window.text)
     match chosen:
         case FileFormat.JSON_LINES:
-            return _JsonLinesReader(window, warnings, on_expiring)
+            return _JsonLinesReader(window, warnings)
         case FileFormat.JSON:
             return _JsonReader(window, warnings, is_guessed=is_guessed)
         case FileFormat.CONSUL:
@@ -107,7 +103,9 @@ class _Reader(ABC):
         self._count = 0
         """The number of entries that have been added."""
 
-    def read(self, add: Callable[[bytes, bytes], None]) -> KeyFile:
+    def read(
+        self, add: Callable[[bytes, bytes], None], on_expiring: Callable[[bytes], None]
+    ) -> KeyFile:
         entries = self._entries()
         for line, entry in entries:
             try:
@@ -119,7 +117,9 @@ class _Reader(ABC):
                 raise ValueError(f"{self._place(line, entry)}: {reason_of(error)}") from None
 
             self._count += 1
-            self._note_fields(key, entry)
+            if self._expires(entry):
+                on_expiring(key)
+            self._note_fields(entry)
         return self._result()
 
     def _entries(self) -> _Entries:
@@ -135,7 +135,11 @@ class _Reader(ABC):
         dictionaries cost as much as the decoding of an entry.
         """
 
-    def _note_fields(self, key: bytes, entry: Any) -> None:  # noqa: B027 - json has no such fields
+    def _expires(self, _entry: Any) -> bool:
+        """Whether a valid entry is marked as expiring."""
+        return False
+
+    def _note_fields(self, entry: Any) -> None:  # noqa: B027 - json has no such fields
         """Handle what an added entry says besides its key and value."""
 
     def _result(self) -> KeyFile:
@@ -188,11 +192,8 @@ class _JsonReader(_Reader):
 class _JsonLinesReader(_Reader):
     """Reads `{"key": "NAME", "value": "VALUE"}` on each line."""
 
-    def __init__(
-        self, window: TextWindow, warnings: FileWarnings, on_expiring: Callable[[bytes], None]
-    ) -> None:
+    def __init__(self, window: TextWindow, warnings: FileWarnings) -> None:
         super().__init__(window, warnings)
-        self._on_expiring = on_expiring
         self._seen_fields: dict[str, None] = {}
         """An ordered set of the field names of the entries that have more than a key and a value.
         """
@@ -204,9 +205,11 @@ class _JsonLinesReader(_Reader):
         key_bytes = key.encode() if isinstance(key, str) else bytes_from_json(key)
         return key_bytes, _value(entry["value"])
 
-    def _note_fields(self, key: bytes, entry: Any) -> None:
+    def _expires(self, entry: Any) -> bool:
+        return entry.get(EXPIRES) is True or _has_lease(entry)
+
+    def _note_fields(self, entry: Any) -> None:
         if entry.get(EXPIRES) is True:
-            self._on_expiring(key)
             del entry[EXPIRES]
         if len(entry) > len(_ENTRY_FIELDS):
             self._seen_fields.update(dict.fromkeys(entry))
@@ -220,7 +223,8 @@ class _JsonLinesReader(_Reader):
 
 class _ConsulReader(_Reader):
     """Reads `[{"key": "NAME", "flags": 0, "value": "BASE64"}, ...]`, as `consul kv export` writes
-    it. In Consul's HTTP API, the field names begin with a capital.
+    it. In Consul's HTTP API, the field names begin with a capital. Its `Session` is no mark of
+    expiry, because a key usually outlives the session that has locked it.
     """
 
     _FORMAT: Final = FileFormat.CONSUL
@@ -231,7 +235,7 @@ class _ConsulReader(_Reader):
                 return bytes_of(entry[key]), _from_base64(entry[value] or "", "value", self._FORMAT)
         raise ValueError(_NO_ENTRY)
 
-    def _note_fields(self, _key: bytes, entry: Any) -> None:
+    def _note_fields(self, entry: Any) -> None:
         if entry.get("flags", "0") != "0" or entry.get("Flags", "0") != "0":
             self._warnings.add(_FLAGS, self._key_text(entry))
 
@@ -289,10 +293,11 @@ class _EtcdReader(_Reader):
         value = entry.get("value", "")  # etcd leaves out an empty value
         return key, _from_base64(value, "value", self._FORMAT)
 
-    def _note_fields(self, key: bytes, entry: Any) -> None:
+    def _expires(self, entry: Any) -> bool:
+        return _has_lease(entry)
+
+    def _note_fields(self, entry: Any) -> None:
         self._has_values = self._has_values or "value" in entry
-        if entry.get("lease", "0") != "0":
-            self._warnings.add(_LEASE, text_of(key))
 
     def _result(self) -> KeyFile:
         return KeyFile(
@@ -309,6 +314,14 @@ class _EtcdReader(_Reader):
 
 def _listed_entries(window: TextWindow) -> _Entries:
     return ((window.line(), read_value(window)) for _ in elements(window))
+
+
+def _has_lease(entry: dict[str, object]) -> bool:
+    """Whether an entry names a lease. For none, etcd omits the field or writes 0, and `jq` and
+    `ls --json` write null.
+    """
+    lease = entry.get("lease")
+    return bool(lease) and lease != "0"
 
 
 def _from_base64(text: Any, part: str, file_format: FileFormat) -> bytes:
