@@ -21,6 +21,7 @@ _TABLES: Final = """
     PRAGMA journal_mode = OFF;
     PRAGMA cache_size = -8192;  -- KiB
     CREATE TABLE wanted (key BLOB PRIMARY KEY, value BLOB);  -- a skipped key has no value
+    CREATE INDEX skipped ON wanted (key) WHERE value IS NULL;
     CREATE TABLE changes (number INTEGER, growth INTEGER, present BLOB);
     CREATE TABLE states (key BLOB, state TEXT);
     BEGIN;
