@@ -137,6 +137,8 @@ def receipt(program: str, client: Client) -> None:
     next_order = program.replace("order-17", "order-18")
     assert ended(LOST_ANSWER + next_order) == ["trying again: no answer"]
     assert value(client, "balance") == "60"
+    assert client.lifetime("balance") is None
+    assert client.lifetime("receipts/order-18") is not None
 
 
 def expected_revision(program: str, _: Client) -> None:
