@@ -294,7 +294,7 @@ spec:
         raftudp-client: "true"
       annotations:
         kubectl.kubernetes.io/default-container: gateway
-        raftudp/chart-version: 0.14.0
+        raftudp/chart-version: 0.15.0
     spec:
       automountServiceAccountToken: false
       # So the gateway is not process 1, for which the kernel ignores SIGTERM until there is a handler.
@@ -508,7 +508,7 @@ spec:
         app: raftudp-secrets
       annotations:
         kubectl.kubernetes.io/default-container: secrets
-        raftudp/chart-version: 0.14.0
+        raftudp/chart-version: 0.15.0
     spec:
       serviceAccountName: raftudp-key
       automountServiceAccountToken: true
@@ -564,7 +564,7 @@ spec:
         app: rep
       annotations:
         kubectl.kubernetes.io/default-container: servidor
-        raftudp/chart-version: 0.14.0
+        raftudp/chart-version: 0.15.0
     spec:
       serviceAccountName: raftudp-replica
       automountServiceAccountToken: true

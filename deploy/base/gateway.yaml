@@ -34,7 +34,7 @@ spec:
         raftudp-client: "true"
       annotations:
         kubectl.kubernetes.io/default-container: gateway
-        raftudp/chart-version: 0.14.0
+        raftudp/chart-version: 0.15.0
     spec:
       automountServiceAccountToken: false
       # So the gateway is not process 1, for which the kernel ignores SIGTERM until there is a handler.

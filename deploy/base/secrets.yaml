@@ -18,7 +18,7 @@ spec:
         app: raftudp-secrets
       annotations:
         kubectl.kubernetes.io/default-container: secrets
-        raftudp/chart-version: 0.14.0
+        raftudp/chart-version: 0.15.0
     spec:
       serviceAccountName: raftudp-key
       automountServiceAccountToken: true

@@ -18,7 +18,7 @@ spec:
         app: rep
       annotations:
         kubectl.kubernetes.io/default-container: servidor
-        raftudp/chart-version: 0.14.0
+        raftudp/chart-version: 0.15.0
     spec:
       serviceAccountName: raftudp-replica
       automountServiceAccountToken: true

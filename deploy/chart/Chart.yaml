@@ -2,8 +2,8 @@ apiVersion: v2
 name: raftudp
 description: A replicated key/value store. A pod that lost its data gets it back by itself.
 type: application
-version: 0.14.0
-appVersion: 0.14.0
+version: 0.15.0
+appVersion: 0.15.0
 kubeVersion: ">=1.20.0-0"
 keywords: [key-value, raft, locks, leader-election]
 annotations:

@@ -7,7 +7,13 @@ their clients need no imitation.
 from typing import Final, NamedTuple
 
 from raftudp.errors import DamageError
-from raftudp.feature_level import EXPLICIT_TTL, FIXED_EXPIRY, FLOOR, LASTING_TIMES
+from raftudp.feature_level import (
+    EXPLICIT_TTL,
+    FIXED_EXPIRY,
+    FLOOR,
+    LASTING_TIMES,
+    TIMED_TRANSACTIONS,
+)
 from raftudp.system.disk.files import Files
 from raftudp.system.disk.manifest import read_manifest
 
@@ -35,10 +41,10 @@ class OldRelease(NamedTuple):
 
 
 PREVIOUS_RELEASE: Final = OldRelease(
-    version="0.13.0",
+    version="0.14.0",
     floor=LASTING_TIMES,
-    level=EXPLICIT_TTL,
-    first_levels=(LASTING_TIMES, FIXED_EXPIRY, EXPLICIT_TTL),
+    level=TIMED_TRANSACTIONS,
+    first_levels=(LASTING_TIMES, FIXED_EXPIRY, EXPLICIT_TTL, TIMED_TRANSACTIONS),
 )
 """The previous release. Its lower first levels stand for clusters that were upgraded to it."""
 EARLY_RELEASE: Final = OldRelease(version="0.0.0", floor=0, level=FLOOR, first_levels=(0,))

@@ -23,6 +23,8 @@ LARGE = b"0123456789abcdef" * 65_536
 MANY = [b"many/%04d" % number for number in range(1_100)]
 """More than a page."""
 HOUR_S = 3_600
+TIMED_TRANSACTIONS = 13
+"""The feature level from which a transaction takes `ttl`."""
 
 
 class Sum:
@@ -131,6 +133,8 @@ def leave_data(client: Client) -> list[tuple[str, str, int]]:
         jobs.put(Mail("waiting"))
     if VERSION >= (0, 10):
         client.increment("hourly", ttl=HOUR_S)
+    if VERSION >= (0, 14):
+        use_timed_transactions(client)
     return items(client)
 
 
@@ -350,6 +354,38 @@ def use_explicit_deletion(client: Client) -> None:
     assert mails.get("sent") is None
 
 
+def use_timed_transactions(client: Client) -> None:
+    """Needs the level `TIMED_TRANSACTIONS`. It leaves keys under `timed/`, each with an hour."""
+    client.delete_prefix("timed/")
+    keys = ["timed/alone", "timed/renewed", "timed/result"]
+    assert client.transact(put={"timed/alone": "1"}, ttl=HOUR_S)
+
+    client.put("timed/renewed", "1", ttl=600)
+    assert client.renew("timed/renewed", ttl=HOUR_S)
+
+    jobs = client.queue("timed-jobs/", Mail, attempts=1)
+    jobs.put(Mail("ann"))
+    jobs.work(lambda job: job.finish(put={"timed/result": "1"}, ttl=HOUR_S), until_empty=True)
+
+    if VERSION == (0, 14):  # later versions want a time for each key
+        pair = {"timed/first": "1", "timed/second": "2"}
+        assert client.transact(put=pair, ttl=HOUR_S)
+        keys += pair
+
+    assert all(client.lifetime(key) > HOUR_S / 2 for key in keys)
+
+
+def use_timed_transactions_or_fail(client: Client) -> None:
+    """Below their level, they are refused."""
+    if client.feature_level(timeout=30).level >= TIMED_TRANSACTIONS:
+        use_timed_transactions(client)
+        return
+
+    with raises(raftudp.NotDone):
+        client.transact(put={"timed/alone": "1"}, ttl=HOUR_S)
+    assert client.get("timed/alone") is None
+
+
 def begin_restore(client: Client) -> None:
     """Send all but the switch. Repeat the block, so that a snapshot has the restore."""
     from raftudp.client.restore_requests import RestoreRequests
@@ -404,6 +440,7 @@ def use_all(client: Client) -> str:
         use_expiring_counters,
         use_concurrent_jobs,
         use_explicit_deletion,
+        use_timed_transactions_or_fail,
         fill_the_store,
     ):
         use(client)

@@ -19,7 +19,7 @@ from typing import Any
 import pytest
 
 from raftudp import Client
-from raftudp.feature_level import EXPLICIT_TTL, FIXED_EXPIRY, LASTING_TIMES
+from raftudp.feature_level import EXPLICIT_TTL, FIXED_EXPIRY, LASTING_TIMES, TIMED_TRANSACTIONS
 from tests.suites.integration.cluster_status import wait_for_voters
 from tests.suites.integration.http_gateway.callers import Http
 from tests.suites.integration.replicas import (
@@ -34,7 +34,12 @@ from tests.suites.released.sources import COMMITS, PREVIOUS, unpack_package
 
 NEW = "new"
 """Stands for this checkout in place of a release."""
-CREATORS = {LASTING_TIMES: "0.11.13", FIXED_EXPIRY: "0.12.0", EXPLICIT_TTL: "0.13.0"}
+CREATORS = {
+    LASTING_TIMES: "0.11.13",
+    FIXED_EXPIRY: "0.12.0",
+    EXPLICIT_TTL: "0.13.0",
+    TIMED_TRANSACTIONS: "0.14.0",
+}
 """For each level, a release whose new clusters begin there."""
 LEVELS = tuple(CREATORS)
 """The feature levels that a cluster of the previous release can have."""

@@ -80,6 +80,9 @@ def test_a_stopped_cluster_starts(release: str, real: RealCluster, tmp_path: Pat
             assert "0.3.0" not in since or (client.lifetime("expiring") or 0) > HOUR_S / 2
             if "0.10.0" in since:
                 use_failure_and_expiring_counter(client, has_lease=not has_lasting_times)
+            if "0.14.0" in since:
+                timed = [client.lifetime(item.key) or 0 for item in client.list("timed/")]
+                assert min(timed) > HOUR_S / 2
             assert client.leases() == ([7] if "0.5.0" in since else [])
             start(cluster, NEW, "ss-2")
             for name, now in wait_for_voters(client, *cluster.names).items():

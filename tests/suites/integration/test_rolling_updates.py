@@ -10,11 +10,12 @@ from pathlib import Path
 import pytest
 
 from raftudp import Client, InvalidRequest, NotDone, OutcomeUnknown, Watch
-from raftudp.feature_level import LASTING_TIMES, LEVEL_SUPPORTED
+from raftudp.feature_level import EXPLICIT_TTL, LASTING_TIMES, LEVEL_SUPPORTED, TIMED_TRANSACTIONS
 from raftudp.limits import DATAGRAM_BYTES_MINIMUM
 from tests.suites.integration.block_paths import ETHERNET, peers_with_blocks
 from tests.suites.integration.cluster_status import wait_for_voters
 from tests.suites.integration.relay import DrawnFaults
+from tests.suites.integration.released_program import use_timed_transactions
 from tests.suites.integration.released_version import (
     CREATORS,
     LEVELS,
@@ -80,8 +81,15 @@ def level_of(client: Client) -> int:
     return next(level for _ in until_timeout() if (level := client.feature_level().level))
 
 
-@pytest.mark.parametrize("durability", ["disk", "memory"])
-@pytest.mark.parametrize("level", LEVELS)
+@pytest.mark.parametrize(
+    ("level", "durability"),
+    [
+        *((level, "disk") for level in LEVELS),
+        (LEVELS[0], "memory"),
+        *(pytest.param(level, "memory", marks=pytest.mark.release) for level in LEVELS[1:-1]),
+        (LEVELS[-1], "memory"),
+    ],
+)
 def test_update_and_back(level: int, durability: str, tmp_path: Path) -> None:
     """Clients of both versions write meanwhile. Datagrams are lost, doubled and reordered. Each
     version leads as a minority and as a majority, and a leader of each is killed. The level does
@@ -111,6 +119,9 @@ def test_update_and_back(level: int, durability: str, tmp_path: Path) -> None:
                         roll(cluster, client, release, name)
                     make_leader(cluster, client, name)
                     use(cluster, client, watch, lease)
+                    if level >= TIMED_TRANSACTIONS:
+                        use_timed_transactions(client)
+                        run_program(PREVIOUS, cluster, "use_timed_transactions")
                     writers.wait_for_more(30, TIMEOUT_S)
                     assert client.compare().equal
                     check_all_understood(cluster)
@@ -166,11 +177,12 @@ def test_update_with_large_values(durability: str, tmp_path: Path) -> None:
 
 
 def test_update_and_rollback_with_blocks(tmp_path: Path) -> None:
-    """New replicas send each other blocks. The previous release gets no fragment, also when it
-    takes the place of a replica that has just got some.
+    """Each version sends blocks to both. A new process gets no fragment before it expects them,
+    also when it takes the place of one that has just got some.
     """
 
-    def lead_with_blocks(leader: str, followers: set[str]) -> None:
+    def lead_with_blocks(leader: str) -> None:
+        followers = set(cluster.names) - {leader}
         make_leader(cluster, client, leader)
         for _ in until_timeout(timeout_s=LONG_TIMEOUT_S):
             write_large_values(client)
@@ -186,9 +198,9 @@ def test_update_and_rollback_with_blocks(tmp_path: Path) -> None:
     ):
         first, second, third = cluster.names
         roll(cluster, client, NEW, first, second)
-        lead_with_blocks(first, {second})
+        lead_with_blocks(first)
         roll(cluster, client, NEW, third)
-        lead_with_blocks(first, {second, third})
+        lead_with_blocks(first)
 
         with ThreadPoolExecutor(1) as pool:
             writing = pool.submit(lambda: [write_large_values(client) for _ in range(5)])
@@ -196,7 +208,7 @@ def test_update_and_rollback_with_blocks(tmp_path: Path) -> None:
             start(cluster, PREVIOUS, third)
             wait_for_voters(client, *cluster.names)
             writing.result()
-        lead_with_blocks(first, {second})
+        lead_with_blocks(third)
 
         roll(cluster, client, PREVIOUS, first, second)
         exchange_large_values(cluster, client)
@@ -246,10 +258,10 @@ def test_a_transaction_with_a_time_waits_for_level_raise(tmp_path: Path) -> None
         with pytest.raises(NotDone, match="raftudp level raise"):
             client.transact(put={"result": "1"}, ttl=600)
         assert client.get("result") is None
-        assert level_of(client) == PREVIOUS_LEVEL
+        assert level_of(client) == EXPLICIT_TTL
 
     with (
-        running_at(PREVIOUS_LEVEL, "disk", tmp_path, 1) as cluster,
+        running_at(EXPLICIT_TTL, "disk", tmp_path, 1) as cluster,
         cluster.client(timeout=LONG_TIMEOUT_S) as client,
     ):
         check_refused()

@@ -30,12 +30,13 @@ COMMITS = {
     "0.11.13": "c7d79f3f",
     "0.12.0": "128de4dd",
     "0.13.0": "8236f8a5",
+    "0.14.0": "ec047ba8",
 }
 RELEASES = tuple(COMMITS)
 """What any of them has stored opens with this version."""
 PREVIOUS = RELEASES[-1]
 """The only release whose clients and members are supported beside this version."""
-PREVIOUS_LEVEL = 12
+PREVIOUS_LEVEL = 13
 """The highest feature level of `PREVIOUS`, at which its new clusters begin."""
 FILES = Path(__file__).parent / "files"
 

@@ -15,7 +15,7 @@ def test_no_file_is_left(tmp_path: Path) -> None:
     wanted = wanted._replace(may_create_key=True, has_gateway=True, has_etcd=True, has_backups=True)
     others = ["var/lib/raftudp/ss-2/manifest", "var/lib/raftudp-marker/marker", "opt/raftudp/bin/x"]
     others += ["opt/raftudp-0.13.0/bin/x", "opt/raftudp-previous/bin/x"]
-    others += ["opt/raftudp-0.14.0/bin/x", "opt/raftudp-before-0.14.0/bin/x"]
+    others += ["opt/raftudp-0.15.0/bin/x", "opt/raftudp-before-0.15.0/bin/x"]
     for name in [*machine_files(tmp_path, wanted), *others]:
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).touch()
