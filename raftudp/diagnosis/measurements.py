@@ -162,5 +162,4 @@ class Measurements(NamedTuple):
 
     def is_outdated(self, level: int) -> bool:
         """Whether the replica is known not to support the feature `level`."""
-        has_measured = self.pause_us is not None  # a replica that has just started has not
-        return has_measured and (self.level_supported or 0) < level
+        return self.level_supported is not None and self.level_supported < level

@@ -379,24 +379,6 @@ async def test_a_read_waits_for_a_round_if_its_confirmer_was_removed_meanwhile(
 
 
 @BOTH_PATHS
-@timed
-async def test_the_refusal_of_an_older_confirmer_does_not_end_the_read(
-    cluster: InMemoryCluster, read: Reading
-) -> None:
-    client = await invited_client(cluster)
-    cluster.network.delay_s = lambda one: None if type(one) is TermRequest else DELAY_S
-    reading = asyncio.ensure_future(round_trips(read(client)))
-    await asyncio.sleep(ROUND_TRIP_S)
-
-    origin, name, sent = cluster.network.latest[TermRequest]
-    node = cluster.nodes[name]
-    hint = node.replica.service.availability.leader
-    refusal = RequestRefused((sent.request,), RefusalReason.UNKNOWN_REQUEST, hint, None)
-    cluster.receivers[origin](node, refusal)
-    assert await reading == 3
-
-
-@BOTH_PATHS
 @pytest.mark.parametrize("pause_s", [0.3, 7])
 def test_a_pause_during_the_trial_does_not_lengthen_the_wait_for_a_confirmer(
     read: Reading, pause_s: float

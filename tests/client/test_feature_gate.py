@@ -1,7 +1,5 @@
 """A write that needs a feature level is sent only to a cluster that has it."""
 
-import pytest
-
 from raftudp.client.session.refusals import LevelTooLow
 from raftudp.core.store.commands import Put, Transaction
 from raftudp.core.store.restores.commands import CancelRestore
@@ -25,12 +23,11 @@ def test_the_level_is_requested_once() -> None:
     assert [each.action for each in world["ss-0"].actions] == [RaiseLevel(RESTORES)]
 
 
-@pytest.mark.parametrize("reason", [RefusalReason.LEVEL_TOO_LOW, RefusalReason.NOT_SUPPORTED])
-def test_a_level_above_the_floor_is_only_checked(reason: RefusalReason) -> None:
-    """The second reason is that of a leader of 0.13.0. The same session notices a later raise."""
+def test_a_level_above_the_floor_is_only_checked() -> None:
+    """The same session notices a later raise."""
     timed = Transaction((), ((b"a", b"1"),), (), ttl_ms=5_000)
     world = SessionWorld()
-    world["ss-0"].script = refuses(reason, Admin, hint=MEMBER)
+    world["ss-0"].script = refuses(RefusalReason.LEVEL_TOO_LOW, Admin)
     expect(world.ask(timed), LevelTooLow, "raftudp level raise")
     assert not isinstance(world.ask(timed._replace(ttl_ms=0)), ClientError)
 

@@ -10,7 +10,6 @@ from raftudp.core.consensus.vocabulary import Cluster, Member, Membership, Serve
 from raftudp.core.store.commands import Put
 from raftudp.errors import NoAnswer
 from raftudp.formats.wire.client_messages import (
-    PROTOCOL,
     AddressRequest,
     Hello,
     Read,
@@ -73,10 +72,6 @@ def test_a_silent_server_is_named() -> None:
 def test_a_client_that_knows_enough_servers_does_not_ask() -> None:
     """The request would be useless."""
     world = SessionWorld(ENOUGH_SERVERS)
-    leader = world["ss-0"]
-    leader.script = for_kind(
-        Hello, lambda one: [leader._answer(one)[0]._replace(protocol=PROTOCOL)]
-    )
     world.ask(Put(b"a", b"1"))
     world.run_for(SECOND)
     assert not world.received(Status)
@@ -202,11 +197,6 @@ def test_a_client_goes_on_after_all_given_servers_were_replaced() -> None:
     world = SessionWorld(6, configured=("host-0:6000", "host-1:6000", "host-2:6000"))
     expect(world.ask(Put(b"a", b"1")), Written)
     world.report_members("ss-3")
-    new = world["ss-3"]
-    report = world["ss-3"].script
-    # Without the protocol in its answer, the client would ask for the status to see the version.
-    hello = for_kind(Hello, lambda one: [new._answer(one)[0]._replace(protocol=PROTOCOL)])
-    new.script = lambda one: hello(one) or report(one)
     world.state.leader = "ss-3"
     expect(world.ask(Put(b"a", b"2")), Written)
     world.run_for(SECOND)

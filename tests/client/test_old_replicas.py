@@ -1,20 +1,18 @@
-"""A session at a cluster with a low feature level, and at replicas that are too old for it."""
+"""A session at a cluster whose replicas have or support a lower feature level."""
 
 import pytest
 
-from raftudp.client import admin_calls, calls
+from raftudp.client import calls
 from raftudp.client.inspection.levels import feature_level_of
 from raftudp.client.keys.watches import new_watch
-from raftudp.client.requests import ClientOperation, Get, ListKeys, Question, ReadChanges
+from raftudp.client.requests import Get, ListKeys
 from raftudp.client.results import ServerReport
-from raftudp.client.session.client_session import PROTOCOL_MINIMUM
 from raftudp.core.store.commands import Put
 from raftudp.core.store.keys.commands import Increment
-from raftudp.errors import ClientError, NoAnswer, NotDone
+from raftudp.errors import ClientError
 from raftudp.feature_level import FLOOR
 from raftudp.formats.wire import admin_messages as admin_wire
-from raftudp.formats.wire import client_messages as wire
-from tests.client.world import CLUSTER, SECOND, SessionWorld, expect
+from tests.client.world import SessionWorld
 
 PUT = Put(b"k", b"v")
 
@@ -30,49 +28,6 @@ def test_reads_and_writes_raise_no_level() -> None:
 
     assert world.state.machine.get(b"n").value == b"5"
     assert not world.received(admin_wire.Admin)
-
-
-@pytest.mark.parametrize(
-    ("operation", "kind"),
-    [
-        (PUT, NotDone),
-        (Get(b"k"), NoAnswer),
-        (ListKeys(), NoAnswer),
-        (admin_calls.raise_level(FLOOR), NotDone),
-    ],
-)
-def test_replicas_that_are_too_old_are_named(operation: ClientOperation, kind: type) -> None:
-    """They get no request for the leader. The same session works after they were upgraded."""
-    world = SessionWorld()
-    world.change(protocol=PROTOCOL_MINIMUM - 1)
-
-    for _ in range(2):
-        expect(world.ask(operation, SECOND), kind, "ss-", "too old", "Upgrade the cluster")
-    assert {type(request) for request in world.received(object)} == {wire.Hello}
-
-    for replica in world.replicas.values():
-        replica.restart()
-        replica.protocol = PROTOCOL_MINIMUM
-    assert not isinstance(world.ask(operation), ClientError)
-
-
-def test_a_replica_that_is_too_old_still_tells_its_status() -> None:
-    world = SessionWorld()
-    world.change(protocol=PROTOCOL_MINIMUM - 1)
-    expect(world.ask(PUT, SECOND), NotDone)
-
-    expect(world.ask(Question(wire.Status(0), world["ss-1"].address)), wire.StatusAnswer)
-
-
-@pytest.mark.parametrize("operation", [PUT, ListKeys(stale=True), ReadChanges(b"", CLUSTER, 0, 0)])
-def test_a_follower_that_is_too_old_fails_no_call(operation: ClientOperation) -> None:
-    """It ignores the requests that it does not know, and the others serve without it."""
-    for seed in range(12):
-        world = SessionWorld(seed=seed)
-        world["ss-1"].protocol = PROTOCOL_MINIMUM - 1
-        world["ss-1"].script = lambda request: None if isinstance(request, wire.Hello) else []
-
-        assert not isinstance(world.ask(operation), ClientError)
 
 
 def test_an_empty_replica_does_not_know_the_level() -> None:
@@ -95,7 +50,7 @@ def test_the_newest_level_is_one_that_a_server_supports(
     reports = [ServerReport(f"{name}:1", name, status, None) for name in "ab"]
     told = {
         report.server: admin_wire.DiagnosisAnswer(
-            0, (), "", (("pause_us", 0), ("level", FLOOR), ("level_supported", level))
+            0, (), "", (("level", FLOOR), ("level_supported", level))
         )
         for report, level in zip(reports, supported, strict=True)
     }

@@ -1,4 +1,4 @@
-"""A replica's measurements travel as the figures that version 0.13.0 writes and reads."""
+"""A replica's measurements travel as the figures that version 0.14.0 writes and reads."""
 
 from collections.abc import Iterable
 
@@ -107,7 +107,7 @@ RELEASED = (
     ("election_ago_us", 33),
     ("block_paths", 34),
 )
-"""`EVERYTHING` as a replica of 0.13.0 writes it, before it drops the last figures."""
+"""`EVERYTHING` as a replica of 0.14.0 writes it, before it drops the last figures."""
 
 
 def answer_with(figures: Iterable[tuple[str, int]]) -> DiagnosisAnswer:

@@ -8,7 +8,7 @@ from tests.shell.running import Captured, run
 
 LEASES = "lease=counter.lease"
 SLIDING = "keep_lease=True"
-GATEWAYS = "Upgrade all gateways and clients"
+MARGIN = "their margin shrinks"
 
 
 @pytest.mark.parametrize(
@@ -17,8 +17,8 @@ GATEWAYS = "Upgrade all gateways and clients"
         (9, 10, [LEASES]),
         (9, 11, [LEASES, SLIDING]),
         (10, 11, [SLIDING]),
-        (10, 12, [SLIDING, GATEWAYS]),
-        (11, 12, [GATEWAYS]),
+        (10, 12, [SLIDING, MARGIN]),
+        (11, 12, [MARGIN]),
     ],
 )
 def test_the_question_names_only_the_changes_that_are_ahead(
@@ -30,4 +30,4 @@ def test_the_question_names_only_the_changes_that_are_ahead(
     run(client, "level raise", ask=lambda question: asked.append(question) or "no")
 
     text = "".join((*asked, *capsys.readouterr()))
-    assert asked and [change for change in (LEASES, SLIDING, GATEWAYS) if change in text] == named
+    assert asked and [change for change in (LEASES, SLIDING, MARGIN) if change in text] == named

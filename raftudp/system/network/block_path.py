@@ -32,7 +32,7 @@ up the other data for 50 ms at 10 Mbit/s, so a slow link must fail at a small on
 """
 SILENCE_US: Final = 200_000
 """A receiver that is silent for so long gets no blocks until it is heard again. It may be starting
-again, as a release that does not know them.
+again, and a new process refuses fragments until it has got an MTU probe.
 """
 PAUSE_BYTES_MINIMUM: Final = 128 * KIB
 PAUSE_BYTES_MAXIMUM: Final = 64 * MIB
@@ -83,7 +83,7 @@ class BlockPath:
         self._heard_until_us = NEVER
         """When the receiver counts as silent. NEVER unless the caller uses `note_heard`."""
         self._accepted_until_us: int | None = None
-        """Until when the receiver surely accepts fragments; None if it has not announced blocks."""
+        """Until when the receiver surely accepts fragments; None before it acknowledges a probe."""
 
     @property
     def is_paused(self) -> bool:
@@ -116,7 +116,7 @@ class BlockPath:
         self._has_unchecked_blocks = True
 
     def note_heard(self, process: bytes, now_us: int) -> None:
-        """Record an authentic datagram of the receiver. A new process must announce blocks anew."""
+        """Record an authentic datagram of the receiver. A new process needs a probe first."""
         if self._process is not None and process != self._process:
             self.stop()
             self._accepted_until_us = None
@@ -149,20 +149,16 @@ class BlockPath:
         self._awaits_block = True
         return BlockProbe.TRIAL
 
-    def note_probe_arrived(self, now_us: int, *, joins_blocks: bool) -> None:
+    def note_probe_arrived(self, now_us: int) -> None:
         """Record the acknowledgement of an MTU probe of the latest round, other than the small one.
-        `joins_blocks` says whether it announces blocks.
+        The receiver then accepts fragments for a while.
         """
         self._probe_arrived_us = now_us
         if now_us - self._round_began_us <= ROUND_TRIP_US_MAXIMUM:
             self._is_near = True
 
-        if joins_blocks:
-            # The other half is a margin for the fragments that wait in a queue.
-            self._accepted_until_us = self._round_began_us + EXPECTED_US // 2
-        else:
-            self.stop()
-            self._accepted_until_us = None
+        # The other half is a margin for the fragments that wait in a queue.
+        self._accepted_until_us = self._round_began_us + EXPECTED_US // 2
 
     def note_block_arrived(self, now_us: int) -> None:
         """Record the acknowledgement of the latest round's block. A prompt trial is followed by a

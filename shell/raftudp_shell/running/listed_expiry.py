@@ -8,8 +8,8 @@ from raftudp.client.blocking_client import Client
 from raftudp.core.store.keys.items import Item
 from raftudp.limits import KEY_MEMORY_BYTES, MIB
 
-WHY_NOT_KNOWN: Final = "it runs raftudp 0.13.0, or its history no longer reaches back that far"
-"""The reasons why a leader can't tell whether an earlier value had a time to live."""
+WHY_NOT_KNOWN: Final = "its history no longer reaches back that far"
+"""The reason why a leader can't tell whether an earlier value had a time to live."""
 _BATCH_BYTES: Final = 4 * MIB
 """How much of a list is held back while its times to live are read."""
 

@@ -139,7 +139,7 @@ def test_signs_of_life_keep_a_leader_and_commit_nothing() -> None:
 
 
 def test_a_leader_waits_longer_after_a_long_silence_for_a_minute() -> None:
-    """Followers of version 0.5.0 are silent during each of their syncs."""
+    """The round-trip time may rise again."""
     one = Leading()
     for silence_ms in (1_000, 1_900, 3_500):
         run_ms(one, silence_ms)

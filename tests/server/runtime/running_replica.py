@@ -138,10 +138,10 @@ class Running:
         """Wait for a further answer to an earlier request."""
         return decode_answer(self._decryptor.decrypt(self.client.recv(65_535)).body)
 
-    def send(self, request: Request, protocol: str = CLIENT_NAME) -> None:
+    def send(self, request: Request) -> None:
         body = encode_message(request)
         whom = ServerId("", ANY_INSTANCE)
-        me = ServerId(protocol, self.process)
+        me = ServerId(CLIENT_NAME, self.process)
         self.client.sendto(
             self._encryptor.encrypt(Kind.REQUEST, me, whom, None, body), self.address
         )

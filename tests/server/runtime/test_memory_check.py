@@ -14,7 +14,6 @@ from raftudp.server.runtime.log.telemetry import Telemetry
 from raftudp.server.runtime.status.health import HealthState
 from raftudp.server.runtime.status.memory_check import MemoryCheck
 from raftudp.server.runtime.status.status_publisher import LoopActivity, StatusPublisher
-from raftudp.server.runtime.transport.old_senders import OldSenders
 from tests.in_memory_cluster import one_replica
 
 
@@ -64,9 +63,7 @@ def test_probe_log_and_event_give_the_reason_until_the_store_shrinks() -> None:
         publisher = StatusPublisher(
             replica=replica,
             udp_socket=MagicMock(),
-            transport=MagicMock(
-                refused=Counter(), for_earlier_instances=0, old_senders=OldSenders()
-            ),
+            transport=MagicMock(refused=Counter(), for_earlier_instances=0),
             telemetry=Telemetry("ss-0"),
             health=health,
             now_us=cluster.now_us,

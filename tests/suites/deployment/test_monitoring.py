@@ -304,7 +304,6 @@ def test_the_manual_finds_only_clusters_that_can_raise_their_level(tmp_path: Pat
     for name, third, is_listed in (
         ("upgraded", new, True),
         ("not upgraded", old | {"raftudp_feature_level_supported": 9}, False),
-        ("too old to report its level", old, False),
         ("down", {"up": 0}, False),
         ("no target", {}, False),
     ):

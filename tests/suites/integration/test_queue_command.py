@@ -30,7 +30,7 @@ def fail(job: Job[Any]) -> None:
 
 
 def add_failed(client: Client, count: int) -> None:
-    """Jobs without a record of their failure, as the previous release leaves them."""
+    """Jobs without a record of their failure, as an early release has left them."""
     for first in range(0, count, 100):
         numbers = range(first, min(first + 100, count))
         client.transact(put={f"q/failed/{number:05}": "1" for number in numbers})

@@ -18,11 +18,11 @@ BLOCK_BYTES = 60_000
 
 
 def run_round(
-    path: BlockPath, *, trip_us: int = 100, delay_us: int | None = 100, joins_blocks: bool = True
+    path: BlockPath, *, trip_us: int = 100, delay_us: int | None = 100
 ) -> BlockProbe | None:
     """Run a round at the time 0. Its block takes `delay_us` longer, or is lost if that is None."""
     probe = path.begin_round(0, may_try=True)
-    path.note_probe_arrived(trip_us, joins_blocks=joins_blocks)
+    path.note_probe_arrived(trip_us)
     if probe is not None and delay_us is not None:
         path.note_block_arrived(trip_us + delay_us)
     path.note_round_answered()
@@ -72,12 +72,6 @@ def test_the_trials_of_a_slow_link_end_before_a_full_block(mbit: int, sizes: lis
 def test_a_prompt_trial_begins_blocks_for_less_time_than_the_receiver_accepts_them() -> None:
     assert before_trial().until_us == 0
     assert 0 < with_blocks().until_us < EXPECTED_US
-
-
-def test_a_receiver_that_does_not_announce_blocks_gets_no_trial() -> None:
-    path = BlockPath()
-    path.note_carried(PAUSE_BYTES_MAXIMUM)
-    assert [run_round(path, joins_blocks=False) for _ in range(3)] == [None] * 3
 
 
 def test_a_long_path_gets_no_trial() -> None:
@@ -150,7 +144,7 @@ def test_a_silent_receiver_gets_no_block_until_it_is_heard() -> None:
     assert path.until_us == 3 * SILENCE_US
 
 
-def test_a_new_process_must_announce_blocks_again() -> None:
+def test_a_new_process_must_acknowledge_a_probe_first() -> None:
     path = with_blocks()
     path.note_heard(b"first", 0)
     path.note_heard(b"second", 0)

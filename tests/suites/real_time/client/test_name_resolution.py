@@ -111,7 +111,7 @@ def test_a_leader_whose_name_is_unknown_here_is_found(
 def test_a_server_that_reports_no_address_is_no_help(
     servers: ScriptedServers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The error names what could not be resolved. Older servers do not answer at all."""
+    """The error names what could not be resolved."""
     resolve_names_by(monkeypatch, unknown)
     known = name_the_leader(servers)
     servers.state.ip_addresses.clear()

@@ -90,7 +90,7 @@ def test_a_cancelled_command_does_not_take_the_lock(released: RestoreLock, other
 def test_a_command_ends_if_another_one_keeps_the_lock(
     released: RestoreLock, other: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Restores of earlier releases do not write their ID."""
+    """The other one has not written its ID yet."""
     monkeypatch.setattr(restore_lock, "LOCK_WAIT_S", 0)
     with other.lock(LOCK, ttl=600), pytest.raises(Superseded):
         released.confirm()
