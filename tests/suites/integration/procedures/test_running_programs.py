@@ -128,7 +128,7 @@ def change_the_key(site: Site, programs: Programs) -> Iterator[Step]:
 def replace_the_tokens(site: Site, programs: Programs) -> Iterator[Step]:
     rotate, remove = blocks(TOKENS, section="Replace a token without a gap")
     site.operate(rotate.text)
-    yield Step("a program has two tokens")
+    yield Step("a program has two tokens", warnings={"old_token_used"})
     programs.tokens["reports"] = site.token("reports-new.token")
     yield Step("it uses the new one")
     site.operate(remove.text)
@@ -139,7 +139,7 @@ def replace_the_tokens(site: Site, programs: Programs) -> Iterator[Step]:
         with site.logging("token_file_changed", *GATEWAYS):
             site.operate(add.text)
         programs.tokens["administrator"] = site.token("token")
-        yield Step("the administrator uses a second token")
+        yield Step("the administrator uses a second token", warnings={"old_token_used"})
         with site.logging("token_file_changed", *GATEWAYS):
             site.operate(keep_new.text)
         yield Step("the first one is deleted")
