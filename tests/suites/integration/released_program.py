@@ -367,10 +367,10 @@ def use_timed_transactions(client: Client) -> None:
     jobs.put(Mail("ann"))
     jobs.work(lambda job: job.finish(put={"timed/result": "1"}, ttl=HOUR_S), until_empty=True)
 
-    if VERSION == (0, 14):  # later versions want a time for each key
-        pair = {"timed/first": "1", "timed/second": "2"}
-        assert client.transact(put=pair, ttl=HOUR_S)
-        keys += pair
+    pair = {"timed/first": "1", "timed/second": "2"}
+    ttl = HOUR_S if VERSION == (0, 14) else dict.fromkeys(pair, HOUR_S)
+    assert client.transact(put=pair, ttl=ttl)
+    keys += pair
 
     assert all(client.lifetime(key) > HOUR_S / 2 for key in keys)
 

@@ -251,17 +251,26 @@ def test_an_increment_restarts_a_time_until_the_level_is_raised(tmp_path: Path) 
         assert restarts_time(slide)
 
 
-def test_a_transaction_with_a_time_waits_for_level_raise(tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    ("level", "put"),
+    [
+        pytest.param(EXPLICIT_TTL, {"result": "1"}, marks=pytest.mark.release),
+        (TIMED_TRANSACTIONS, {"result": "1", "total": "1"}),
+    ],
+)
+def test_a_transaction_with_a_time_waits_for_level_raise(
+    tmp_path: Path, level: int, put: dict[str, str]
+) -> None:
     """It raises no level, whichever version leads. The same client can send it after the raise."""
 
     def check_refused() -> None:
         with pytest.raises(NotDone, match="raftudp level raise"):
-            client.transact(put={"result": "1"}, ttl=600)
+            client.transact(put=put, ttl={"result": 600})
         assert client.get("result") is None
-        assert level_of(client) == EXPLICIT_TTL
+        assert level_of(client) == level
 
     with (
-        running_at(EXPLICIT_TTL, "disk", tmp_path, 1) as cluster,
+        running_at(level, "disk", tmp_path, 1) as cluster,
         cluster.client(timeout=LONG_TIMEOUT_S) as client,
     ):
         check_refused()
@@ -270,8 +279,9 @@ def test_a_transaction_with_a_time_waits_for_level_raise(tmp_path: Path) -> None
         check_all_understood(cluster)
 
         python_of(NEW, cluster, *RAFTUDP, "level", "raise", "--yes")
-        assert client.transact(put={"result": "1"}, ttl=600)
+        assert client.transact(put=put, ttl={"result": 600})
         assert client.lifetime("result") is not None
+        assert client.lifetime("total") is None
 
 
 def test_a_release_refuses_a_directory_with_a_level_that_it_lacks(tmp_path: Path) -> None:
