@@ -61,7 +61,7 @@ def test_wrong_parts(idle: Client, line: str, text: str, capsys: Captured) -> No
 @pytest.mark.parametrize(
     ("typed", "expected"),
     [
-        ("", ['"is ', '"absent ', '"write ', '"delete ']),
+        ("", ['"is ', '"absent ', '"write ', '"expire ', '"delete ']),
         ('"w', ['"write ']),
         ('"delete alp', ['"delete alpha" ', '"delete alpine" ']),
         ('"is alph', ['"is alpha ']),
