@@ -4,7 +4,7 @@
 as in `update`, if a subclass of the client must see the values (it overrides `get` or
 `compare_and_set`), or if the command can't handle the key or a number, such as one with over 18
 digits or with white space. It also does so for the key of the client's own `present` block, because
-the command can't check whose lease a key has.
+the command can't check whose lease a key has. There, concurrent calls share a write.
 """
 
 import re
@@ -21,8 +21,9 @@ from raftudp.client.contention import CONFLICT, Conflict, ContendedCall
 from raftudp.client.coroutines import awaited
 from raftudp.client.keys.failures import error_of
 from raftudp.client.keys.keyspace import new_lease_id
+from raftudp.client.keys.shared_increments import SharedIncrement
 from raftudp.client.overrides import overrides_any
-from raftudp.client.present_writes import PresentKey, present_key
+from raftudp.client.present_writes import NOT_EXECUTED, PresentKey, present_key, read_for_write
 from raftudp.client.requests import ListKeys, ReadRange, check_limits
 from raftudp.client.results import Executed, Listing, RangeKeys
 from raftudp.core.store.keys.commands import Failure, GetRange, GrantLease, Increment, RevokeLease
@@ -86,19 +87,99 @@ async def increment(
     state = state_of(client)
     began_s = state.waits.now_s()
     timeout_s = calls.call_timeout(timeout, state.timeout_s)
-    present = present_key(state, key, timeout_s) if state.own_locks.present_keys else None
-    if present is not None and await present.exists_without_lease():
-        present = None
+    is_overridden = overrides_any(client, _USED_METHODS)
+    if state.own_locks.present_keys and not is_overridden:
+        if (number := await _in_block(state, key, by, timeout_s)) is not None:
+            return number
 
     scope = ChangeScope(state)  # one for the command and the loop, which is its retry
-    if present is None and abs(by) <= COUNTER_MAXIMUM and not overrides_any(client, _USED_METHODS):
+    if abs(by) <= COUNTER_MAXIMUM and not is_overridden:
         command = Increment(calls.in_bytes(key), by, new_lease_id() if ttl_ms else 0, ttl_ms)
         if (number := await scope.run(_by_command, state, command, timeout_s)) is not None:
             return number
 
     timeout_s -= state.waits.now_s() - began_s
     call = ContendedCall(state, key, timeout_s, scope)
-    return await call.run(partial(_attempt, client, key, by, ttl_ms, present=present))
+    return await call.run(partial(_attempt, client, key, by, ttl_ms))
+
+
+async def _in_block(state: ClientState, key: str | bytes, by: int, timeout_s: float) -> int | None:
+    """Add to the key of a `present` block, and return the new value. Returns None if the key has no
+    open block or no lease; it is then unchanged.
+    """
+    present = present_key(state, key, timeout_s)
+    if present is None:
+        return None
+
+    own = SharedIncrement(by)
+    carried: list[SharedIncrement] = []
+    attempt = partial(_attempt_in_block, present, key, own, carried)
+    refusal = None
+    try:
+        present.increments.add(own)
+        await ContendedCall(state, key, timeout_s).run(attempt)
+    except NOT_EXECUTED as error:
+        refusal = error
+    except BaseException:
+        for one in carried:
+            one.settle(None)
+        carried.clear()
+        raise
+    finally:
+        present.increments.give_back(carried)
+        is_unsent = present.increments.withdraw(own)
+
+    if not is_unsent:
+        return own.result()
+    if refusal is not None:
+        raise refusal
+    return None
+
+
+async def _attempt_in_block(
+    present: PresentKey,
+    key: str | bytes,
+    own: SharedIncrement,
+    carried: list[SharedIncrement],
+    call: ContendedCall,
+) -> Conflict | None:
+    """Write `own` together with all waiting increments, unless another call has done that.
+
+    `carried` has those that this call has taken and not settled. It keeps them through a conflict,
+    so that they share its protection against a second execution after a recovery.
+    """
+    if own.is_settled:
+        return None
+
+    call.begin_request()
+    item = await present.read()
+    if not item.lease:
+        return None
+    number = _number_in(key, item.value)
+
+    if not carried:
+        carried += present.increments.take_all(own)
+    if not carried:  # the call that carries `own` has stalled
+        return CONFLICT
+
+    call.begin_request()
+    total = number + sum(one.by for one in carried)
+    if not await present.compare_and_set(item.value, b"%d" % total):
+        return CONFLICT
+
+    for one in carried:
+        number += one.by
+        one.settle(number)
+    carried.clear()
+    return None
+
+
+def _number_in(key: str | bytes, value: bytes) -> int:
+    """The number that is the value of a counter. Raises InvalidValue."""
+    if not _INTEGER.fullmatch(value):
+        text = f"not done: the value of {key!r} is not an integer. Write one, or delete the key"
+        raise InvalidValue(text, calls.in_bytes(key))
+    return int(value)
 
 
 async def _by_command(state: ClientState, command: Increment, timeout_s: float) -> int | None:
@@ -115,27 +196,15 @@ async def _by_command(state: ClientState, command: Increment, timeout_s: float) 
 
 
 async def _attempt(
-    client: ClientBase,
-    key: str | bytes,
-    by: int,
-    ttl_ms: int,
-    call: ContendedCall,
-    *,
-    present: PresentKey | None,
+    client: ClientBase, key: str | bytes, by: int, ttl_ms: int, call: ContendedCall
 ) -> int | Conflict:
     """Read the counter, and write it unless it has changed."""
     state = state_of(client)
-    if present is None:
+    with read_for_write(keeps_expiry=True):
         item = await awaited(client.get(key, timeout=call.begin_request()))
-    else:
-        item = await present.read(lambda: client.get(key, timeout=call.begin_request()))
 
     before = None if item is None else item.value
-    if before is not None and not _INTEGER.fullmatch(before):
-        text = f"not done: the value of {key!r} is not an integer. Write one, or delete the key"
-        raise InvalidValue(text, calls.in_bytes(key))
-
-    number = int(before or 0) + by
+    number = by if before is None else _number_in(key, before) + by
     lease_ms = await _new_lease_ms(state, item, ttl_ms, call)
 
     # A write of the same value may bring another expiry, which the new lease must not replace. An

@@ -4,28 +4,59 @@ They go through the block. So they set the value that it restores, they create a
 its lease, and they never write over another lease, such as that of the process's successor.
 """
 
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from contextvars import ContextVar
 from typing import Final
 
 from raftudp.client import calls
 from raftudp.client.client_base import ClientState
-from raftudp.client.coroutines import awaited
 from raftudp.client.keys.presence import WRITE_POLL_US, PresenceJob
 from raftudp.client.keys.transactions import exists, matches, receipt_of
 from raftudp.client.requests import Get, check_limits
 from raftudp.client.results import Executed, Found, Swapped, Written
 from raftudp.core.store.keys.commands import Compare, PutKey, Relation, Target, Txn
 from raftudp.core.store.keys.items import Item
-from raftudp.errors import InvalidRequest, LeaseExists, LeaseNotFound, NoAnswer, NotDone
+from raftudp.errors import (
+    InvalidRequest,
+    InvalidValue,
+    LeaseExists,
+    LeaseNotFound,
+    NoAnswer,
+    NotDone,
+)
 
-_NOT_EXECUTED: Final = (InvalidRequest, NoAnswer, NotDone)
+NOT_EXECUTED: Final = (InvalidRequest, InvalidValue, NoAnswer, NotDone)
+"""The errors after which a write is known to have changed nothing."""
+WRITE_WAIT_S: Final = 1.0
+"""How long a call that must write the key again waits for the answers to earlier writes. The wait
+has a limit because a signal handler may have interrupted one of them.
+"""
+_IS_READ_FOR_WRITE: Final = ContextVar("read for a write that keeps the expiry", default=False)
 
 
-def present_key(state: ClientState, key: object, timeout: float | None) -> PresentKey | None:
+@contextmanager
+def read_for_write(keeps_expiry: bool) -> Iterator[None]:
+    """Tell `get` whether its result is for a write that keeps the key's expiry.
+
+    The caller can't look for the key's block itself, because an override of `get` may change keys.
+    """
+    was_for_write = _IS_READ_FOR_WRITE.get()
+    _IS_READ_FOR_WRITE.set(keeps_expiry)
+    try:
+        yield
+    finally:
+        _IS_READ_FOR_WRITE.set(was_for_write)
+
+
+def is_read_for_write() -> bool:
+    return _IS_READ_FOR_WRITE.get()
+
+
+def present_key(state: ClientState, key: str | bytes, timeout: float | None) -> PresentKey | None:
     """Begin a call for `key`. Returns None unless the client has an open block for that key."""
     by_key = state.own_locks.present_keys
-    if not by_key or not isinstance(key, str | bytes):  # a subclass may take other types
+    if not by_key:
         return None
 
     name = calls.in_bytes(key)
@@ -36,8 +67,12 @@ def present_key(state: ClientState, key: object, timeout: float | None) -> Prese
     return PresentKey(state, name, blocks, calls.call_timeout(timeout, state.timeout_s))
 
 
+class KeyTaken(NotDone):
+    """The key of a `present` block has another lease."""
+
+
 class PresentKey:
-    """One call for a key that has an open block, or several nested ones. Its methods raise NotDone
+    """One call for a key that has an open block, or several nested ones. Its methods raise KeyTaken
     if the key has the lease of none of them, but another one.
     """
 
@@ -50,20 +85,24 @@ class PresentKey:
         self._end_s = state.waits.now_s() + timeout_s
         self._writable_leases = (0, *(block.lease for block in blocks))
         """The leases with which the key may be written. 0 stands for a key that has none."""
+        self.increments: Final = blocks[0].increments
 
     async def put(self, value: bytes, *, must_exist: bool) -> Written:
         """Write the value, also if the key has vanished, unless it `must_exist`."""
         change = self._change(exists(self._key), value)
         with self._writing(value, expected=None) as remember:
-            while True:
+            try:
                 swapped = await self._send(change)
-                if not swapped and must_exist:
-                    raise calls.absent(self._key)
-                if not swapped:
-                    swapped = await self._create(value)
-                if swapped:
-                    remember(swapped.revision)
-                    return Written(swapped.revision, swapped.request_id)
+                while not swapped and not must_exist:
+                    swapped = await self._create(value) or await self._send(change)
+            except KeyTaken:
+                remember(None)  # the successor may end first
+                raise
+
+            if not swapped:
+                raise calls.absent(self._key)
+            remember(swapped.revision)
+            return Written(swapped.revision, swapped.request_id)
 
     async def compare_and_set(self, expected: bytes | int, value: bytes) -> Swapped:
         """Write the value if the key has this value or revision. 0 stands for an absent key."""
@@ -78,21 +117,17 @@ class PresentKey:
                 remember(swapped.revision)
             return swapped
 
-    async def read(self, get: Callable[[], Awaitable[Item | None] | Item | None]) -> Item | None:
-        """Read the key with `get` in order to change it. A vanished key is first written again."""
-        item = await awaited(get())
-        if item is None:
+    async def read(self) -> Item:
+        """Read the key in order to change it. A vanished key is first written again."""
+        while True:
+            found = await calls.run(self._state, Get(self._key), Found, self._left_s())
+            if found.item is not None:
+                break
             await self._restore()
-            item = await awaited(get())
 
-        if item is not None and item.lease not in self._writable_leases:
+        if found.item.lease not in self._writable_leases:
             raise self._taken()
-        return item
-
-    async def exists_without_lease(self) -> bool:
-        """Whether a write has taken the key from the block, and has given it no other lease."""
-        found = await calls.run(self._state, Get(self._key), Found, self._left_s())
-        return found.item is not None and not found.item.lease
+        return found.item
 
     def _change(self, condition: Compare, value: bytes) -> Txn:
         """Build the transaction that writes an existing key. Raises InvalidRequest."""
@@ -118,7 +153,7 @@ class PresentKey:
 
             try:
                 yield remember
-            except _NOT_EXECUTED:
+            except NOT_EXECUTED:
                 raise
             except BaseException:
                 if expected in (None, 0, latest_values[0].value):
@@ -129,9 +164,10 @@ class PresentKey:
         """Write the key with the block's value, if it is absent. See `PresenceJob._restore`."""
         latest = self._blocks[0].latest
         earlier_writes = latest.running_writes()
-        while earlier_writes & latest.running_writes():
-            pause_s = min(WRITE_POLL_US / 1_000_000, self._left_s())
-            await self._state.waits.sleep(pause_s)
+        waits = self._state.waits
+        end_s = waits.now_s() + min(WRITE_WAIT_S, self._left_s() / 2)
+        while earlier_writes & latest.running_writes() and waits.now_s() < end_s:
+            await waits.sleep(WRITE_POLL_US / 1_000_000)
 
         await self._create(latest.value)
 
@@ -168,8 +204,8 @@ class PresentKey:
             raise NotDone(f"not done: the timeout ended before {self._name!r} could be written")
         return left_s
 
-    def _taken(self) -> NotDone:
-        return NotDone(
+    def _taken(self) -> KeyTaken:
+        return KeyTaken(
             f"not done: {self._name!r} has another lease than that of its `present` block. Another"
             " process has probably taken over the key, so leave it to that process"
         )

@@ -20,7 +20,7 @@ class LatestValue:
     def learn(self, value: bytes, revision: int | None, version: int) -> None:
         """Take the value of a read or write, unless a newer one is known.
 
-        `revision` is None for a write with an unknown outcome. `version` is the attribute as it was
+        `revision` is None for a write that was not confirmed. `version` is the attribute as it was
         before the request was sent.
         """
         with self._lock:
