@@ -11,6 +11,7 @@ from typing import Final
 
 from raftudp.client import calls
 from raftudp.client.client_base import ClientState
+from raftudp.client.deadlines import deadline
 from raftudp.client.keys.presence import WRITE_POLL_US, PresenceJob
 from raftudp.client.keys.transactions import exists, matches, receipt_of
 from raftudp.client.requests import Get, check_limits
@@ -64,7 +65,7 @@ def present_key(state: ClientState, key: str | bytes, timeout: float | None) -> 
     blocks = [job for job in jobs if isinstance(job, PresenceJob) and job.is_open]
     if not blocks:
         return None
-    return PresentKey(state, name, blocks, calls.call_timeout(timeout, state.timeout_s))
+    return PresentKey(state, name, blocks, timeout)
 
 
 class KeyTaken(NotDone):
@@ -77,12 +78,13 @@ class PresentKey:
     """
 
     def __init__(
-        self, state: ClientState, key: bytes, blocks: list[PresenceJob], timeout_s: float
+        self, state: ClientState, key: bytes, blocks: list[PresenceJob], timeout: float | None
     ) -> None:
         self._state = state
         self._key = key
         self._blocks = blocks
-        self._end_s = state.waits.now_s() + timeout_s
+        self._name = key.decode(errors="backslashreplace")
+        self._left_s = deadline(state, timeout, f"{self._name!r} could be written")
         self._writable_leases = (0, *(block.lease for block in blocks))
         """The leases with which the key may be written. 0 stands for a key that has none."""
         self.increments: Final = blocks[0].increments
@@ -197,19 +199,8 @@ class PresentKey:
             raise self._taken()
         return Swapped(receipt.succeeded[1], receipt.revision, executed.request_id)
 
-    def _left_s(self) -> float:
-        """The timeout of the call's next request. Raises NotDone if no time is left."""
-        left_s = self._end_s - self._state.waits.now_s()
-        if left_s <= 0:
-            raise NotDone(f"not done: the timeout ended before {self._name!r} could be written")
-        return left_s
-
     def _taken(self) -> KeyTaken:
         return KeyTaken(
             f"not done: {self._name!r} has another lease than that of its `present` block. Another"
             " process has probably taken over the key, so leave it to that process"
         )
-
-    @property
-    def _name(self) -> str:
-        return self._key.decode(errors="backslashreplace")

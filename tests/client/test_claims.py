@@ -12,8 +12,8 @@ from raftudp.client.queues.queue_keys import JobClaim, JobOffer, QueueKeys
 from raftudp.client.queues.worker_group import WorkerGroup
 from raftudp.core.store.commands import Transaction
 from raftudp.core.store.keys.commands import Failure, Receipt, Txn
-from raftudp.errors import InvalidRequest, JobLost, OutcomeUnknown
-from tests.in_memory_async_client import InMemoryAsyncClient, no_fault
+from raftudp.errors import InvalidRequest, JobLost, NoAnswer, NotDone, OutcomeUnknown
+from tests.in_memory_async_client import InMemoryAsyncClient, failing, no_fault
 from tests.in_memory_cluster import one_replica
 
 
@@ -250,6 +250,43 @@ def test_a_finish_under_a_lock_notices_a_claim_that_has_just_ended(jobs: TwoJobs
         jobs.run(jobs.job().finish(LOCK, {"q/result": "1"}, ttl=600))
 
     assert jobs.keys() == {"running/a", "waiting/b"}
+
+
+PARTLY_TIMED: dict[str, Any] = {"put": {"q/result": "", "q/total": ""}, "ttl": {"q/result": 600}}
+
+
+def test_different_times_do_not_replace_the_claim(jobs: TwoJobs) -> None:
+    offer = jobs.offer_again()
+    jobs.expire()
+    assert jobs.run(jobs.queue.claim(offer))
+
+    with pytest.raises(JobLost):
+        jobs.run(jobs.job().finish(**PARTLY_TIMED))
+
+    assert jobs.keys() == {"claims/a", "running/a", "waiting/b"}
+
+
+def test_the_requests_of_a_finish_share_its_timeout(jobs: TwoJobs) -> None:
+    clock = mock.Mock(return_value=0.0)
+
+    async def take_long(_operation: object) -> None:
+        clock.return_value += 6
+
+    jobs.client.after = take_long
+    with (
+        mock.patch.object(jobs.queue.state.waits, "now_s", clock),
+        pytest.raises(NotDone, match="timeout ended before the job 'a'"),
+    ):
+        jobs.run(jobs.job().finish(**PARTLY_TIMED, timeout=5))
+
+    assert jobs.client.replicas.value(b"q/result") is None
+
+
+def test_a_finish_whose_read_gets_no_answer_is_not_done(jobs: TwoJobs) -> None:
+    jobs.client.before = failing(NoAnswer("no server answered", "silent"), lambda _: True)
+
+    with pytest.raises(NotDone, match="not done: no server answered"):
+        jobs.run(jobs.job().finish(**PARTLY_TIMED))
 
 
 def test_a_finish_neither_changes_a_lock_nor_takes_a_lease_under_it(jobs: TwoJobs) -> None:
