@@ -163,7 +163,10 @@ class PresentKey:
                 raise
 
     async def _restore(self) -> None:
-        """Write the key with the block's value, if it is absent. See `PresenceJob._restore`."""
+        """Try to write the absent key with the block's value. See `PresenceJob._restore`.
+
+        It makes only one attempt, because that value may change during a grant.
+        """
         latest = self._blocks[0].latest
         earlier_writes = latest.running_writes()
         waits = self._state.waits
@@ -171,19 +174,25 @@ class PresentKey:
         while earlier_writes & latest.running_writes() and waits.now_s() < end_s:
             await waits.sleep(WRITE_POLL_US / 1_000_000)
 
-        await self._create(latest.value)
+        await self._create_or_grant(latest.value)
 
     async def _create(self, value: bytes) -> Swapped:
         """Write the key under the lease of a block, if the key is absent."""
         while True:
-            block = next((block for block in self._blocks if block.is_open), None)
-            if block is None:
-                raise calls.absent(self._key, needs_lease=True)
+            if (swapped := await self._create_or_grant(value)) is not None:
+                return swapped
 
-            with suppress(LeaseNotFound):
-                return await self._send(block.creation(value))
-            with suppress(LeaseExists):  # the keeper was faster
-                await self._state.keyspace.execute(block.grant, self._left_s())
+    async def _create_or_grant(self, value: bytes) -> Swapped | None:
+        """Make one attempt of `_create`. If the lease has ended, grant it and return None."""
+        block = next((block for block in self._blocks if block.is_open), None)
+        if block is None:
+            raise calls.absent(self._key, needs_lease=True)
+
+        with suppress(LeaseNotFound):
+            return await self._send(block.creation(value))
+        with suppress(LeaseExists):  # the keeper was faster
+            await self._state.keyspace.execute(block.grant, self._left_s())
+        return None
 
     async def _send(self, write: Txn) -> Swapped:
         """Execute a conditional write, unless the key has another lease."""
