@@ -170,11 +170,17 @@ class PresentKey:
         latest = self._blocks[0].latest
         earlier_writes = latest.running_writes()
         waits = self._state.waits
-        end_s = waits.now_s() + min(WRITE_WAIT_S, self._left_s() / 2)
-        while earlier_writes & latest.running_writes() and waits.now_s() < end_s:
+        end_s = waits.now_s() + min(WRITE_WAIT_S, self._left_s())
+        while earlier_writes & latest.running_writes():
+            if waits.now_s() >= end_s:
+                raise NotDone(
+                    f"not done: {self._name!r} is gone, and its latest value is not known until an"
+                    " earlier write has ended. Try again, or use `put` with keep_lease=True"
+                )
             await waits.sleep(WRITE_POLL_US / 1_000_000)
 
-        await self._create_or_grant(latest.value)
+        with latest.writing():
+            await self._create_or_grant(latest.value)
 
     async def _create(self, value: bytes) -> Swapped:
         """Write the key under the lease of a block, if the key is absent."""
