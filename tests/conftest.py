@@ -17,6 +17,8 @@ import structlog
 from hypothesis import HealthCheck, settings
 
 import tests
+from raftudp.client.connection import pytest_run
+from raftudp.common.connection import TEST_SERVERS
 from tests import fast_collection, skip_check
 from tests.machine import workers_maximum
 from tests.sleep_check import recorded_sleeps
@@ -71,6 +73,18 @@ def own_state_directory(tmp_path_factory: pytest.TempPathFactory) -> Iterator[No
     """No test finds the developer's cluster, or the `raftudp up` of a test that runs beside it."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("XDG_STATE_HOME", str(tmp_path_factory.mktemp("state")))
+        yield
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _plugin_only_where_named(request: pytest.FixtureRequest) -> Iterator[None]:
+    """One file loads `raftudp.testing` for the whole run. In the other files, a `Client()` or a
+    child process must still reach the cluster of the environment or of `raftudp up`.
+    """
+    with pytest.MonkeyPatch.context() as patch:
+        if "raftudp.testing" not in getattr(request.module, "pytest_plugins", ()):
+            patch.setattr(pytest_run, "runs", [])
+            patch.delenv(TEST_SERVERS, raising=False)
         yield
 
 

@@ -17,7 +17,8 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, T
 
 from raftudp.cli.hash_order import hash_order_problem
 from raftudp.cli.timeline import write_page
-from raftudp.common.program import Duration, Option, examples, json_option, option
+from raftudp.common.program import Duration, examples, json_option, option
+from raftudp.common.user_text import without_residue
 from raftudp.errors import ConfigurationError
 from raftudp.limits import VOTERS_MAXIMUM
 from raftudp.simulation.bug_timeline import bug_timeline
@@ -73,17 +74,17 @@ class _Interrupted(click.ClickException):
     exit_code = 128 + signal.SIGINT
 
 
-class _ServersOption(Option):
+class _ServersOption(click.Option):
     """The option for the number of simulated servers. It ignores RAFTUDP_SERVERS if that variable
-    holds a list of addresses, as it does for other commands.
+    holds a list of addresses, as it does for other commands. So a test may pass any value on.
     """
 
     def resolve_envvar_value(self, ctx: click.Context) -> str | None:
         """The value of RAFTUDP_SERVERS, or None if it is unset or has addresses instead of a
         count.
         """
-        value = super().resolve_envvar_value(ctx)
-        return None if value is not None and ":" in value else value
+        value = without_residue(super().resolve_envvar_value(ctx) or "")
+        return value if value and ":" not in value else None
 
 
 @click.command(

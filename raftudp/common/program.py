@@ -58,14 +58,14 @@ class Option(click.Option):
 
     def resolve_envvar_value(self, ctx: click.Context) -> str | None:
         """The value without a line end or byte-order mark. None if nothing else is in it."""
-        value = super().resolve_envvar_value(ctx)
-        if value is not None and self.envvar == variable("--servers"):
+        value = without_residue(super().resolve_envvar_value(ctx) or "")
+        if value and self.envvar == variable("--servers"):
             try:
-                require_test_servers()
+                require_test_servers(value)
             except ConfigurationError as error:
                 raise click.UsageError(str(error)) from None
 
-        return without_residue(value or "") or None
+        return value or None
 
 
 def option(name: str, *names: str, **attributes: Any) -> Callable[[FC], FC]:

@@ -214,9 +214,12 @@ def test_a_missed_bug_is_a_failure(monkeypatch: pytest.MonkeyPatch, tmp_path: Pa
 
 
 @pytest.mark.thorough
-def test_options_come_from_the_environment_too() -> None:
-    """The command line has priority. RAFTUDP_SERVERS is ignored if it is a list of addresses."""
+def test_options_come_from_the_environment_too(tmp_path: Path) -> None:
+    """The command line has priority. RAFTUDP_SERVERS is ignored if it is a list of addresses. A
+    user's test may run the command, because it uses no cluster.
+    """
     settings = {"RAFTUDP_SEEDS": "2", "RAFTUDP_SERVERS": "1", "RAFTUDP_JSON": "1"}
+    settings["RAFTUDP_PYTEST_SERVERS"] = str(tmp_path)
     shown = CliRunner(env=settings).invoke(simulate, ["--seconds", "1", "--seeds", "1"])
     assert [json.loads(shown.stdout)[name] for name in ("seeds", "servers")] == [1, 1]
     settings["RAFTUDP_SERVERS"] = "127.0.0.1:6000,127.0.0.1:6001"

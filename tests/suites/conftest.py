@@ -7,7 +7,6 @@ from collections.abc import Iterator
 import pytest
 
 from raftudp import LocalCluster
-from raftudp.client.connection import pytest_run
 from raftudp.operations.local import replica_processes
 from tests.suites.fork_server import LAUNCHER
 
@@ -24,17 +23,6 @@ def _forked_local_clusters() -> Iterator[pytest.MonkeyPatch]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(replica_processes, "start_process", LAUNCHER.start)
         yield patch
-
-
-@pytest.fixture(scope="module", autouse=True)
-def _plugin_only_where_named(request: pytest.FixtureRequest) -> Iterator[None]:
-    """One file loads `raftudp.testing` for the whole run. In the other files, a `Client()` must
-    still reach the cluster of the environment or of `raftudp up`.
-    """
-    with pytest.MonkeyPatch.context() as patch:
-        if "raftudp.testing" not in getattr(request.module, "pytest_plugins", ()):
-            patch.setattr(pytest_run, "runs", [])
-        yield
 
 
 @pytest.fixture(scope="module")

@@ -304,6 +304,12 @@ def is_of_this_process(address: str) -> bool:
     return any(address in cluster.addresses.values() for cluster in _CLUSTERS)
 
 
+def running_in_this_process() -> list[str]:
+    """The addresses of each `LocalCluster` that has a running replica."""
+    running = [cluster for cluster in _CLUSTERS if cluster.processes.running()]
+    return [address for cluster in running for address in cluster.addresses.values()]
+
+
 def _clean_up(reserved: ReservedPorts, temporary: TemporaryDirectory | None, owner: int) -> None:
     """Release the reserved ports, and delete the temporary directory unless this process was forked
     from the `owner` process.

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import IO, NamedTuple
 
 from raftudp.common.clock import monotonic_s
+from raftudp.common.connection import note_test_servers
 from raftudp.common.machine_memory import default_data_bytes_maximum, memory_maximum
 from raftudp.common.working_directory import working_directory
 from raftudp.errors import ConfigurationError, RaftudpError
@@ -103,6 +104,10 @@ class ReplicaProcesses:
         """Create the shared key if it is missing. Raises ConfigurationError if a port is in use."""
         for replica in self.replicas:
             require_free(replica.port)
+
+        # A port that is in use may be that of the developer's real cluster, so this comes second.
+        note_test_servers(self.addresses.values())
+
         if not self.key_file.exists():
             create_key_file(self.key_file)
 
