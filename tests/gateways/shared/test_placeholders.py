@@ -15,6 +15,14 @@ PLACEHOLDERS = [
     "${TOKEN:-a-public-default}",
     "${{ secrets.TOKEN }}",
     "$(RAFTUDP_ADMIN_TOKEN)",
+    "$RAFTUDP_ADMIN_TOKEN",
+    "$RAFTUDP_ADMIN_TOKEN_2",
+    "$S3PASSWORD",
+    "$(openssl rand -hex 16)",
+    "$(/usr/bin/openssl rand -base64 24 | tr -d =)",
+    "$( cat token )",
+    "$(</run/secrets/token)",
+    "$(./new-token.sh)",
     "{{.Values.adminToken}}",
     "{{ vault_admin_token }}",
     "<your-token-goes-here>",
@@ -29,6 +37,10 @@ GENERATED = [
     "{k9!Zq7&vB2xLp#w4}",
     "<k9!Zq7&vB2xLp#w4>",
     "$k9Zq7vB2xLpw4Tn8c",
+    "$UMMERHOLIDAYS2027",
+    "$UMMER_HOLIDAYS_27!",
+    "$Ummer_Holidays_Now",
+    "MY$RAFTUDP_ADMIN_TOKEN",
     "ENC[k9!Zq7&vB2]xLp",
 ]
 
@@ -64,6 +76,12 @@ def test_a_generated_secret_may_have_the_same_characters(tmp_path: Path, text: s
     (tmp_path / "token").write_text(text)
     assert read_token_file(tmp_path / "token") == [text]
 
+    password = read_users_file(users_file(tmp_path, "password", text))["app"].password
+    assert password is not None and password.secret == text.encode()
+
+
+@pytest.mark.parametrize("text", ["$UMMER2027", "$(my pass) word"])
+def test_a_chosen_password_may_begin_with_a_dollar_sign(tmp_path: Path, text: str) -> None:
     password = read_users_file(users_file(tmp_path, "password", text))["app"].password
     assert password is not None and password.secret == text.encode()
 
