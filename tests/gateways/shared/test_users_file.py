@@ -1,6 +1,7 @@
 """The file that declares users, and the commands that help with it."""
 
 import os
+import re
 from pathlib import Path
 
 import pytest
@@ -44,7 +45,8 @@ def test_files_from_windows_are_read(tmp_path: Path, encoding: str) -> None:
         ('[users."a\\n"]\nread = [""]', "invisible"),
         (f'[users.{"a" * (USER_NAME_BYTES_MAXIMUM + 1)}]\nread = [""]', "a name has"),
         (f'{APP}write = "a/"', "must be a list"),
-        (f'{APP}write = ["a/*"]', "looks like a pattern"),
+        (f'{APP}write = ["a/*"]', "only the beginning of the keys: 'a/'"),
+        (f'{APP}write = ["*"]', "For all keys, write the empty prefix"),
         (f'{APP}allow = ["administer"]', "Use call, ask"),
         (f'{APP}password = "hunter2"\npassword_file = "pw"', "only one of"),
         (f'{APP}password = ""', "one line"),
@@ -105,6 +107,25 @@ def test_a_user_without_a_field_of_rights_gets_a_warning(tmp_path: Path) -> None
     assert "idle" not in result.stderr
 
 
+@pytest.mark.parametrize(
+    ("prefixes", "shown"),
+    [
+        ('[""]', "all keys"),
+        ('["a/", ""]', "all keys"),
+        ('["a/", "b c"]', "a/ 'b c'"),
+        ('["all keys"]', "'all keys'"),
+        ("[]", "-"),
+    ],
+)
+def test_the_empty_prefix_is_shown_as_all_keys(tmp_path: Path, prefixes: str, shown: str) -> None:
+    (tmp_path / "users").write_text(f"[users.app]\nread = {prefixes}\nwrite = {prefixes}")
+
+    output = CliRunner().invoke(access, ["check", str(tmp_path / "users")]).output
+
+    _, row = output.splitlines()
+    assert re.split("  +", row) == ["app", shown, shown, "-", "no"]
+
+
 def test_the_commands_make_a_hash_and_check_a_file(tmp_path: Path) -> None:
     """Here the name and the password are as long as they can be."""
     name = "a" * USER_NAME_BYTES_MAXIMUM
@@ -114,6 +135,6 @@ def test_the_commands_make_a_hash_and_check_a_file(tmp_path: Path) -> None:
     assert slow_hash(password.encode(), read.salt) == read.secret
     (tmp_path / "users").write_text(f'[users.{name}]\npassword_hash = "{made}"\nread = [""]')
     shown = CliRunner().invoke(access, ["check", str(tmp_path / "users")]).output
-    assert shown.split()[5:] == [name, "''", "-", "-", "yes"]
+    assert shown.split()[5:] == [name, "all", "keys", "-", "-", "yes"]
     assert CliRunner().invoke(access, ["hash"], input="").exit_code == 2
     assert CliRunner().invoke(access, ["check", str(tmp_path)]).exit_code == 2

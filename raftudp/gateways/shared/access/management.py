@@ -73,9 +73,13 @@ def _prefix(text: str) -> bytes:
     if len(prefix) > KEY_BYTES_MAXIMUM:
         raise ConfigurationError(f"a prefix has at most {KEY_BYTES_MAXIMUM:,} bytes")
     if "*" in text:
+        beginning = text.partition("*")[0]
+        if beginning:
+            advice = f"Write only the beginning of the keys: {beginning!r}"
+        else:
+            advice = "For all keys, write the empty prefix: ''"
         raise ConfigurationError(
-            f"{text!r} looks like a pattern, but a prefix is plain text. Write only the beginning"
-            f" of the keys: {text.partition('*')[0]!r}"
+            f"{text!r} looks like a pattern, but a prefix is plain text. {advice}"
         )
     if not USER_KEYS.shows(prefix):
         raise ConfigurationError(
