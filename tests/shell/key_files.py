@@ -1,12 +1,15 @@
 """Writes and reads the files of `export` and `import`."""
 
 import pytest
+from hypothesis import strategies as st
 
 from raftudp.core.store.keys.items import Item
 from raftudp_shell.running.key_files import text_window
 from raftudp_shell.running.key_files.format_names import FileFormat
 from raftudp_shell.running.key_files.formats import lines_in, read_keys
 
+SYNTAX = st.text("\\\"'$`#!.= \t\r\nnxu0{}[]:,é\xa0")
+BYTES = st.binary() | (st.text() | SYNTAX).map(str.encode)
 KEYS = {b"k%03d" % number: b"line\n%d'" % number for number in range(100)}
 
 

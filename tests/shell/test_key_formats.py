@@ -28,10 +28,8 @@ from raftudp_shell.running.key_files.formats import (
 )
 from tests.in_memory_cluster import one_replica
 from tests.shell.clusters import values_of, with_keys
+from tests.shell.key_files import BYTES, SYNTAX
 from tests.shell.running import Captured, failing, run, short_pages
-
-SYNTAX = st.text("\\\"'$`#= \t\r\nnxu0{}[]:,é\xa0")
-BYTES = st.binary() | (st.text() | SYNTAX).map(str.encode)
 
 
 class Found(NamedTuple):

@@ -177,14 +177,46 @@ AMBIGUOUS = [
     "shop.colours=#fff\t#000",
     "shop-hosts = one,\\\n    two",
     "shop.colours = red,\\\n    #000",
+    r"shop.zip=\\d{5}",
+    r"shop.footer=Thank you\nThe shop",
+    r"shop.folder=C:\\shop",
+    "shop.hosts=one,\\\ntwo=2",
+    r"shop\:name=1",
+    r"shop\=name=1",
+    "!shop.old=1",
 ]
 
 
 @pytest.mark.parametrize("entry", AMBIGUOUS)
 @pytest.mark.parametrize("file", ["-", "/dev/fd/63", "env/shop.conf"])
 def test_an_entry_that_may_be_javas_needs_a_format(entry: str, file: str) -> None:
-    with pytest.raises(ValueError, match=r"'shop.*Add --format properties or --format env"):
+    with pytest.raises(ValueError, match=r"'!?shop.*Add --format properties or --format env"):
         read_keys([f"{entry}\n"], {}, file=file)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "shop.name Tea",
+        "shop.name: Tea",
+        "alone",
+        "! A comment",
+        "shop.error='{0}' is wrong",
+        "shop.price=$$",
+        "shop.page=see page#7",
+        r"URL=https\://example.org",
+    ],
+)
+def test_each_refusal_of_an_unknown_format_names_the_option_once(text: str) -> None:
+    with pytest.raises(ValueError, match="--format properties") as refusal:
+        read_keys([text], {}, file="-")
+
+    assert str(refusal.value).count("--format properties") == 1
+
+
+def test_the_refusal_of_an_env_file_does_not_name_the_option() -> None:
+    with pytest.raises(ValueError, match=r"needs quotes$"):
+        read_keys(["shop.name Tea"], {}, file=".env")
 
 
 @pytest.mark.parametrize(
@@ -195,15 +227,18 @@ def test_the_option_or_the_name_says_that_it_is_an_env_file(
 ) -> None:
     values: dict[bytes, bytes] = {}
 
-    read_keys(["shop.size = 7 #large\n"], values, name, file=file)
+    read_keys(["shop.size = 7 #large\nshop.zip=\\d+\n"], values, name, file=file)
 
-    assert values == {b"shop.size": b"7"}
+    assert values == {b"shop.size": b"7", b"shop.zip": rb"\d+"}
 
 
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
         ("shop.size = 7 # see #12\n", {b"shop.size": b"7"}),
+        ("shop.size = 7 # see C:\\docs\n", {b"shop.size": b"7"}),
+        ("ZIP=\\d+\nDIR=C:\\temp\n", {b"ZIP": rb"\d+", b"DIR": rb"C:\temp"}),
+        ("shop.zip='\\d+'\n'!a\\b'=\"a\\nb\"\n", {b"shop.zip": rb"\d+", rb"!a\b": b"a\nb"}),
         ("shop.size = 7 ## large\n", {b"shop.size": b"7"}),
         ("shop.size = 7\n #large\n  a.b = 1", {b"shop.size": b"7", b"a.b": b"1"}),
         ("shop.size = '7 #a' #large\n", {b"shop.size": b"7 #a"}),
@@ -224,7 +259,7 @@ def test_a_clear_env_file_needs_no_format(text: str, expected: dict[bytes, bytes
 
 def test_nothing_is_imported_until_the_format_is_named(tmp_path: Path, capsys: Captured) -> None:
     file = tmp_path / "shop"
-    file.write_text("shop.size = 7\nshop.accent = #1d4e89\n")
+    file.write_text("shop.size = 7\nshop.accent = #1d4e89\nshop.zip=\\\\d{5}\n")
     cluster = one_replica()
 
     assert run(cluster, f"import '{file}' --yes") == 1
@@ -232,4 +267,8 @@ def test_nothing_is_imported_until_the_format_is_named(tmp_path: Path, capsys: C
     assert values_of(cluster) == {}
 
     assert run(cluster, f"import '{file}' --yes --format properties") == 0
-    assert values_of(cluster) == {b"shop.size": b"7", b"shop.accent": b"#1d4e89"}
+    assert values_of(cluster) == {
+        b"shop.size": b"7",
+        b"shop.accent": b"#1d4e89",
+        b"shop.zip": rb"\d{5}",
+    }
