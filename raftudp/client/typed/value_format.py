@@ -144,8 +144,11 @@ class ValueFormat:
         conversions. Raises ValueError if `data` can't be decoded.
         """
         copy = self.read(data)
-        if self._has_complete_equality and is_equal(value, copy):
+        # A subclass of dict that keeps its items elsewhere, such as Flask's `request.values`, is
+        # written as an empty dict, and equals one.
+        if self._has_complete_equality and b"{}" not in data and is_equal(value, copy):
             return []
+
         found = differences(value, copy, as_base_class=True)
         return [one for one in found if not self._is_conversion(one)] if found else found
 
