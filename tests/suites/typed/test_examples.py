@@ -87,12 +87,21 @@ def test_leases_are_typed_for_asyncio_too(user_python: Path, tmp_path: Path) -> 
 
 
 VIEWS = """
-from typing import assert_type
-from raftudp import AsyncClient, Client, Held, TypedView
+from typing import Literal, assert_type
+from raftudp import AsyncClient, AsyncJobQueue, AsyncTypedView, Client, Held, JobQueue, TypedView
+
+def generic[T](client: Client, other: AsyncClient, kind: type[T]) -> None:
+    assert_type(client.view("v/", kind), TypedView[T])
+    assert_type(client.queue("q/", kind), JobQueue[T])
+    assert_type(other.view("v/", kind), AsyncTypedView[T])
+    assert_type(other.queue("q/", kind), AsyncJobQueue[T])
 
 async def use(client: Client, other: AsyncClient) -> None:
     numbers, lists = client.view("n/", int), other.view("l/", list[str])
     assert_type(client.view("e/", int | str), TypedView[int | str])
+    assert_type(client.queue("q/", Literal["on", "off"]), JobQueue[Literal["on", "off"]])
+    assert_type(other.view("v/", Literal["on", "off"]), AsyncTypedView[Literal["on", "off"]])
+    assert_type(other.queue("q/", int | None), AsyncJobQueue[int | None])
     assert_type(numbers.get("a"), int | None)
     assert_type(numbers.update("a", lambda old: (old or 0) + 1), int)
     assert_type(numbers.update("a", lambda old: old), int | None)

@@ -45,12 +45,23 @@ async def use_async(client: AsyncClient) -> None:
     assert_type(client.view("m/", Literal["on", "off"]), AsyncTypedView[Literal["on", "off"]])
     assert_type(client.queue("q/", Email | Sms), AsyncJobQueue[Email | Sms])
 
+class Store[T]:
+    def __init__(self, client: Client, other: AsyncClient, kind: type[T]) -> None:
+        self.view = assert_type(client.view("v/", kind), TypedView[T])
+        self.queue = assert_type(client.queue("q/", kind, attempts=1), JobQueue[T])
+        self.async_view = assert_type(other.view("v/", kind), AsyncTypedView[T])
+        self.async_queue = assert_type(other.queue("q/", kind, attempts=1), AsyncJobQueue[T])
+
 # pyright: reportWildcardImportFromLibrary=false
 """
 MISTAKES = {
     "literal": ('raftudp.Client().view("m/", Literal["on", "off"]).put("dark", 42)', "42"),
     "union": ('raftudp.Client().queue("q/", int | Literal["all"]).put(b"1")', 'b"1"'),
     "encode": ('raftudp.Client().view("m/", Literal["on", "off"]).encode("dark")', "dark"),
+    "generic": (
+        'def put[T](kind: type[T]) -> None: raftudp.Client().view("v/", kind).put("a", 42)',
+        "42",
+    ),
     "misspelt": ("from raftudp import OutcomeUnkown", "unknown import symbol"),
 }
 """For each name, a wrong statement and a part of its error."""

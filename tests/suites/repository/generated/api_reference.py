@@ -176,7 +176,8 @@ def members(kind: type) -> dict[str, tuple[str, str]]:
                 if "Mirror" in kind.__name__:
                     declaration = with_types_of_mirror(declaration, kind)
                 if "overload" in map(ast.unparse, node.decorator_list):
-                    if "kind: object" not in declaration:  # that one is only for type checkers
+                    # The overloads with these kinds are only for type checkers.
+                    if not re.search(r"kind: (object|type\[)", declaration):
                         overloads.setdefault(name, []).append(declaration)
                     continue
                 declaration = "`,\n  `".join(overloads.get(name, [declaration]))
