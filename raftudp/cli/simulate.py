@@ -76,7 +76,8 @@ class _Interrupted(click.ClickException):
 
 class _ServersOption(click.Option):
     """The option for the number of simulated servers. It ignores RAFTUDP_SERVERS if that variable
-    holds a list of addresses, as it does for other commands. So a test may pass any value on.
+    holds a list of addresses, as it does for other commands. Unlike `Option`, it refuses no
+    cluster in the child of a test, because a simulation uses none.
     """
 
     def resolve_envvar_value(self, ctx: click.Context) -> str | None:
