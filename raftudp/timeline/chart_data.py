@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from raftudp.timeline.events import OBSERVED, Event, kind_of
 from raftudp.timeline.lanes import cuts, spans
-from raftudp.timeline.story import story
+from raftudp.timeline.story import Outage, duration_text, story
 
 
 def chart_data(
@@ -26,7 +26,10 @@ def chart_data(
         "duration": end_us + margin_us - zero_us,
         "servers": servers,
         "spans": [
-            (lane[server], from_us - zero_us, to_us - zero_us, role, term)
+            (
+                *(lane[server], from_us - zero_us, to_us - zero_us),
+                *(role, term, duration_text(to_us - from_us)),
+            )
             for server, from_us, to_us, role, term in spans(events, end_us + margin_us)
         ],
         "cuts": [
@@ -43,16 +46,29 @@ def chart_data(
         ],
         "outages": [
             (
-                None if server is None else lane[server],
-                from_us - zero_us,
-                to_us - zero_us,
-                is_upper_bound,
+                None if outage.server is None else lane[outage.server],
+                outage.from_us - zero_us,
+                outage.to_us - zero_us,
+                outage.is_upper_bound,
+                outage.duration,
             )
-            for server, from_us, to_us, is_upper_bound in outages
-            if server is None or server in lane
+            for outage in outages
+            if outage.server is None or outage.server in lane
         ],
+        "without_leader": _total_without_leader(outages),
         "story": [
             (from_us - zero_us, to_us - zero_us, severity, text)
             for from_us, to_us, severity, text in sentences
         ],
     }
+
+
+def _total_without_leader(outages: Sequence[Outage]) -> str | None:
+    """The sum of the times without a leader, in words. None if there was no such time."""
+    gaps = [outage for outage in outages if outage.server is None]
+    if not gaps:
+        return None
+
+    total_us = sum(gap.to_us - gap.from_us for gap in gaps)
+    is_upper_bound = any(gap.is_upper_bound for gap in gaps)
+    return Outage(None, 0, total_us, is_upper_bound).duration

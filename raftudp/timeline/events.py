@@ -111,6 +111,8 @@ class Event(NamedTuple):
     """How long the server waits before it logs a fault."""
     is_earliest: bool = False
     """Whether nobody saw the event, so that `at_us` is only its earliest possible time."""
+    is_latest: bool = False
+    """Whether the event was noticed late, so that `at_us` is only its latest possible time."""
 
 
 class Kind(StrEnum):

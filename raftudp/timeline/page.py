@@ -10,6 +10,7 @@ from raftudp.timeline.bundle import bundle
 from raftudp.timeline.chart_data import chart_data
 from raftudp.timeline.details import Details, details_data
 from raftudp.timeline.events import Event, Name
+from raftudp.timeline.story import duration_text
 
 EVENTS_MAXIMUM: Final = 100_000
 """The maximum number of events on a timeline page, so that a browser can still handle it. If there
@@ -78,6 +79,7 @@ def page(timeline: Timeline) -> str:
         **chart_data(events, servers, first_us, end_us, margin_us),
         **details_data(details, servers, first_us),
         "start": None if timeline.start_us is None else timeline.start_us + first_us,
+        "length": duration_text(end_us - first_us),
         "unit": timeline.unit,
         "comment": comment.strip(),
         "notes": [_note_data(note, first_us) for note in timeline.notes],

@@ -54,6 +54,7 @@ class Absence:
     to_us: int = NEVER
     ending: str | None = None
     """The name of the event that ended the absence, if one has."""
+    may_have_ended_earlier: bool = False
 
 
 class Role(Enum):
@@ -133,6 +134,7 @@ class Record:
             if event.name in _ENDINGS[absence.evidence.name]:
                 absence.to_us = event.at_us
                 absence.ending = event.name
+                absence.may_have_ended_earlier = event.is_latest
         lasting = tuple(one for one in status.absences if one.ending is None)
         if event.name not in _ENDINGS or status.absence(event.name):
             return lasting

@@ -87,7 +87,7 @@ class Outage(NamedTuple):
     from_us: int
     to_us: int
     is_upper_bound: bool = False
-    """Whether the outage may have begun later, because nobody saw the crash that began it."""
+    """Whether the outage may have been shorter, because nobody saw its beginning or its end."""
 
     @property
     def duration(self) -> str:
@@ -168,13 +168,19 @@ def _tell_period(period: _Period) -> Iterator[Sentence | Outage]:
 
 
 def duration_text(duration_us: int) -> str:
-    """A rounded duration: `40 ms`, `0.6 s`, `4 s`, `12 min`."""
+    """A rounded duration: `40 ms`, `0.6 s`, `4 s`, `11 min 40 s`, `2 h 30 min`."""
     seconds = duration_us / 1e6
     if seconds < 0.1:
         return f"{max(1, round(seconds * 1000))} ms"
     if seconds < 120:
         return f"{round(seconds, 1 if seconds < 3 else 0):g} s"
-    return f"{seconds / 60:.0f} min" if seconds < 7200 else f"{round(seconds / 3600, 1):g} h"
+
+    if seconds < 7200:
+        minutes, rest_s = divmod(round(seconds), 60)
+        return f"{minutes} min {rest_s} s" if rest_s else f"{minutes} min"
+
+    hours, minutes = divmod(round(seconds / 60), 60)
+    return f"{hours} h {minutes} min" if minutes else f"{hours} h"
 
 
 def _failure_text(servers: Sequence[str], name: str) -> str:
@@ -195,7 +201,8 @@ def _tell_absences(server: str, record: Record, end_us: int) -> Iterator[Sentenc
             continue
         told.add((absence.to_us, absence.ending))
 
-        outage = Outage(server, from_us, absence.to_us if absence.ending else end_us, is_earliest)
+        to_us = absence.to_us if absence.ending else end_us
+        outage = Outage(server, from_us, to_us, is_earliest or absence.may_have_ended_earlier)
         yield outage
         if absence.ending is not None and absence.ending in _RETURNS:
             text = f"{server} {_RETURNS[absence.ending]} after {outage.duration}"
@@ -325,10 +332,11 @@ def _noticed_gap(period: _Period, noticed: Event, heard_us: int) -> _Gap:
 
     absence = period.leader_status(at_us).absence(*_UNHEARD)
     from_us = absence.from_us if absence else min(heard_us, at_us)
+    is_unseen = absence is not None and absence.evidence.is_earliest
 
     # Until shortly before, the other servers must still have heard the leader.
     earliest_us = max(at_us - noticed.timing.silent_us, period.leadership.from_us)
-    return _Gap(max(from_us, earliest_us), noticed.is_earliest)
+    return _Gap(max(from_us, earliest_us), noticed.is_earliest or is_unseen)
 
 
 def _joined(gaps: Iterable[_Gap]) -> list[_Gap]:

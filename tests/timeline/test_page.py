@@ -46,6 +46,24 @@ def test_only_its_own_script_may_run() -> None:
     assert set(re.findall(r"https?://[^\"']+", text)) == {"http://www.w3.org/2000/svg"}
 
 
+@pytest.mark.parametrize(
+    ("is_earliest", "total"), [(False, "3 min 3 s"), (True, "up to 3 min 3 s")]
+)
+def test_the_header_has_the_durations_of_the_story(is_earliest: bool, total: str) -> None:
+    """They leave out the chart's margin. One outage with only a bound makes the sum a bound."""
+    happened = [
+        Event(0, "a", "become_leader", "", 2),
+        Event(10_000_000, "a", "crashed", "", is_earliest=is_earliest),
+        Event(190_000_000, "b", "become_leader", "", 3),
+        Event(390_000_000, "b", "crashed", ""),
+        Event(393_000_000, "c", "become_leader", "", 4),
+    ]
+
+    data = data_of(page(Timeline("a title", happened)))
+
+    assert (data["length"], data["without_leader"]) == ("6 min 33 s", total)
+
+
 def test_too_many_events(monkeypatch: pytest.MonkeyPatch) -> None:
     """Commits are left out first, then the oldest events. The page says so."""
     monkeypatch.setattr(module, "EVENTS_MAXIMUM", 2)

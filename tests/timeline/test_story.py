@@ -75,10 +75,22 @@ def test_a_recovery() -> None:
     ]
 
 
-def test_durations() -> None:
-    """They are rounded, and never zero."""
-    found = [duration_text(round(seconds * 1e6)) for seconds in (0, 0.04, 0.64, 4.2, 700, 9000)]
-    assert found == ["1 ms", "40 ms", "0.6 s", "4 s", "12 min", "2.5 h"]
+@pytest.mark.parametrize(
+    ("seconds", "text"),
+    [
+        (0, "1 ms"),
+        (0.04, "40 ms"),
+        (0.64, "0.6 s"),
+        (4.2, "4 s"),
+        (179.7, "3 min"),
+        (393, "6 min 33 s"),
+        (9_000, "2 h 30 min"),
+        (10_790, "3 h"),
+    ],
+)
+def test_durations(seconds: float, text: str) -> None:
+    """They are rounded, and never zero. Minutes and hours have no fractions."""
+    assert duration_text(round(seconds * 1e6)) == text
 
 
 def test_the_outage_of_a_member_ends_with_its_removal() -> None:

@@ -27,7 +27,7 @@ const ROLE_NAMES = { joining: "no vote yet", "pre-candidate": "asks for pre-vote
 const isFrequent = (event) => KINDS[event.kind].rank === 0;
 
 // Lengths are in sixteenths of a rem.
-const REM = 16, AXIS = 40, MARGIN = 10, BAR = 28, MARK_DISTANCE = 18, CHARACTER = 7.2;
+const REM = 16, AXIS = 40, MARGIN = 10, BAR = 28, MARK_DISTANCE = 18, CHARACTER = 7.2, FLAG_CHARACTER = 6;
 
 class Chart {
   from = 0;
@@ -211,7 +211,7 @@ class Chart {
   /** Even the shortest outage is wide enough to be seen. The longest ones get their labels first. */
   #drawOutages() {
     const labels = [];
-    for (const [lane, from, to, isUpperBound] of [...this.data.outages].sort((a, b) => (b[2] - b[1]) - (a[2] - a[1]))) {
+    for (const [lane, from, to, isUpperBound, duration] of [...this.data.outages].sort((a, b) => (b[2] - b[1]) - (a[2] - a[1]))) {
       const extent = this.#extent(from, to, 4);
       if (!extent) continue;
       const pale = isUpperBound ? " uncertain" : "";
@@ -223,7 +223,8 @@ class Chart {
       if (!this.clock.isSteps) this.#add("rect", { class: `outage error${pale}`, ...extent, y: AXIS, height: this.height });
       const flag = this.#add("g", { class: "flag" }, svg("rect", { ...extent, y: AXIS - 2, height: 3 }));
       if (!this.clock.isSteps) flag.activate = () => this.focus(from, to);
-      const [label, width] = isUpperBound ? ["No leader at some time", 146] : ["No leader", 70];
+      const label = isUpperBound ? `No leader for ${duration}` : "No leader";
+      const width = label.length * FLAG_CHARACTER + 16;
       const x = Math.min(Math.max(extent.x + (extent.width - width) / 2, 0), this.width - width);
       if (labels.some(([left, right]) => x < right + 2 && left < x + width + 2)) continue;
       labels.push([x, x + width]);
@@ -232,7 +233,7 @@ class Chart {
     }
   }
 
-  #drawSpan([lane, from, to, role, term]) {
+  #drawSpan([lane, from, to, role, term, duration]) {
     const extent = this.#extent(from, to, 0.8);
     if (!extent) return;
     const y = this.#middle(lane), fits = (text) => text.length * CHARACTER + 12 < extent.width;
@@ -245,7 +246,7 @@ class Chart {
     const labels = role === "starting" ? [name] : role === "joining" && term <= 0 ? ["empty"] : role === "pre-candidate"
       ? [`${name}, term ${term}`, name, "pre-vote"] : [`${name}, term ${term}`, `term ${term}`, String(term)];
     const box = { ...extent, y: y - height / 2, height, rx: Math.min(5, extent.width / 3), style: termColour(term) };
-    const length = this.clock.isSteps ? "" : `, ${this.clock.duration(to - from)}`;
+    const length = this.clock.isSteps ? "" : `, ${duration}`;
     this.#add("rect", { class: `span ${role}`, ...box }, svg("title", {}, `${this.data.servers[lane]}: ${labels[0]}${length}`));
     if (role === "candidate") this.#add("rect", { class: "hatch", ...box });
     if (labels.some(fits)) this.#add("text", { class: `on ${role}`, x: extent.x + 7, y: y + 4.5 }, labels.find(fits));

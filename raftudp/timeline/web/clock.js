@@ -22,11 +22,6 @@ class Clock {
     return new Date((this.start + time) / 1000).toISOString();
   }
 
-  duration(length) {
-    const [size, unit] = length < 1e6 ? [1e3, "ms"] : length < 120e6 ? [1e6, "s"] : length < 7200e6 ? [60e6, "min"] : [3600e6, "h"];
-    return `${Number((length / size).toPrecision(3))} ${unit}`;
-  }
-
   /** At most about `count` round times, with their labels. A scene has none. */
   ticks(from, to, count) {
     if (this.isSteps) return [];

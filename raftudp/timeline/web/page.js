@@ -21,10 +21,8 @@ const steps = isScene ? new Steps(data.notes, chart, logs) : null;
 function summary() {
   if (isScene) return "Real raftudp servers, run by a script.";
   const day = clock.start === null ? "" : `${clock.day(0)} (UTC), `;
-  const gaps = data.outages.filter(([lane]) => lane === null).map(([, from, to]) => to - from);
-  const bound = data.outages.some(([lane, , , isUpperBound]) => lane === null && isUpperBound) ? "up to " : "";
-  const total = gaps.length ? ` No leader for ${bound}${clock.duration(gaps.reduce((a, b) => a + b))} in total.` : "";
-  return `${day}${clock.duration(chart.end)}, ${plural(data.servers.length, "server")}, ${plural(chart.events.length, "event")}.${total}`;
+  const total = data.without_leader ? ` No leader for ${data.without_leader} in total.` : "";
+  return `${day}${data.length}, ${plural(data.servers.length, "server")}, ${plural(chart.events.length, "event")}.${total}`;
 }
 
 /** A button that hides or shows one kind of thing in the chart. */

@@ -25,6 +25,10 @@ TOLERANCE_US: Final = 2_000_000
 """Maximum difference between two computed times that still count as the same event. Servers report
 how long ago an event was, so its computed time varies with the delay of each answer.
 """
+UNSEEN_US: Final = 1_000_000
+"""The longest time between two polls for which a change between them counts as seen. After a longer
+one, as while no browser asks, only a bound of its time is known.
+"""
 _ACTIONS: Final[Mapping[str, Action]] = {action.value: action for action in Action}
 _REPEATED: Final = {Action.PRE_CAMPAIGN, Action.REFUSE_VOTE}
 """The server actions that the timeline records only once if they repeat identically within a term,
@@ -61,7 +65,9 @@ class Recorder:
     def events(self) -> list[Event]:
         """All events, in order of time."""
         records = self._records.values()
-        events = sorted((e for each in records for e in (*each.events, *each.commits)), key=_TIME)
+        # A server's end can have the time of its last commit. The end must come second, because
+        # any later event shows that the server runs again.
+        events = sorted((e for each in records for e in (*each.commits, *each.events)), key=_TIME)
         return in_causal_order(events, len(records), TOLERANCE_US)
 
     def ended(self) -> list[str]:
@@ -94,7 +100,7 @@ class Recorder:
             elif evidence.processes is not None and server in evidence.processes.stopped:
                 has_failed = server in evidence.processes.failures
                 ending = Name.CRASHED if has_failed else Name.STOPPED
-                record.note(ending, record.last_seen_us(status_us))
+                record.note_absence(ending, status_us)
             else:
                 record.handle_silence(status_us)
 
@@ -160,7 +166,10 @@ class _ServerRecord:
         """The server's state in the latest event that records one."""
         self._answered_us = 0
         self._ran_us = 0
-        self._is_silent = False
+        self._first_miss_us: int | None = None
+        """The time of the first of the polls that the server has missed in a row, or None."""
+        self._last_miss_us = 0
+        """The time of the latest poll that the server missed, or in which the leader missed it."""
         self._absence: Event | None = None
         """The event that explains why the server does not answer: it has ended, is paused, or is
         unreachable. None while the server is taken to be running.
@@ -184,26 +193,33 @@ class _ServerRecord:
         """Whether the latest event about this server's contact with a leader is its silence."""
 
     def ran_at(self, at_us: int) -> None:
-        """Record that this server was still running at `at_us`, according to another server's
-        history.
-        """
+        """Record that this server was still running at `at_us`, according to a history."""
         self._ran_us = max(self._ran_us, at_us)
 
-    def last_seen_us(self, now_us: int) -> int:
-        """When the server was last known to run. Just before `now_us` if it never answered."""
-        return now_us - 1 if self._answer is None else max(self._answered_us, self._ran_us)
+    def note_absence(self, name: str, missed_us: int) -> None:
+        """Record the event `name`, which explains why the server was absent at `missed_us`. It gets
+        the time at which the server was last known to run.
+        """
+        if self._answer is None:
+            self.note(name, missed_us - 1)
+        else:
+            seen_us = max(self._answered_us, self._ran_us)
+            self.note(name, seen_us, is_earliest=missed_us - seen_us > UNSEEN_US)
 
-    def note(self, name: str, at_us: int) -> None:
+    def note(
+        self, name: str, at_us: int, *, is_earliest: bool = False, is_latest: bool = False
+    ) -> None:
         """Record an event that was observed from outside the server, such as a crash or a pause."""
         if name in {Name.STOPPED, Name.CRASHED} and self.has_ended():
             return
-        event = self._event(name, at_us)
+        text = f"{self._server}: {name.replace('_', ' ')}."
+        event = Event(at_us, self._server, name, text, is_earliest=is_earliest, is_latest=is_latest)
         self.add(event)
         if name in {*ENDS_PROCESS, Name.PAUSED, Name.UNREACHABLE}:
             self._absence = event
         elif name in {Name.STARTED, Name.RESUMED, Name.REACHABLE}:
             self._absence = None
-            self._is_silent = False
+            self._first_miss_us = None
             self._ran_us = at_us
         if name == Name.RESUMED and self._answer is not None:
             self._set_role(self._role, self._answer.term, at_us)
@@ -212,9 +228,13 @@ class _ServerRecord:
         """Record that the server has not answered a poll. It counts as unreachable after two
         consecutive misses, or at once if it has never answered.
         """
-        if self._absence is None and (self._is_silent or self._answer is None):
-            self.note(Name.UNREACHABLE, self.last_seen_us(asked_us))
-        self._is_silent = True
+        is_unreachable = self._first_miss_us is not None or self._answer is None
+        if self._first_miss_us is None:
+            self._first_miss_us = asked_us
+        self._last_miss_us = asked_us
+
+        if is_unreachable and self._absence is None:
+            self.note_absence(Name.UNREACHABLE, self._first_miss_us)
 
     def handle_contact(self, leader: str, follower: Follower, asked_us: int) -> Event | None:
         """Return an event of the leader if this server has stopped answering it, or answers again.
@@ -229,6 +249,9 @@ class _ServerRecord:
 
         name = self._server
         is_silent = asked_us - heard_us >= SILENT_US
+        if is_silent:
+            self._last_miss_us = asked_us
+
         if is_silent and not self._is_unheard:
             self._is_unheard = True
             text = f"{name} does not answer."
@@ -236,8 +259,13 @@ class _ServerRecord:
         if self._is_unheard and not is_silent and follower.last_heard_us is not None:
             self._is_unheard = False
             text = f"{name} answers again."
-            return Event(asked_us, leader, Name.MEMBER_ANSWERS, text, other=name)
+            event = Event(asked_us, leader, Name.MEMBER_ANSWERS, text, other=name)
+            return event._replace(is_latest=self._has_returned_unseen(asked_us))
         return None
+
+    def _has_returned_unseen(self, asked_us: int) -> bool:
+        """Whether the server may have returned long before the poll at `asked_us`."""
+        return asked_us - self._last_miss_us > UNSEEN_US
 
     def take_news(self, history: HistoryAnswer | None, asked_us: int, wait_us: int) -> _News:
         """Return the events in `history` that the server's previous history did not have. Actions
@@ -305,6 +333,7 @@ class _ServerRecord:
 
         for event in news.events:
             self.add(event)
+            self.ran_at(event.at_us)
 
         # A status that may be older than an event would undo it. The next poll brings a newer one.
         if news.until_us <= asked_us:
@@ -319,7 +348,7 @@ class _ServerRecord:
         self._answer = answer
         self._role = role
         self._answered_us = asked_us
-        self._is_silent = False
+        self._first_miss_us = None
 
     def _handle_return(
         self, answer: StatusAnswer, role: str, first_event_us: int, asked_us: int
@@ -336,7 +365,7 @@ class _ServerRecord:
         is_new = started_us > max(earlier_start_us + TOLERANCE_US, self._answered_us)
 
         if is_new and self._absence is None:
-            self.note(Name.UNREACHABLE, self.last_seen_us(asked_us))
+            self.note_absence(Name.UNREACHABLE, self._first_miss_us or asked_us)
         if self._absence is None:
             return
 
@@ -345,7 +374,8 @@ class _ServerRecord:
         else:
             self._set_role(self._role or role, (before or answer).term, first_event_us)
             was_paused = self._absence.name == Name.PAUSED
-            self.note(Name.RESUMED if was_paused else Name.REACHABLE, asked_us)
+            name = Name.RESUMED if was_paused else Name.REACHABLE
+            self.note(name, asked_us, is_latest=self._has_returned_unseen(asked_us))
 
     def has_ended(self) -> bool:
         """Whether the server's process has ended, and no new one has answered."""
@@ -381,9 +411,6 @@ class _ServerRecord:
 
     def _observed(self, role: LaneRole, term: int, at_us: int) -> Event:
         return Event(at_us, self._server, OBSERVED, "", term, role=role)
-
-    def _event(self, name: str, at_us: int) -> Event:
-        return Event(at_us, self._server, name, f"{self._server}: {name.replace('_', ' ')}.")
 
     def add(self, event: Event) -> None:
         insort(self.events, event, key=_TIME)

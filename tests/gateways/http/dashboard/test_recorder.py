@@ -55,9 +55,10 @@ def test_an_event_is_recorded_once() -> None:
     ("silent", "uptime_s", "expected"),
     [
         ([11], 20, []),
-        ([11, 12], 20, ["a stopped answering", "a answers again after 10 s"]),
+        ([11, 12, 19], 20, ["a stopped answering", "a answers again after 10 s"]),
+        ([11, 12], 20, ["a stopped answering", "a answers again after up to 10 s"]),
         ([11, 12], 2, ["a stopped answering", "a started again after 8 s"]),
-        ([], 2, ["a stopped answering", "a started again after 8 s"]),
+        ([], 2, ["a stopped answering at this time or later", "a started again after up to 8 s"]),
     ],
 )
 def test_silence_and_restarts(silent: list[int], uptime_s: int, expected: list[str]) -> None:
@@ -78,6 +79,69 @@ def test_an_answer_from_before_a_kill() -> None:
     silence(recorder, 11, 12)
     assert sentences(recorder) == ["a was killed"]
     assert roles(recorder) == ["follower", "down"]
+
+
+@pytest.mark.parametrize("processes", [None, LocalProcesses(["a"], has_disks=True)])
+def test_a_server_that_dies_under_a_writer_is_down(processes: LocalProcesses | None) -> None:
+    """Its last commit and its end have the same time. Only `raftudp up` knows the processes."""
+    recorder = Recorder()
+    answer(recorder, 9, commit_index=5)
+    answer(recorder, 10, commit_index=6)
+
+    evidence = Evidence([ServerReport("a:1", "a", None, "no answer")], processes=processes)
+    for second in (11, 12):
+        recorder.observe(evidence, *[second * SECOND] * 3)
+
+    assert roles(recorder) == ["follower", "down"]
+
+
+@pytest.mark.parametrize("action", ["Follow", "Fill"])
+def test_a_server_that_dies_after_an_event_is_down(action: str) -> None:
+    """The event happens between its last status and its last history."""
+    recorder = Recorder()
+    answer(recorder, 9)
+    report = ServerReport("a:1", "a", FOLLOWER._replace(uptime_s=10), None)
+    history = HistoryAnswer(0, 5, 6, (), (PastEvent(100_000, action, 2, "b", ""),))
+    evidence = Evidence([report], histories={"a:1": history})
+    recorder.observe(evidence, 10 * SECOND, 10_600_000, 10_600_000)
+
+    silence(recorder, 11, 12)
+
+    assert roles(recorder) == ["follower", "down"]
+
+
+@pytest.mark.parametrize(
+    ("processes", "failure"),
+    [(None, "stopped answering"), (LocalProcesses(["b"], has_disks=True), "was stopped")],
+)
+@pytest.mark.parametrize(
+    ("interval_us", "duration", "when"),
+    [(2 * SECOND, "up to 1.9 s", " at this time or later"), (SECOND // 2, "0.4 s", "")],
+)
+def test_an_outage_between_rare_polls_has_only_a_bound(
+    processes: LocalProcesses | None, failure: str, interval_us: int, duration: str, when: str
+) -> None:
+    """The leader b ends after one poll, and a is elected 0.1 s before the next one."""
+    recorder = Recorder()
+    old = ServerReport("b:1", "b", FOLLOWER._replace(name="b", role="leader", uptime_s=10), None)
+    for second in (9, 10):
+        recorder.observe(Evidence([old]), *[second * SECOND] * 3)
+
+    new = ServerReport("a:1", "a", FOLLOWER._replace(role="leader", term=3), None)
+    election = ((120_000, "PreCampaign", 2), (110_000, "Timeout", 3), (100_000, "BecomeLeader", 3))
+    past = tuple(PastEvent(*event, "", "") for event in election)
+    evidence = Evidence(
+        [old._replace(answer=None), new],
+        histories={"a:1": HistoryAnswer(0, 5, 6, (), past)},
+        processes=processes,
+    )
+    for number in (1, 2):
+        recorder.observe(evidence, *[10 * SECOND + number * interval_us] * 3)
+
+    assert sentences(recorder)[1:3] == [
+        f"b {failure}{when}",
+        f"No leader for {duration}: b {failure}",
+    ]
 
 
 def test_a_version_without_history() -> None:
@@ -222,6 +286,14 @@ def test_a_follower_that_is_cut_off_has_a_sentence(heard_s: int | None) -> None:
         "a stopped answering the leader",
         "a answers the leader again after 8 s",
     ]
+
+
+def test_a_cut_that_ends_between_rare_polls_has_only_a_bound() -> None:
+    recorder = Recorder()
+    for second, heard_s in ((10, 10), (14, 10), (16, 16)):
+        poll_leader(recorder, second, heard_s)
+
+    assert sentences(recorder)[-1] == "a answers the leader again after up to 6 s"
 
 
 def test_a_late_follower_has_no_sentence() -> None:
