@@ -349,7 +349,7 @@ class Chart {
     }
     for (const { x, y, main, members } of groups) {
       if (this.hasCaptions) this.#drawCaption(main, x, y);
-      const lines = members.slice(0, 12).map((event) => event.text), isGroup = members.length > 1 && !isFrequent(main);
+      const lines = members.slice(0, 12).map((event) => withoutBackticks(event.text)), isGroup = members.length > 1 && !isFrequent(main);
       if (members.length > lines.length) lines.push(`and ${members.length - lines.length} more`);
       const mark = this.#add("g", { class: "mark" }, svg("title", {}, lines.join("\n")),
         svg("rect", { x: x - 9, y: y - 10, width: 18, height: 20, fill: "transparent" }), shape(main.kind, x, y));

@@ -15,12 +15,41 @@ function filled(element, attributes = {}, ...children) {
   return element;
 }
 
+/** The nodes for a text. No line ends inside a server's name, an option, a term or a duration. */
+function textNodes(text) {
+  const parts = text.split(/(\b\w{1,12}-\d{1,3}|--[a-z-]{1,20}|term \d{1,6}|\d m?s)\b/);
+  return parts.map((part, number) => (number % 2 ? html("span", { class: "whole" }, part) : part));
+}
+
 /** Leaves an unchanged text alone, so that it stays selected and is not read aloud again. */
 function setText(element, text) {
-  if (element.textContent === text) return;
-  const parts = text.split(/(\b\w{1,12}-\d{1,3}|--[a-z-]{1,20}|term \d{1,6}|\d m?s)\b/); // no line ends inside these
-  element.replaceChildren(...parts.map((part, number) => (number % 2 ? html("span", { class: "whole" }, part) : part)));
+  if (element.textContent !== text) element.replaceChildren(...textNodes(text));
 }
+
+/** raftudp's advice, errors and log lines have `commands` in backticks. Those inside a word belong to a quoted name. */
+const COMMAND = /(?<=^|[\s(])`([^`\n]+)`(?!\w)/;
+const withoutBackticks = (message) => message.split(COMMAND).join("");
+
+/** The nodes for a message of raftudp, with its commands as code. Keys and values need `textNodes`. */
+function messageNodes(message) {
+  return message.split(COMMAND).flatMap((part, number) => (number % 2 ? html("code", {}, ...textNodes(part)) : textNodes(part)));
+}
+
+/** Like `setText`, for a message of raftudp. */
+function setMessage(element, message) {
+  if (element.textContent !== withoutBackticks(message)) element.replaceChildren(...messageNodes(message));
+}
+
+/** Makes a button ignore clicks, or accept them again. With the attribute `disabled`, it would lose the focus. */
+function setDisabled(button, isDisabled) {
+  button.ariaDisabled = isDisabled;
+}
+
+document.addEventListener("click", (event) => {
+  if (!event.target.closest("[aria-disabled=true]")) return;
+  event.preventDefault();
+  event.stopPropagation();
+}, { capture: true });
 
 /** Leaves the children that stay where they are, so that no click or focus is lost. */
 function setChildren(element, children) {
@@ -50,7 +79,7 @@ document.addEventListener("keydown", ({ key, ctrlKey, metaKey }) => {
 /**
  * 1 for a key that shows the next step, -1 for the step before, else 0. Remote controls send PageDown and PageUp.
  * Space belongs to a control that the user has reached with the keyboard. After Tab it shows no step even if
- * no control has the focus, because a button loses the focus when it is disabled or removed.
+ * no control has the focus, because a button loses the focus when it is hidden or removed.
  */
 function stepDirection({ key, target, shiftKey, ctrlKey, metaKey, altKey }) {
   if (ctrlKey || metaKey || altKey) return 0;

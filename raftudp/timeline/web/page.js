@@ -85,14 +85,14 @@ function drawTable(visible) {
   $("rows").replaceChildren(...listed.slice(0, ROWS_MAXIMUM).map((event) => (
     html("tr", { "aria-selected": event === chart.chosen, click: () => chart.choose(event) },
       figure(clock.moment(event.time)), html("td", {}, data.servers[event.lane]),
-      figure(event.term), figure(event.index), html("td", {}, event.text)))));
+      figure(event.term), figure(event.index), html("td", {}, ...messageNodes(event.text))))));
 }
 
 function showDetails(event) {
   const facts = [clock.moment(event.time, 6), KINDS[event.kind].label];
   if (event.term >= 0) facts.push(`term ${event.term}`);
   if (event.index >= 0) facts.push(`log index ${event.index}`);
-  $("details").replaceChildren(html("b", {}, data.servers[event.lane]), ` ${event.text} `, html("span", { class: "hint" }, facts.join(" · ")));
+  $("details").replaceChildren(html("b", {}, data.servers[event.lane]), ...messageNodes(` ${event.text} `), html("span", { class: "hint" }, facts.join(" · ")));
 }
 
 const selectable = () => chart.events.filter((event) => chart.isShown(event) && !isFrequent(event));

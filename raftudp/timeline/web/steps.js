@@ -30,7 +30,7 @@ class Steps {
     });
     setText($("step-number"), `Step ${current + 1} of ${notes.length}`);
     setText($("next"), current + 1 < notes.length ? "Next" : "Start again");
-    $("back").disabled = current === 0;
+    setDisabled($("back"), current === 0);
     // Steps that continue each other share a picture. So does a step in which nothing happens.
     const continues = (number) => number < notes.length && (notes[number][4] || notes[number][0] >= this.#endOf(number));
     let first = current, last = current;

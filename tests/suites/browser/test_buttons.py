@@ -1,9 +1,10 @@
 """A teacher runs `raftudp up`, and uses the mouse or a remote control."""
 
+import re
 from collections.abc import Iterator
 
 import pytest
-from playwright.sync_api import Page, Route, expect
+from playwright.sync_api import Locator, Page, Route, expect
 
 from raftudp.timeline.chart_data import chart_data
 from tests.gateways.http.dashboard.recorded_answers import SECOND, late_election
@@ -176,6 +177,43 @@ def test_a_write_shows_its_revision(page: Page) -> None:
     expect(page.locator("#notice")).to_contain_text("is committed, and has the revision ")
 
 
+def test_a_busy_button_keeps_the_focus(page: Page) -> None:
+    """It ignores a second press, and a key that is held down presses it once."""
+    held: list[Route] = []
+
+    def hold(route: Route) -> None:
+        held.append(route)
+
+    def press_slowly(button: Locator) -> None:
+        expect(button).to_be_visible()
+        expect(button).to_be_enabled()
+        button.focus()
+        page.keyboard.down("Enter")
+        expect(button).to_be_disabled()
+        page.keyboard.press("Space")
+        page.wait_for_timeout(100)  # the browser moves the focus when it next draws
+        assert button.evaluate("button => button === document.activeElement")
+        (route,) = held
+        held.clear()
+        route.continue_()
+
+    follower = min({"ss-0", "ss-1", "ss-2"} - {leader_of_all(page)})
+    kill = server(page, follower).get_by_role("button").first
+    press(page, "Allow changes")
+    page.route(re.compile("/page/actions|/v1/keys/"), hold)
+
+    for button, label in ((page.locator("#write"), "Write"), (kill, "Start")):
+        press_slowly(button)
+        expect(button).to_have_text(label)
+        expect(button).to_be_enabled()
+        page.keyboard.down("Enter")
+        page.keyboard.up("Enter")
+        assert button.is_enabled()
+
+    press_slowly(page.locator("#remedy"))
+    expect(page.locator("#summary")).to_be_focused()
+
+
 def test_a_long_log_has_indexes(page: Page) -> None:
     """Every second column has its number."""
 
@@ -238,20 +276,13 @@ def test_a_late_answer_adds_no_time_without_a_leader(page: Page) -> None:
 
 
 def test_space_does_nothing_after_a_button_has_lost_the_focus(page: Page) -> None:
-    """A button is disabled while its request runs, and the focus then leaves it."""
+    """A button loses it when it is hidden."""
     leader_of_all(page)
     press(page, "Allow changes")
     page.get_by_text("An election", exact=True).click()
     expect(page.locator("#lesson-next")).to_be_enabled()
     page.keyboard.press("Tab")
-    write = page.get_by_role("button", name="Write").first
-    write.focus()
-    with page.expect_request_finished(lambda request: request.method != "GET"):
-        page.keyboard.press("Space")
-
-    # Whether the browser has moved the focus by now depends on how long the request took.
-    write.blur()
-    expect(page.locator("#lesson-next")).to_be_enabled()
+    page.locator(":focus").blur()
     page.evaluate("$('lesson-next').addEventListener('click', () => { window.stepped = true; })")
     page.keyboard.press("Space")
     assert not page.evaluate("window.stepped")

@@ -49,6 +49,11 @@ def open_folder(page: Page, gateway: LocalGateway, folder: str) -> None:
     expect(page.locator("#keys:not(.outdated)")).to_be_visible()
 
 
+def discard(page: Page) -> None:
+    press(page, "Discard")
+    confirm(page)
+
+
 def access(cluster: LocalCluster, *words: str) -> str:
     options = ("--servers", ",".join(cluster.addresses.values()), "--key-file", cluster.key_file)
     return subprocess.check_output([*RAFTUDP, "access", *words, *options], text=True).strip()
@@ -119,24 +124,19 @@ def test_a_change_is_deliberate(page: Page, gateway: LocalGateway, client: Clien
     client.put(key, "old")
     open_folder(page, gateway, "edit/")
     press(page, r"\xff?")
-    expect(value).not_to_be_editable()
-    expect(page.locator("#editor button:visible")).to_have_text(["Close"])
-    press(page, "Close")
-    press(page, "Allow changes")
-    press(page, r"\xff?")
     value.fill("mine")
+    assert "Allow changes" not in page.inner_text("#editor")
+    for label in ("Save", "Delete"):
+        press(page, label)
+        expect(page.locator("#question-title")).to_have_text("Allow changes?")
+        press(page, "Cancel")
+    assert client.get(key).value == b"old"
+
     client.put(key, "\ufeffa\r\nb")
     press(page, "Save")
-    expect(page.locator("#editor-error")).to_contain_text("Someone else has changed this key")
-    for _ in range(
-        3
-    ):  # a browser closes a dialog at the second Escape, unless the page prevents it
-        page.keyboard.press("Escape")
-        expect(page.locator("#question-title")).to_have_text("Discard the changes?")
-        press(page, "Cancel")
-        expect(value).to_have_value("mine")
-    press(page, "Close")
     confirm(page)
+    expect(page.locator("#editor-error")).to_contain_text("Someone else has changed this key")
+    discard(page)
     press(page, r"\xff?")
     expect(value).to_have_value("\ufeffa\nb")
     value.fill("\ufeffa\né")
@@ -152,6 +152,103 @@ def test_a_change_is_deliberate(page: Page, gateway: LocalGateway, client: Clien
     press(page, "Save")
     expect(page.locator("#keys button")).to_have_text([".."])
     assert [item[:2] for item in client.list("edit/")] == [(b"edit/..", b"new")]
+
+
+def test_a_conflict_is_settled_in_the_editor(
+    page: Page, gateway: LocalGateway, client: Client
+) -> None:
+    """Save keeps the focus. It replaces only a value that was shown, and asks first."""
+    client.put("conflict/a", "old")
+    open_folder(page, gateway, "conflict/")
+    press(page, "Allow changes")
+    press(page, "a")
+    page.fill("#editor-value", "mine")
+    page.focus("#editor-save")
+
+    client.put("conflict/a", "first")
+    page.keyboard.press("Enter")
+    expect(page.get_by_label("Present value")).to_have_value("first")
+    assert page.evaluate("document.activeElement.id") == "editor-save"
+
+    page.keyboard.press("Enter")
+    expect(page.locator("#question-title")).to_have_text("Replace the other change?")
+    client.put("conflict/a", "second")
+    confirm(page)
+    expect(page.get_by_label("Present value")).to_have_value("second")
+    assert client.get("conflict/a").value == b"second"
+
+    press(page, "Save")
+    confirm(page)
+    expect(page.locator("#editor")).to_be_hidden()
+    assert client.get("conflict/a").value == b"mine"
+
+
+def test_closing_the_editor_keeps_the_text(
+    page: Page, gateway: LocalGateway, client: Client
+) -> None:
+    """Only a confirmed question discards it. An unchanged key leaves nothing behind."""
+    value = page.locator("#editor-value")
+    draft = page.locator("#draft")
+    client.transact(put={"draft/a": "old", "draft/b": "other"})
+    open_folder(page, gateway, "draft/")
+    press(page, "Allow changes")
+    press(page, "a")
+    value.fill("mine")
+
+    for close, reopen in (
+        (lambda: press(page, "Close"), "Continue editing"),
+        (lambda: page.keyboard.press("Escape"), "a"),
+        (lambda: page.evaluate("$('editor').requestClose()"), "a"),  # a phone's back gesture
+    ):
+        close()
+        expect(value).to_be_hidden()
+        press(page, reopen)
+        expect(value).to_be_visible()
+        assert value.input_value() == "mine"
+
+    press(page, "Close")
+    check_screens(page, "draft")
+    for label in ("New key", "b"):
+        press(page, label)
+        expect(page.locator("#question-text")).to_have_text("Your text for draft/a is not saved.")
+        press(page, "Cancel")
+        assert value.input_value() == "mine"
+
+    press(page, "b")
+    confirm(page)
+    expect(value).to_have_value("other")
+    press(page, "Close")
+    press(page, "a")
+    expect(value).to_have_value("old")
+    assert draft.is_hidden()
+
+
+def test_a_failed_save_sends_nobody_behind_the_editor(
+    page: Page, gateway: LocalGateway, client: Client
+) -> None:
+    """If the editor was closed meanwhile, a notice has the error, and the text is still kept."""
+    refusal = {"error": "`why` knows no leader. What to do: start ss-0"}
+    client.put("failed/a", "old")
+    open_folder(page, gateway, "failed/")
+    press(page, "Allow changes")
+    press(page, "a")
+    page.fill("#editor-value", "mine")
+
+    press_and_hold_answer(page, "Save").pop().fulfill(status=503, json=refusal)
+    expect(page.locator("#editor-error")).to_have_text(
+        "why knows no leader. To see what to do, close this editor. It keeps your text."
+    )
+
+    held = press_and_hold_answer(page, "Save")
+    press(page, "Close")
+    expect(page.locator("#draft")).to_be_visible()
+    held.pop().fulfill(status=503, json=refusal)
+    expect(page.locator("#notice")).to_contain_text("failed/a: why knows no leader. See “What")
+
+    press(page, "Continue editing")
+    press(page, "Save")
+    expect(page.locator("#keys td").nth(1)).to_have_text("mine")
+    assert page.locator("#draft").is_hidden()
 
 
 def test_a_time_to_live_is_kept(page: Page, gateway: LocalGateway, client: Client) -> None:
@@ -191,8 +288,7 @@ def test_a_slow_save_keeps_to_its_editor(page: Page, gateway: LocalGateway, clie
 
     def save_slowly_and_reopen(name: str) -> None:
         held = press_and_hold_answer(page, "Save")
-        press(page, "Close")
-        confirm(page)
+        discard(page)
         press(page, name)
         value.fill("next")
         held.pop().continue_()
@@ -270,8 +366,7 @@ def test_a_missing_right_is_named(
         page.fill("#editor-key", key)
         press(page, "Save")
         expect(page.locator("#editor-error")).to_contain_text(f"the right '{right}'")
-        press(page, "Close")
-        confirm(page)
+        discard(page)
 
 
 def test_hidden_locks_and_keys_are_not_denied_to_exist(
@@ -346,6 +441,12 @@ def test_a_deleted_key_is_named(
     press(page, "Save")
     expect(page.locator("#editor-error")).to_contain_text("was deleted or has expired")
     assert client.get("gone/a") is None
+
+    press(page, "Save")
+    expect(page.locator("#question-title")).to_have_text("Create the key again?")
+    confirm(page)
+    expect(page.locator("#editor")).to_be_hidden()
+    assert client.get("gone/a").value == b"new"
 
 
 def test_the_text_outlives_the_session(page: Page, gateway: LocalGateway, client: Client) -> None:

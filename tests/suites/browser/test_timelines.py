@@ -40,6 +40,7 @@ def test_a_sentence_leads_to_its_place(page: Page, tmp_path: Path) -> None:
     show(page, Timeline(title, SHORT_FAILURE, start_us=1_767_252_000_000_000), tmp_path)
     wide_band = page.locator("xpath=//*[@class='outage error'][@width > 300]")
     expect(page.locator(".flag")).to_have_text("No leader")
+    assert "6 min 40 s, 3 servers, 13 events. No leader for 4 s in" in page.inner_text("#summary")
     expect(wide_band).to_have_count(0)
     page.get_by_role("link", name="07:23:33 No leader for 4 s: ss-0 and ss-1 were stopped").click()
     expect(wide_band).to_have_count(1)
@@ -168,6 +169,33 @@ def test_a_server_that_reads_its_data_is_not_empty(page: Page, tmp_path: Path) -
     expect(page.locator("#chart .on").first).to_be_visible()
     labels = page.locator("#chart .on").all_text_contents()
     assert (labels.count("starting"), labels.count("empty")) == (2, 1)
+
+
+def test_a_bound_and_a_command(page: Page, tmp_path: Path) -> None:
+    """The flag has the bound. A command in a log line is code, or plain text in a tooltip."""
+    happened = [
+        Event(0, "a", "become_leader", "", 2),
+        Event(1_000_000, "a", "crashed", "Run `why`.", is_earliest=True),
+        Event(5_000_000, "b", "become_leader", "", 3),
+    ]
+    show(page, Timeline("a title", happened), tmp_path)
+    page.click("#rows code")
+
+    expect(page.locator(".flag")).to_have_text("No leader for up to 4 s")
+    expect(page.locator("#details code")).to_have_text("why")
+    assert "`" not in page.text_content("main")
+
+
+def test_back_keeps_the_focus_at_the_first_step(page: Page, tmp_path: Path) -> None:
+    notes = [Note(0, "first"), Note(212_000_000, "second")]
+    show(page, Timeline("a title", SHORT_FAILURE, notes=notes), tmp_path)
+    page.click("#next")
+
+    page.press("#back", "Enter")
+
+    page.wait_for_timeout(100)  # the browser moves the focus when it next draws
+    assert page.is_disabled("#back")
+    assert page.evaluate("document.activeElement.id") == "back"
 
 
 def test_space_presses_the_focused_button_of_a_scene(page: Page, tmp_path: Path) -> None:

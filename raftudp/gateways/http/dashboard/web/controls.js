@@ -29,6 +29,10 @@ class Controls {
   constructor(onChange) {
     this.onChange = onChange;
     $("allow").addEventListener("click", () => this.#setAllowed(!this.isAllowed));
+    // A button keeps the focus. So a key that is held down would kill and start a server in turns.
+    document.addEventListener("keydown", (event) => {
+      if (event.repeat && event.key === "Enter" && event.target.matches("button")) event.preventDefault();
+    });
   }
 
   #setAllowed(isAllowed) {
@@ -57,7 +61,7 @@ class Controls {
       await postJson("page/actions", { action, servers });
       if (writes) this.write();
     } catch (error) {
-      notify(error.message, "error");
+      notifyError(error);
     } finally {
       this.#setBusy(false);
     }
@@ -80,7 +84,7 @@ class Controls {
       this.committedWrites += 1;
       notify(`The write is committed, and has the revision ${revision}.`);
     } catch (error) {
-      notify(error.message, "error");
+      notifyError(error);
     } finally {
       this.isWriting = false;
       this.onChange();

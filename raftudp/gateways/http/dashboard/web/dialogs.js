@@ -21,12 +21,23 @@ function answerByRemote(direction) {
 const NOTICE_MS = { good: 3000, error: 12_000 };
 let noticeTimer;
 
-/** A warning stays until the next message. Others disappear, but not under the mouse. An empty text removes the message. */
-function notify(text, severity = "good") {
+/** A warning stays until the next notice. Others disappear, but not under the mouse. */
+function showNotice(severity, nodes) {
   clearInterval(noticeTimer);
-  setText($("notice-text"), text);
-  Object.assign($("notice"), { className: severity, hidden: !text });
-  if (text && severity in NOTICE_MS) noticeTimer = setInterval(() => $("notice").matches(":hover") || notify(""), NOTICE_MS[severity]);
+  $("notice-text").replaceChildren(...nodes);
+  const isEmpty = !$("notice-text").textContent;
+  Object.assign($("notice"), { className: severity, hidden: isEmpty });
+  if (!isEmpty && severity in NOTICE_MS) noticeTimer = setInterval(() => $("notice").matches(":hover") || notify(""), NOTICE_MS[severity]);
+}
+
+/** An empty text removes the notice. */
+function notify(text, severity = "good") {
+  showNotice(severity, textNodes(text));
+}
+
+/** Shows why a request has failed. `subject` comes first, and may have the user's text. */
+function notifyError({ message }, subject = "") {
+  showNotice("error", [subject, ...messageNodes(message)]);
 }
 
 $("notice-close").addEventListener("click", () => notify(""));

@@ -1,10 +1,13 @@
 // Shows one key, and changes it only if nobody else has changed it meanwhile.
+// Closing the editor keeps a changed text, because the page behind it may be needed to save it.
 
 /** Locks, tokens and the like. A lock that was saved here would never expire. */
 const SYSTEM_PREFIX = "raftudp/";
 /** A key that opens within this time needs no message. */
 const SLOW_READ_MS = 500;
+const IF_ABSENT = { "If-None-Match": "*" };
 const READ_WAITS = "The read waits for a majority.";
+const SEE_PAGE = "To see what to do, close this editor. It keeps your text.";
 
 function timeLeft(seconds) {
   const [size, unit] = [[86400, "day"], [3600, "hour"], [60, "minute"]].find(([length]) => seconds >= 2 * length) ?? [1, "second"];
@@ -13,7 +16,8 @@ function timeLeft(seconds) {
 
 class KeyEditor {
   /**
-   * The key in the editor, or null: {key, lease, condition, lineEnd, canSave, canDelete, original, isSending, unanswered}.
+   * The key in the editor, or null: {key, lease, condition, lineEnd, canSave, canDelete, hint, original, isSending, unanswered, conflict}.
+   * `conflict` is null, or the change of someone else that a save would replace: {value, question}. `value` is null after a deletion.
    * `unanswered` has the saves that may have been made, each as {key, body}.
    * `key` is null for a new one. A request keeps its own object, because the user may open another key before the answer comes.
    */
@@ -25,18 +29,18 @@ class KeyEditor {
 
   constructor(controls) {
     this.controls = controls;
-    $("editor-close").addEventListener("click", () => this.#close());
-    // A browser lets a page refuse only one `cancel` in a row, but each key.
-    document.addEventListener("keydown", (event) => event.key === "Escape" && !$("question").open && this.#cancel(event));
-    $("editor").addEventListener("cancel", (event) => this.#cancel(event));
-    $("editor").addEventListener("close", () => this.session && !$("editor").open && this.#end());
+    $("editor-close").addEventListener("click", () => $("editor").close());
+    $("editor-discard").addEventListener("click", async () => await this.#mayDiscard() && this.#end());
+    $("editor").addEventListener("close", () => this.#handleClose());
+    $("draft").addEventListener("click", () => this.#showDialog());
     window.addEventListener("beforeunload", (event) => this.#isChanged() && event.preventDefault());
     $("editor-form").addEventListener("input", () => this.#updateFields());
     $("editor-form").addEventListener("submit", async (event) => {
       event.preventDefault();
       const edit = this.#edit;
-      // The editor outlives a session, but "Allow changes" does not.
-      if (edit.canSave && await controls.allow()) this.#send(edit, "PUT", $("editor-value").value.replaceAll("\n", edit.lineEnd));
+      if (!edit.canSave || !await controls.allow()) return;
+      if (edit.conflict && !await confirmed(...edit.conflict.question)) return;
+      this.#send(edit, "PUT", $("editor-value").value.replaceAll("\n", edit.lineEnd));
     });
     $("editor-delete").addEventListener("click", async () => {
       const edit = this.#edit;
@@ -59,14 +63,14 @@ class KeyEditor {
     const mayRead = session.read.some((prefix) => key.startsWith(bytesOf(prefix)));
     if (session.name !== this.#userName && !mayRead) {
       this.#edit = null;
-      $("editor-key").value = $("editor-value").value = "";
+      $("editor-key").value = $("editor-value").value = $("editor-theirs").value = "";
       setText($("editor-hint"), "");
     }
 
     this.#userName = session.name;
     this.session = session;
-    setText($("editor-error"), "");
-    if (this.#edit) $("editor").showModal();
+    $("draft").hidden = true;
+    if (this.#edit) this.#showDialog();
   }
 
   #typed() {
@@ -77,28 +81,35 @@ class KeyEditor {
     return this.#edit !== null && this.#typed() !== this.#edit.original;
   }
 
-  #cancel(event) {
-    if (!$("editor").open) return;
-    event.preventDefault();
-    this.#close();
+  #handleClose() {
+    if (this.session === null || $("editor").open) return;
+    if (!this.#isChanged()) {
+      this.#end();
+      return;
+    }
+    $("draft").hidden = false;
+    notify("Your text is kept, but not saved. To return to it, press “Continue editing”.");
   }
 
-  async #close() {
-    const question = this.#edit.isSending
-      ? ["Close the editor", "Your change is being sent, and may still be made. If it fails, what you have typed is lost."]
-      : ["Discard the changes", "What you have typed is not saved."];
-    if (!this.#isChanged() || await confirmed(...question)) this.#end();
+  /** Resolves to whether the editor has no changed text, or the user gives it up. */
+  async #mayDiscard() {
+    if (!this.#isChanged()) return true;
+    const consequence = this.#edit.isSending
+      ? "is being sent, and may still be saved. If that fails, it is lost"
+      : "is not saved";
+    return confirmed("Discard the changes", `Your text for ${$("editor-key").value || "the new key"} ${consequence}.`);
   }
 
   #end() {
     this.#edit = null;
+    $("draft").hidden = true;
     $("editor").close();
   }
 
   async create(prefix) {
     this.#openings += 1;
-    if (!await this.controls.allow()) return;
-    const edit = { key: null, lease: null, condition: { "If-None-Match": "*" }, lineEnd: "\n", canSave: true, canDelete: false };
+    if (!await this.controls.allow() || !await this.#mayDiscard()) return;
+    const edit = { key: null, lease: null, condition: IF_ABSENT, lineEnd: "\n", canSave: true, canDelete: false };
     this.#show(edit, textOf(prefix) ?? "", "", "");
   }
 
@@ -116,7 +127,12 @@ class KeyEditor {
   }
 
   async open(key) {
+    if (key === this.#edit?.key) {
+      this.#showDialog();
+      return;
+    }
     const opening = ++this.#openings;
+    if (!await this.#mayDiscard()) return;
     const timer = setTimeout(() => notify(READ_WAITS, "warning"), SLOW_READ_MS);
     let response, bytes, lease, seconds;
     try {
@@ -125,7 +141,7 @@ class KeyEditor {
       lease = response.headers.get("Raftudp-Lease");
       seconds = lease ? (await getJson(`v1/leases/${lease}`)).left_s : await KeyEditor.#timeToLive(key);
     } catch (error) {
-      notify(error.message, "error");
+      notifyError(error);
       return;
     } finally {
       clearTimeout(timer);
@@ -137,11 +153,10 @@ class KeyEditor {
     const isOfSystem = key.startsWith(SYSTEM_PREFIX), hasRight = !isOfSystem && this.session.write.some((prefix) => key.startsWith(bytesOf(prefix)));
     const obstacle = (isOfSystem && "This key belongs to raftudp, and is read-only here.")
       || (!hasRight && "To change it, you need the right 'write' for this key. Ask the administrator.")
-      || (!this.controls.isAllowed && "To edit it, turn on “Allow changes”.")
       || (text === null && "It is not text, and can't be edited here.")
       || (otherLineEnd && "It has mixed line ends, and can't be edited here.");
     const condition = { "If-Match": response.headers.get("ETag") };
-    const edit = { key, lease, condition, lineEnd, canSave: !obstacle, canDelete: hasRight && this.controls.isAllowed };
+    const edit = { key, lease, condition, lineEnd, canSave: !obstacle, canDelete: hasRight };
     const life = seconds === null ? "No time to live." : `${lease ? `Lease ${lease}` : "Time to live"}: ${timeLeft(seconds)} left.${obstacle ? "" : " Saving keeps it."}`;
     this.#show(edit, readable(key), text ?? readable(bytes), `${plural(bytes.length, "byte")}. ${life} ${obstacle || ""}`);
   }
@@ -149,20 +164,32 @@ class KeyEditor {
   #show(edit, key, value, hint) {
     $("editor-key").value = key;
     $("editor-value").value = value;
-    setText($("editor-hint"), hint);
+    this.#edit = { ...edit, hint, original: this.#typed(), isSending: false, unanswered: [], conflict: null };
+    $("draft").hidden = true;
+    this.#showDialog();
+  }
+
+  #showDialog() {
+    this.#openings += 1;
     setText($("editor-error"), "");
-    this.#edit = { ...edit, original: this.#typed(), isSending: false, unanswered: [] };
     this.#updateFields();
     $("editor").showModal();
   }
 
   /** Nothing can be typed during a request, because its success closes the editor. */
   #updateFields() {
-    const { key, canSave, canDelete, isSending } = this.#edit;
+    const { key, canSave, canDelete, hint, isSending, conflict } = this.#edit;
     $("editor-key").readOnly = key !== null || isSending;
     $("editor-value").readOnly = !canSave || isSending;
-    Object.assign($("editor-save"), { hidden: !canSave, disabled: isSending || !this.#isChanged() });
-    Object.assign($("editor-delete"), { hidden: !canDelete, disabled: isSending });
+    $("editor-theirs").value = conflict?.value ?? "";
+    $("editor-theirs-box").hidden = conflict === null || conflict.value === null;
+    setText($("editor-hint"), hint);
+
+    $("editor-save").hidden = !canSave;
+    $("editor-delete").hidden = !canDelete;
+    $("editor-discard").hidden = !this.#isChanged();
+    setDisabled($("editor-save"), isSending || !this.#isChanged());
+    setDisabled($("editor-delete"), isSending);
     setText($("editor-progress"), isSending ? "The change waits for a majority." : "");
   }
 
@@ -177,8 +204,8 @@ class KeyEditor {
       if (edit === this.#edit) this.#end();
       notify(`The key ${readable(key)} ${result}.`);
     } catch (error) {
-      if (edit === this.#edit) setText($("editor-error"), error.message);
-      else notify(`${readable(key)}: ${error.message}`, "error");
+      if (edit === this.#edit && $("editor").open) setMessage($("editor-error"), error.message.replace(SEE_SUMMARY, SEE_PAGE));
+      else notifyError(error, `${readable(key)}: `);
     }
     edit.isSending = false;
     if (edit === this.#edit) this.#updateFields();
@@ -197,23 +224,37 @@ class KeyEditor {
     }
   }
 
-  /** The key is not as it was opened. Resolves if it is as the user wants it, and else throws the reason. */
+  /**
+   * The key is not as it was opened. Resolves if it is as the user wants it. Else it throws the reason,
+   * and makes the key's present state the condition of the next change.
+   */
   static async #explainConflict(edit, key, body) {
     const response = await request("GET", `v1/keys?key=${inAddress(key)}`).catch((error) => {
       if (error.status !== 404) throw new Error(`The key has changed, so this change was not made. ${error.message}`);
     });
     if (!response && body === null) return "is already deleted";
-    if (!response) throw new Error("This key was deleted or has expired, so your change was not made. Copy your text, and create the key again.");
+    if (!response) {
+      const question = ["Create the key again", "It was deleted or has expired. The new key has no lease and no time to live."];
+      const hint = "Saving creates the key again.";
+      Object.assign(edit, { lease: null, condition: IF_ABSENT, canDelete: false, conflict: { value: null, question }, hint });
+      throw new Error("This key was deleted or has expired, so your change was not made.");
+    }
 
-    const text = textOf(fromBuffer(await response.arrayBuffer()));
+    const bytes = fromBuffer(await response.arrayBuffer()), text = textOf(bytes);
     const holds = (change) => change.key === key && change.body !== null && change.body === text;
     if (holds({ key, body })) return "already has this text";
+
+    const { headers } = response;
+    const present = { key, lease: headers.get("Raftudp-Lease"), condition: { "If-Match": headers.get("ETag") }, canDelete: true };
     if (edit.unanswered.some(holds)) {
-      const { headers } = response;
-      Object.assign(edit, { key, lease: headers.get("Raftudp-Lease"), condition: { "If-Match": headers.get("ETag") }, original: null });
+      Object.assign(edit, present, { original: null, conflict: null, hint: "" });
       throw new Error("Your earlier save was made, but this change was not. To make it, press the button again.");
     }
     if (edit.key === null) throw new Error("This key exists already. Choose another name.");
-    throw new Error("Someone else has changed this key, so your change was not made. Copy your text, and open the key again.");
+
+    const question = ["Replace the other change", "Your text replaces the value that someone else has written."];
+    const hint = "Saving replaces the present value, and keeps its lease or time to live.";
+    Object.assign(edit, present, { conflict: { value: text ?? readable(bytes), question }, hint });
+    throw new Error("Someone else has changed this key, so your change was not made.");
   }
 }

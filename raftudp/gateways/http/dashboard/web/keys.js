@@ -202,7 +202,7 @@ class Keys {
       value === null ? html("span", { class: "failure" }, " deleted") : html("code", { class: "quiet" }, ` = ${value}`))));
     $("keys").classList.toggle("outdated", Boolean(this.#state));
     $("more").hidden = Boolean(this.#state) || !this.listing.hasMore || this.listing.isReading;
-    setText($("keys-state"), this.#state || this.#count());
+    setMessage($("keys-state"), this.#state || this.#count());
     if (this.#state) return;
     this.#elements = new Map([...this.listing.rows.keys()].sort().map((key) => [key, this.#rowElement(key)]));
     setChildren($("keys"), [...this.#elements.values()]);

@@ -70,7 +70,8 @@ class Lanes {
       $("servers").replaceChildren(...[...this.#rows.values()].flatMap((row) => [row.card, row.log]));
       document.documentElement.style.setProperty("--servers", names.length);
     }
-    Object.assign($("write"), { hidden: !this.controls.hasButtons, disabled: this.controls.isWriting });
+    $("write").hidden = !this.controls.hasButtons;
+    setDisabled($("write"), this.controls.isWriting);
     $("lanes").classList.toggle("allowed", this.controls.isAllowed);
     for (const server of view.servers) this.#updateCard(server, view.faults);
     this.#updateLogs(view.servers);
@@ -112,7 +113,7 @@ class Lanes {
       const action = has(fault) ? undo : cause, button = row.buttons.children[place];
       setText(button, ACTIONS[action].label);
       filled(button, { value: action, title: ACTIONS[action].help, class: has(fault) ? "primary" : "" });
-      button.disabled = this.controls.isBusy || (action === "pause" && has("stopped"));
+      setDisabled(button, this.controls.isBusy || (action === "pause" && has("stopped")));
     });
   }
 

@@ -242,10 +242,9 @@ class Lessons {
     setText($("lesson-title"), `${title} · ${this.#number + 1} of ${steps.length}`);
     setText($("lesson-text"), isWaiting ? waiting : text ?? "The servers were past this step before it could be shown.");
     setText($("lesson-next"), this.#isLookingBack || isWaiting ? "Next" : label);
-    // A button with the attribute `disabled` would lose the focus.
-    $("lesson-next").ariaDisabled = isWaiting || (!this.#isLookingBack && (this.controls.isBusy || Boolean(writes && this.controls.isWriting)));
-    if (this.#number === 0 && document.activeElement === $("lesson-back")) $("lesson-next").focus({ preventScroll: true });
-    $("lesson-back").disabled = this.#number === 0;
+    const isBusy = this.controls.isBusy || Boolean(writes && this.controls.isWriting);
+    setDisabled($("lesson-next"), isWaiting || (isBusy && !this.#isLookingBack));
+    setDisabled($("lesson-back"), this.#number === 0);
   }
 
   #look(number) {
@@ -259,7 +258,6 @@ class Lessons {
   }
 
   #next() {
-    if ($("lesson-next").ariaDisabled === "true") return;
     const { action, servers, writes } = this.#shown[this.#number] ?? {};
     if (this.#isLookingBack) {
       this.#look(this.#number + 1);
@@ -276,7 +274,6 @@ class Lessons {
   }
 
   #handleKey(event) {
-    if (event.repeat && event.key === "Enter" && event.target === $("lesson-next")) event.preventDefault();
     const direction = stepDirection(event);
     if (!direction || !$("lesson").checkVisibility() || $("editor").open || ($("question").open && event.key === " ")) return;
     event.preventDefault();

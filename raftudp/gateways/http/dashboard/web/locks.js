@@ -10,5 +10,5 @@ async function updateLocks(session) {
   $("lock-table").hidden = !locks.length;
   const seesAll = [...session.read, ...session.write].includes("");
   const none = seesAll ? "No lock is held." : "No lock that you may see is held.";
-  setText($("locks-state"), error?.message ?? (more ? `These are the first ${LOCKS_SHOWN} locks.` : locks.length ? "" : none));
+  setMessage($("locks-state"), error?.message ?? (more ? `These are the first ${LOCKS_SHOWN} locks.` : locks.length ? "" : none));
 }

@@ -15,7 +15,7 @@ class LivePage {
     this.editor = new KeyEditor(this.controls);
     this.keys = new Keys(this.editor);
     projectorSwitch($("projector"));
-    $("sign-out").addEventListener("click", () => request("DELETE", "v1/session").then(() => location.reload(), (error) => notify(error.message, "error")));
+    $("sign-out").addEventListener("click", () => request("DELETE", "v1/session").then(() => location.reload(), (error) => notifyError(error)));
     window.addEventListener("resize", () => this.#draw());
     window.addEventListener("hashchange", () => this.#showTab());
     window.addEventListener("unauthorized", () => this.#end());
@@ -101,7 +101,7 @@ function showSignIn(message) {
   document.title = "Sign in · raftudp";
   $("signed-in").hidden = true;
   $("sign-in").hidden = false;
-  setText($("sign-in-error"), message);
+  setMessage($("sign-in-error"), message);
   $("token").focus();
 }
 

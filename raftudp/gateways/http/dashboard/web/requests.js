@@ -1,6 +1,7 @@
 // Requests to the gateway. Addresses are relative, so a proxy can serve the page below a path.
 
 const NO_GATEWAY = "The gateway does not answer.";
+const SEE_SUMMARY = "See “What to do” at the top.";
 const sleep = (milliseconds) => new Promise((resolve) => setTimeout(resolve, milliseconds));
 
 /** Throws an Error with a sentence for the user, and with `status` if the gateway answered. */
@@ -21,4 +22,4 @@ const postJson = (address, fields, headers) => request("POST", address, { body: 
 const asSentence = (text) => text.replace(/^[a-z](?=[a-z]* )/, (letter) => letter.toUpperCase());
 
 /** The summary knows more than one request does. So where it is shown, only it gives advice. */
-const errorText = (text) => asSentence($("summary").checkVisibility() ? text.replace(/\s*What to do:[^]*/, " See “What to do” at the top.") : text);
+const errorText = (text) => asSentence($("summary").checkVisibility() ? text.replace(/\s*What to do:[^]*/, ` ${SEE_SUMMARY}`) : text);

@@ -53,12 +53,14 @@ class Summary {
     this.button = this.controls.hasButtons ? button : null;
     if (button && !this.button) step += ` Ask the administrator: ${label}.`;
     setText($("problem-heading"), severity === "good" ? "State" : "What is wrong");
-    setText($("problem"), problem);
-    setText($("step"), severity === "good" && !step ? "Nothing." : step);
+    setMessage($("problem"), problem);
+    setMessage($("step"), severity === "good" && !step ? "Nothing." : step);
     setText($("remedy"), label);
     setText($("command"), command ?? "");
-    setText($("note"), note);
-    Object.assign($("remedy"), { hidden: !this.button, disabled: this.controls.isBusy });
+    setMessage($("note"), note);
+    if (!this.button && document.activeElement === $("remedy")) $("summary").focus({ preventScroll: true });
+    $("remedy").hidden = !this.button;
+    setDisabled($("remedy"), this.controls.isBusy);
     $("command-box").hidden = !command;
     $("note-box").hidden = !note;
   }
