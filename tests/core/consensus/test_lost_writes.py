@@ -53,9 +53,12 @@ def assert_ended_with_its_log(one: OneServer) -> None:
         pytest.param(0, entries(1, 1, TERM), id="the first entry"),
         pytest.param(0, entries(1, 1, 3, 3, TERM), id="the last committed entry"),
         pytest.param(0, entries(4, TERM), id="the previous entry"),
+        pytest.param(0, entries(3, 2), id="a lower term before the last committed entry"),
         pytest.param(0, entries(9, 2), id="an earlier term at a later index"),
         pytest.param(4, entries(4, TERM), id="the base as the previous entry"),
         pytest.param(4, entries(2, 3, 3, TERM, TERM), id="the base among the entries"),
+        pytest.param(4, entries(4, 2), id="a lower term at the base as the previous entry"),
+        pytest.param(4, entries(2, 2, 2, 2, TERM), id="a lower term at the base among the entries"),
         pytest.param(4, entries(1, 1, TERM), id="an entry before the base"),
         pytest.param(4, entries(2, TERM), id="a heartbeat before the base"),
     ],
@@ -106,6 +109,7 @@ def test_the_entries_after_a_snapshot_of_a_committed_index_end_it() -> None:
         (entries(9, 3), 3),
         (entries(1, 1), 3),
         (entries(1, 1, 3), 3),
+        (entries(3, 3), 3),
     ],
 )
 def test_a_leader_with_all_committed_entries_is_followed(
