@@ -1,9 +1,9 @@
 """Diagnoses a cluster. This module has the order in which the rules apply."""
 
-from raftudp.diagnosis import versions
 from raftudp.diagnosis.cluster_rules import (
     local_processes,
     old_copies,
+    outdated_members,
     pods,
     silence_reasons,
     silent_servers,
@@ -22,7 +22,7 @@ from raftudp.diagnosis.voters import Voters
 def diagnose_cluster(evidence: Evidence) -> Finding:
     """Return a finding with the most likely cause of a cluster's problem, and what to do."""
     found = split_brain(evidence) or _one_cluster(evidence)
-    found = versions.add_version_problems(found, evidence)
+    found = outdated_members.add_version_problems(found, evidence)
     found = old_copies.add_lost_writes(found, evidence)
     return add_side_notes(found, evidence)
 

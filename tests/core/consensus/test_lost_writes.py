@@ -123,6 +123,16 @@ def test_a_leader_with_all_committed_entries_is_followed(
     assert one.state.log.last_term == last_term
 
 
+def test_a_leader_may_lack_the_term_of_uncommitted_entries() -> None:
+    one = follower()
+    one.receive("b", AppendEntries(4, 1, 5, 3, COMMITTED, (command(4),)))
+    assert one.state.log.last_term == 4
+
+    one.receive("c", entries(6, 3))
+
+    assert not one.last.instance_ended
+
+
 @pytest.mark.parametrize("term", [3, TERM])
 def test_a_snapshot_with_all_committed_entries_is_installed(term: int) -> None:
     assert send_snapshot(follower(), 3, 3, 3, term, term).installed is not None

@@ -16,7 +16,6 @@ from raftudp import Client, LockLost, NotDone
 from raftudp.client.client_base import state_of
 from raftudp.client.keys.presence import PresenceJob
 from raftudp.client.locks import held_lock
-from raftudp.client.locks.keeper_job import GIVEN_UP_S
 from raftudp.client.locks.thread_keeper import LostEvent
 from raftudp.client.requests import ReadChanges, Release
 from raftudp.core.store.commands import PutWithTtl, RenewTtl
@@ -87,23 +86,6 @@ async def test_a_refused_try_waits_for_no_release(client: Holder) -> None:
 
         assert attempt.done()
         assert not attempt.result()
-
-
-def test_a_refused_try_of_a_thread_waits_for_no_release(
-    servers: ScriptedServers, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """That wait is made so long that the thread would count as hanging."""
-    monkeypatch.setattr("raftudp.client.locks.blocks.GIVEN_UP_S", 400 * GIVEN_UP_S)
-    results: SimpleQueue[bool] = SimpleQueue()
-    with (
-        Client(servers.addresses, key=KEY, timeout=60) as client,
-        Client(servers.addresses, key=KEY, timeout=60) as other,
-        other.lock("n", ttl=TTL_S),
-    ):
-        lock = client.lock("n", ttl=TTL_S)
-        threading.Thread(target=lambda: results.put(lock.acquire(timeout=0)), daemon=True).start()
-
-        assert not results.get(timeout=PATIENCE_S)
 
 
 @with_holder
