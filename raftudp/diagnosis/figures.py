@@ -75,6 +75,7 @@ def _candidates(measured: Measurements) -> Iterator[_Candidate]:
     yield "cpu_throttled_percent", measured.cpu_throttled_percent
     yield "lasting_loss_percent", paths.lasting_loss_percent
     yield "followers_lossy", _bit_mask(followers.lossy)
+    yield "paths_losing_batches", paths.losing_batches
     yield "commit_wait_us", measured.commit_wait_us
     yield "followers_behind", _bit_mask(followers.behind)
     for file in measured.refused_files:
@@ -243,6 +244,7 @@ def _paths(figures: Mapping[str, int]) -> Paths:
     return Paths(
         datagram_bytes=figures.get("datagram_bytes"),
         with_blocks=figures.get("block_paths"),
+        losing_batches=figures.get("paths_losing_batches"),
         round_trip_us=figures.get("round_trip_us"),
         election_timeout_us=figures.get("election_timeout_us"),
         lasting_loss_percent=figures.get("lasting_loss_percent"),

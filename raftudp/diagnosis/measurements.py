@@ -38,6 +38,10 @@ class Paths(NamedTuple):
     """The size limit of datagrams on the narrowest path."""
     with_blocks: int | None = None
     """The number of paths that carry blocks, if there is one."""
+    losing_batches: int | None = None
+    """The number of paths that lose batches but carry single datagrams, if there is one. Paths to
+    clients count too.
+    """
     round_trip_us: int | None = None
     """The round trip to the other members, if it is too long for `election_timeout_us`."""
     election_timeout_us: int | None = None

@@ -21,8 +21,8 @@ def add_side_notes(found: Finding, evidence: Evidence) -> Finding:
 
 
 def side_notes(evidence: Evidence) -> list[Finding]:
-    """Return the notes that are not failures: message loss, an unfinished upgrade, and clocks that
-    differ.
+    """Return the notes that are not failures: message loss, lost batches, an unfinished upgrade,
+    and clocks that differ.
     """
     lossy = evidence.lossy_followers
     losses = evidence.measured(lambda one: one.paths.lasting_loss_percent)
@@ -33,6 +33,8 @@ def side_notes(evidence: Evidence) -> list[Finding]:
             note = note.then(advice.LOSSY_FOLLOWERS.found(servers=lossy, leader=leader))
         notes.append(note)
 
+    if senders := evidence.measured(lambda one: one.paths.losing_batches):
+        notes.append(advice.BATCHES_LOST.found(servers=list(senders)))
     if upgrade := versions.open_upgrade(evidence):
         notes.append(upgrade)
     if clocks := _differing_clocks(evidence):

@@ -21,7 +21,7 @@ from raftudp.server.runtime.transport.datagram_transport import DatagramTranspor
 from raftudp.simulation.network.network import EncryptedPacket, Fragments, LossReport
 from raftudp.simulation.servers.process import Process
 from raftudp.system.network.addresses import AddressBook
-from raftudp.system.network.udp import Datagram, UdpSocket
+from raftudp.system.network.udp import Datagram, SocketAddress, UdpSocket
 
 PORT: Final = 6000
 IP_HEADER_BYTES: Final = 28
@@ -177,11 +177,12 @@ class EncryptedTransport:
         """Send and receive further datagrams as the server `identity`."""
         self._transport.take_identity(identity)
 
-    def send_batch(self, datagrams: Sequence[Datagram]) -> None:
-        """Send datagrams. Takes the place of the socket."""
+    def send_batch(self, datagrams: Sequence[Datagram]) -> list[SocketAddress]:
+        """Send datagrams. Takes the place of a socket without GSO."""
         for data, address in datagrams:
             packet = EncryptedPacket(self._process.name, data, self._content)
             self._send(self._process.name, str(address[0]), packet)
+        return []
 
     def address_of(self, server: ServerId) -> tuple[str, int]:
         """The address of a server, which is its name here. Takes the place of the address book."""

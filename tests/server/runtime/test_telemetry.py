@@ -20,8 +20,8 @@ from raftudp.server.runtime.log.silent_members import SILENT_US
 from raftudp.server.runtime.log.telemetry import LINES_PER_SECOND, Telemetry, request_id
 from raftudp.server.runtime.setting import LogFormat
 from raftudp.server.runtime.status import health
+from raftudp.system.network.batch_path import BatchFault
 from raftudp.system.network.paths import PathChange
-from raftudp.system.network.udp import GsoRefusal
 from tests.in_memory_cluster import InMemoryCluster
 
 OTHER = ServerId("ss-1", b"\xab" * 16)
@@ -300,15 +300,30 @@ def test_the_size_of_datagrams_on_a_path_is_logged(telemetry: Telemetry) -> None
     with capture_logs() as lines:
         telemetry.handle_path(PathChange("ss-2", 1_372))
         telemetry.handle_path(PathChange("ss-2", 900))
-        telemetry.handle_gso_refusal(GsoRefusal("10.0.0.2", 1_200, "Message too long"), 0)
     assert [(line["event"], line["log_level"], line["datagram_bytes"]) for line in lines] == [
         ("path_measured", "info", 1_372),
         ("path_too_narrow", "warning", 900),
-        ("segmentation_offload_refused", "info", 1_200),
     ]
-    assert [line["server"] for line in lines] == ["ss-0"] * 3
-    assert [line.get("peer") or line["to"] for line in lines] == ["ss-2", "ss-2", "10.0.0.2"]
+    assert [line["server"] for line in lines] == ["ss-0"] * 2
+    assert [line["peer"] for line in lines] == ["ss-2", "ss-2"]
     assert "raise the MTU" in lines[1]["what_to_do"]
+
+
+def test_lost_batches_are_a_warning_once_a_minute(telemetry: Telemetry) -> None:
+    """Refused batches lose nothing, so they are routine."""
+    with capture_logs() as lines:
+        telemetry.handle_batch_fault(BatchFault("10.0.0.1", "Input/output error"), 0)
+        telemetry.handle_batch_fault(BatchFault("10.0.0.2", None), 0)
+        telemetry.handle_batch_fault(BatchFault("10.0.0.3", None), 59_000_000)
+        telemetry.handle_batch_fault(BatchFault("10.0.0.4", None), 60_000_000)
+
+    assert [(line["event"], line["log_level"], line["to"]) for line in lines] == [
+        ("segmentation_offload_refused", "info", "10.0.0.1"),
+        ("batches_lost", "warning", "10.0.0.2"),
+        ("batches_lost", "warning", "10.0.0.4"),
+    ]
+    assert lines[0]["why"] == "Input/output error"
+    assert "update the kernel" in lines[1]["what_to_do"]
 
 
 @pytest.mark.parametrize("action", Action)
