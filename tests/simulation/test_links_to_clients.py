@@ -12,12 +12,13 @@ from raftudp.client.results import Fetched, Listing, Value
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.commands import Put
 from raftudp.errors import ClientError
-from raftudp.formats.wire.client_messages import Backup, BackupSaved
+from raftudp.formats.wire.client_messages import Backup, BackupSaved, WriteAnswer
 from raftudp.limits import MIB
 from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.operations.administration.backup import back_up
 from raftudp.server.replica.requests import large_messages
 from raftudp.simulation.environment.links import Uplink
+from raftudp.simulation.network.transport import AnswerPacket
 from tests.simulation.linked_cluster import MBIT, TIMEOUT_US, Caller, LinkedCluster
 
 pytestmark = pytest.mark.usefixtures("ethernet")
@@ -258,3 +259,45 @@ def test_a_lost_write_is_repeated_soon(loss: float, p99_ms: int) -> None:
         took_us += [one for caller in callers for one in caller.took_us]
     took_us.sort()
     assert took_us[len(took_us) * 99 // 100] <= p99_ms * 1_000
+
+
+@pytest.mark.parametrize("has_measured_path", [False, True])
+def test_an_outage_does_not_delay_the_repetition_of_a_large_write(has_measured_path: bool) -> None:
+    """The client is cut off for 4 s while it sends the parts, and then the answer is lost."""
+    cluster = LinkedCluster()
+    cluster.use(Uplink(1_000, 1_000 * MBIT))
+    caller = cluster.caller()
+    write = Put(b"key", bytes(200_000))
+    if has_measured_path:
+        cluster.call(caller, write)
+
+    outage_end_us = cluster.schedule.now_us + 4_000_000
+    send = cluster.network._send
+    lost_answers = []
+
+    def send_or_lose(source: str, destination: str, packet: object) -> None:
+        if caller.name in (source, destination) and cluster.schedule.now_us < outage_end_us:
+            return
+        is_result = isinstance(packet, AnswerPacket) and isinstance(packet.answer, WriteAnswer)
+        if is_result and not lost_answers:
+            lost_answers.append(packet)
+            return
+        send(source, destination, packet)
+
+    cluster.network._send = send_or_lose
+    took_s = cluster.call(caller, write)
+
+    assert lost_answers
+    assert took_s < 6
+
+
+@pytest.mark.parametrize(("rtt_ms", "mbit"), [(30, 2), (30, 0.3), (600, 2)])
+def test_a_large_write_on_a_slow_link_is_sent_once(rtt_ms: int, mbit: float) -> None:
+    """Its answer takes twice as long as its transfer, because two followers need it."""
+    cluster = LinkedCluster()
+    links = cluster.use(Uplink(rtt_ms * 1_000, int(mbit * MBIT), queue_us=2_000_000))
+    caller = cluster.caller()
+
+    cluster.call(caller, Put(b"key", bytes(100_000)))
+
+    assert links.sent_bytes[caller.name] < 1.5 * 100_000

@@ -67,6 +67,10 @@ SILENT_TIMEOUTS: Final = 3
 """The time without acknowledgements, in timeouts, after which heavy loss counts as persistent
 congestion (RFC 9002, 7.6).
 """
+OUTAGE_US_MINIMUM: Final = 250_000
+"""The shortest wait for an acknowledgement that counts as an outage. A busy receiver causes shorter
+ones, and its answers are then late too.
+"""
 LOSS_DATAGRAMS: Final = 512
 """The approximate number of datagrams over which `Path.loss` is averaged."""
 LOSSY_FROM: Final = 0.004
@@ -310,6 +314,14 @@ class Path:
             return FIRST_TIMEOUT_US
         margin_us = max(4 * self._variation_us, self.rtt_us // 4)
         return min(max(self.rtt_us + margin_us, TIMEOUT_US_MINIMUM), RTT_US_MAXIMUM)
+
+    def without_outage_us(self, wait_us: int) -> int:
+        """How much of a wait for an acknowledgement is due to the path's speed. A wait of more than
+        `SILENT_TIMEOUTS` was an outage, and counts as one timeout.
+        """
+        timeout_us = self._first_timeout_us
+        is_outage = wait_us > max(SILENT_TIMEOUTS * timeout_us, OUTAGE_US_MINIMUM)
+        return timeout_us if is_outage else wait_us
 
     @property
     def idle_rtt_us(self) -> int:

@@ -61,6 +61,7 @@ class OutgoingParts(PieceProgress):
         "_earlier_copies",
         "arrived_bits",
         "began_us",
+        "duration_us",
         "part_bytes",
         "progress_us",
         "repeated",
@@ -78,6 +79,8 @@ class OutgoingParts(PieceProgress):
         """When the first part was sent; 0 before that."""
         self.progress_us = 0
         """When the receiver last acknowledged a new part; 0 if it never did."""
+        self.duration_us = 0
+        """The time from `began_us` to `progress_us`, without the outages of the path."""
         self._cut(transfer, part_bytes)
 
     def _cut(self, transfer: int, part_bytes: int) -> None:
@@ -125,6 +128,7 @@ class OutgoingParts(PieceProgress):
     def begin(self, now_us: int) -> None:
         """Record that the first part is being sent."""
         self.began_us = now_us
+        self.duration_us = 0
 
     def take_repetitions(self, count_maximum: int) -> range:
         """Like `take_lost`, and count the parts as sent more than once."""
@@ -132,7 +136,7 @@ class OutgoingParts(PieceProgress):
         self.repeated.add(numbers)
         return numbers
 
-    def acknowledge_bits(self, bits: bytes, now_us: int) -> list[range]:
+    def acknowledge_bits(self, bits: bytes, path: Path, now_us: int) -> list[range]:
         """Record the parts that `ArrivedParts.bits` names. Returns those that were sent, and were
         not acknowledged before.
         """
@@ -141,6 +145,8 @@ class OutgoingParts(PieceProgress):
         if not new_bits:
             return []
 
+        wait_us = now_us - max(self.began_us, self.progress_us)
+        self.duration_us += path.without_outage_us(wait_us)
         self.progress_us = now_us
         self.arrived_bits |= new_bits
 
@@ -292,7 +298,7 @@ class PartSender:
             message = self._messages.get(transfer)
             if message is None:
                 continue
-            new = message.acknowledge_bits(bits, now_us)
+            new = message.acknowledge_bits(bits, self.path, now_us)
             if not new:
                 continue
 
