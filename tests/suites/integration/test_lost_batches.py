@@ -3,11 +3,12 @@
 import os
 import socket
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
-from raftudp.system.network.udp import SOL_UDP, UDP_SEGMENT
+from raftudp.system.network.udp import SOL_UDP, UDP_SEGMENT, UdpSocket
 from tests.suites.integration.relay import DrawnFaults
 from tests.suites.integration.replicas import RealCluster, wait_until
 
@@ -26,6 +27,10 @@ LOSSY_ETHERNET = DrawnFaults(loss=0.08, datagram_bytes=1_472)
 
 @pytest.mark.timeout(300)
 def test_calls_work_and_the_cause_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    with closing(UdpSocket("127.0.0.1", 0)) as udp_socket:
+        if not udp_socket.has_gso:
+            pytest.skip("the kernel has no segmentation offload")
+
     monkeypatch.setattr(socket.socket, "sendmsg", socket.socket.sendmsg)  # restores it afterwards
     exec(FAULTY_KERNEL, {})  # the client gets the same kernel
     (tmp_path / "sitecustomize.py").write_text(FAULTY_KERNEL)
