@@ -251,7 +251,7 @@ backup:
     caSecret: ""
     # The ID of a lost cluster whose repository this one takes over.
     replaces: ""
-    # With the fields of `image`. Default: docker.io/restic/restic:0.18.1.
+    # With the fields of `image`. Default: docker.io/restic/restic:0.19.1.
     image: {}
   # For the Job's pod.
   podLabels: {}

@@ -108,7 +108,7 @@ spec:
                 {{- end }}
             {{- if $restic.existingSecret }}
             {{- /* The defaults are here, because `helm upgrade --reuse-values` does not add new ones. */}}
-            {{- $image := merge (dict) ($restic.image | default dict) (dict "repository" "docker.io/restic/restic" "tag" "0.18.1") }}
+            {{- $image := merge (dict) ($restic.image | default dict) (dict "repository" "docker.io/restic/restic" "tag" "0.19.1") }}
             # restic is one static program, so it also runs in raftudp's image. As an init container,
             # this would stop the local backup too if its image can't be pulled.
             - name: restic

@@ -341,7 +341,7 @@ def test_global_values_reach_all_pods(repository: str) -> None:
     for pod in pod_templates(templated(*EVERYTHING, values, f"image.repository={repository}")):
         assert pod["spec"]["imagePullSecrets"] == [{"name": "registry"}, {"name": "mirror"}]
         images = {container["image"] for container in pod["spec"]["containers"]}
-        assert images - {"mirror.example/restic/restic:0.18.1"} == {
+        assert images - {"mirror.example/restic/restic:0.19.1"} == {
             "mirror.example/me/store:20250101"
         }
 
@@ -386,7 +386,7 @@ def test_restic_gets_its_address_and_the_global_registry() -> None:
     """Its image has a fixed version."""
     found = templated(*EVERYTHING, "global.imageRegistry=mirror.example")
     (pod,) = pod_templates([find(found, "CronJob", "a-raftudp-backup")])
-    assert pod["spec"]["containers"][1]["image"] == "mirror.example/restic/restic:0.18.1"
+    assert pod["spec"]["containers"][1]["image"] == "mirror.example/restic/restic:0.19.1"
     assert {"name": "RESTIC_REPOSITORY", "value": "s3:x"} in pod["spec"]["containers"][0]["env"]
 
 
@@ -395,7 +395,7 @@ def test_the_backup_starts_without_the_image_of_restic(tmp_path: Path) -> None:
     (pod,) = pod_templates([find(templated(*EVERYTHING), "CronJob", "a-raftudp-backup")])
     assert "initContainers" not in pod["spec"]
     backup, restic = pod["spec"]["containers"]
-    assert restic["image"] == "docker.io/restic/restic:0.18.1"
+    assert restic["image"] == "docker.io/restic/restic:0.19.1"
     script = backup["command"][-1].replace("/opt/restic", str(tmp_path))
     done = run("sh", "-ec", f'sleep() {{ :; }}; raftudp() {{ echo "$1"; exit; }}\n{script}')
     assert "backup.restic.image" in done.stdout and done.stdout.endswith("offsite-backup\n")
