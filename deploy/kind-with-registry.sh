@@ -69,7 +69,7 @@ case $state in
   *)
     doing="starting the registry $registry"
     docker run --detach --restart=always --publish "127.0.0.1:$port:5000" --network bridge \
-      --name "$registry" registry:2 >/dev/null
+      --name "$registry" registry:3 >/dev/null
     say "started the registry $registry at localhost:$port"
     ;;
 esac
