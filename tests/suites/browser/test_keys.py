@@ -223,6 +223,32 @@ def test_closing_the_editor_keeps_the_text(
     assert draft.is_hidden()
 
 
+def test_the_focus_outlives_a_draft_and_a_key(
+    page: Page, gateway: LocalGateway, client: Client
+) -> None:
+    """The button that opened the editor disappears with either. So does the notice about it."""
+    client.transact(put={"gone/a": "old", "gone/b": "old"})
+    open_folder(page, gateway, "gone/")
+    press(page, "Allow changes")
+    press(page, "a")
+    page.fill("#editor-value", "mine")
+    press(page, "Close")
+    expect(page.locator("#notice")).to_contain_text("Your text is kept")
+
+    press(page, "Continue editing")
+    assert page.locator("#notice").is_hidden()
+    discard(page)
+    expect(page.locator("#draft")).to_be_hidden()
+    assert page.evaluate("document.activeElement.id") == "keys-link"
+
+    press(page, "a")
+    press(page, "Close")
+    assert page.evaluate("document.activeElement.textContent") == "a"
+    client.delete("gone/a")
+    expect(page.locator("#keys button")).to_have_text(["b"])
+    assert page.evaluate("document.activeElement.textContent") == "gone/"
+
+
 def test_a_failed_save_sends_nobody_behind_the_editor(
     page: Page, gateway: LocalGateway, client: Client
 ) -> None:

@@ -7,6 +7,7 @@ const SYSTEM_PREFIX = "raftudp/";
 const SLOW_READ_MS = 500;
 const IF_ABSENT = { "If-None-Match": "*" };
 const READ_WAITS = "The read waits for a majority.";
+const TEXT_IS_KEPT = "Your text is kept, but not saved. To return to it, press “Continue editing”.";
 const SEE_PAGE = "To see what to do, close this editor. It keeps your text.";
 
 function timeLeft(seconds) {
@@ -88,7 +89,7 @@ class KeyEditor {
       return;
     }
     $("draft").hidden = false;
-    notify("Your text is kept, but not saved. To return to it, press “Continue editing”.");
+    notify(TEXT_IS_KEPT);
   }
 
   /** Resolves to whether the editor has no changed text, or the user gives it up. */
@@ -102,8 +103,12 @@ class KeyEditor {
 
   #end() {
     this.#edit = null;
-    $("draft").hidden = true;
     $("editor").close();
+    $("draft").hidden = true;
+
+    // The focus returns to the button that opened the editor, which may be gone.
+    const focused = document.activeElement;
+    if (focused === document.body || !focused.checkVisibility()) $("keys-link").focus({ preventScroll: true });
   }
 
   async create(prefix) {
@@ -171,6 +176,7 @@ class KeyEditor {
 
   #showDialog() {
     this.#openings += 1;
+    if ($("notice-text").textContent === TEXT_IS_KEPT) notify("");
     setText($("editor-error"), "");
     this.#updateFields();
     $("editor").showModal();

@@ -205,7 +205,9 @@ class Keys {
     setMessage($("keys-state"), this.#state || this.#count());
     if (this.#state) return;
     this.#elements = new Map([...this.listing.rows.keys()].sort().map((key) => [key, this.#rowElement(key)]));
+    const hadFocus = $("keys").matches(":focus-within");
     setChildren($("keys"), [...this.#elements.values()]);
+    if (hadFocus && !$("keys").matches(":focus-within")) $("path").lastChild.focus({ preventScroll: true });
     const digits = [...this.listing.rows.values()].map(({ revision = "" }) => String(revision).length);
     $("revision").style.setProperty("--digits", Math.max(0, ...digits));
   }
