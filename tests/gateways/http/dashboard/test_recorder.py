@@ -71,6 +71,15 @@ def test_silence_and_restarts(silent: list[int], uptime_s: int, expected: list[s
     assert roles(recorder)[-1] == "follower"
 
 
+def test_misses_count_only_in_a_row() -> None:
+    recorder = Recorder()
+    for second in (10, 12, 14):
+        answer(recorder, second)
+        silence(recorder, second + 1)
+
+    assert roles(recorder) == ["follower"]
+
+
 def test_an_answer_from_before_a_kill() -> None:
     """It is recorded after the kill, and does not mean that the server runs again."""
     recorder = Recorder()
