@@ -130,6 +130,27 @@ def test_only_lost_parts_are_sent_again():
     assert (len(sent), len(lost)) == (1_200, 200)
 
 
+@pytest.mark.parametrize(
+    ("round_trip_us", "wait_us", "is_outage"),
+    [(1_000, 200_000, False), (600_000, 2_000_000, False), (1_000, 4_000_000, True)],
+    ids=["busy receiver", "slow link", "outage"],
+)
+def test_the_duration_of_a_transfer_leaves_out_only_outages(
+    round_trip_us: int, wait_us: int, is_outage: bool
+):
+    """The first part is acknowledged after a round trip, and the second after a further wait."""
+    sender = PartSender(BODY_BYTES_MINIMUM)
+    message = sender.add(FIRST_TRANSFER, bytes(2 * PART_BYTES), 1)
+    assert len(parts_of(sender, 1)) == 2
+
+    now_us = 1 + round_trip_us
+    sender.acknowledge(PartsArrived((ArrivedParts(FIRST_TRANSFER, b"\x01"),)), now_us)
+    counted_us = sender.path.timeout_us if is_outage else wait_us
+    sender.acknowledge(PartsArrived((ArrivedParts(FIRST_TRANSFER, b"\x03"),)), now_us + wait_us)
+
+    assert message.duration_us == round_trip_us + counted_us
+
+
 def test_a_short_message_does_not_wait_for_a_long_one():
     """It arrives first, although it was added later."""
     arrived, _ = carry([bytes(500_000), bytes(3_000)], lambda _: False)
