@@ -104,6 +104,11 @@ def test_no_answer_is_wrong_after_random_changes(limits: HistoryLimits) -> None:
     assert (len(known) == len(expected)) == (limits is LONG)
     assert set(known.values()) == {True, False}
 
+    ends = {asked: finish(store.no_ttl_before(asked[0], b"z", asked[1])) for asked in expected}
+    for (start, revision), end in ends.items():
+        assert not any(expected[key, revision] for key in KEYS if start <= key < end)
+    assert any(start < end for (start, _), end in ends.items())
+
 
 def test_an_unchanged_key_needs_no_history() -> None:
     machine = new_machine(SHORT_HISTORY)
@@ -158,3 +163,17 @@ def test_a_change_during_the_search_is_found() -> None:
     execute(machine, Put(b"a", b""))
 
     assert finish(search) is True
+
+
+@pytest.mark.parametrize("later", [Put(b"a/2", b""), k.DeletePrefix(b"a/"), Put(b"b", b"")])
+def test_the_range_without_times_ends_at_the_first_key_that_had_one(later: Operation) -> None:
+    machine = new_machine()
+    store = machine.store
+    execute(machine, Put(b"a/1", b""), timed(b"a/2"), timed(b"a/3"))
+    revision = store.revision
+    assert finish(store.no_ttl_before(b"a/1", b"z", revision - 2)) == b"a/2"
+
+    execute(machine, later)
+
+    assert finish(store.no_ttl_before(b"a/1", b"z", revision)) == b"a/2"
+    assert finish(store.no_ttl_before(b"a/4", b"z", revision)) == b"z"

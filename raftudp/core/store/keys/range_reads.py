@@ -240,6 +240,8 @@ def _count_at(store: KeyValueStore, start: bytes, end: bytes, place: Place) -> S
     work = 0
     position = history.changes.end
     if place.after < store.changed_at:
+        # A count that succeeds tells the shell that a deletion can be undone.
+        yield from store.count_deleted_ranges()
         position = history.position_of(place)
 
     while position < history.changes.end:
