@@ -1,6 +1,7 @@
 """A key that a file marks as expiring is imported only with `--permanent`."""
 
 from pathlib import Path
+from unittest.mock import ANY
 
 import pytest
 
@@ -114,7 +115,7 @@ def test_skipped_keys_are_listed_and_counted(client: Client, capsys: Captured) -
 
     counts = {"added": 1, "changed": 0, "unchanged": 0, "skipped": 1}
     assert printed_json(capsys, client, f"{line} --yes") == [
-        {"operation": "import", "file": "keys", **counts, "outcome": "done"}
+        {"operation": "import", "file": "keys", **counts, "undo": ANY, "outcome": "done"}
     ]
 
 

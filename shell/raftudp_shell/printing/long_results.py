@@ -42,17 +42,20 @@ class KeyPages:
         *,
         server: str | None = None,
         is_one_moment: bool = True,
+        has_hidden: bool = False,
     ) -> None:
         """Read the first page.
 
         With `is_one_moment`, later pages are read at the same revision. Otherwise each page is read
-        at the current revision, so the servers need not keep older values.
+        at the current revision, so the servers need not keep older values. `has_hidden` includes
+        all system keys, for a caller that prints no values.
         """
         self._client = client
         self._prefix = prefix
         self._server = server
         self._first = client.read_page(prefix, revision=revision, server=server)
         self._is_one_moment = is_one_moment
+        self._has_hidden = has_hidden
         self.revision: Final = self._first.revision
 
     def __iter__(self) -> Iterator[Item]:
@@ -60,7 +63,11 @@ class KeyPages:
         cursor = ListCursor(is_one_moment=self._is_one_moment)
         cursor.advance(page)
         while True:
-            yield from (item for item in page.items if not is_hidden(item.key, self._prefix))
+            if self._has_hidden:
+                yield from page.items
+            else:
+                yield from (item for item in page.items if not is_hidden(item.key, self._prefix))
+
             if not cursor.more:
                 return
             page = self._next_page(cursor)

@@ -15,7 +15,7 @@ from raftudp.client.queues.queue_keys import job_claimed_by
 from raftudp.core.store.keys.items import Item
 from raftudp.limits import KEY_MEMORY_BYTES, KIB, LOCK_PREFIX, LONG_PAGE_BYTES, LONG_PAGE_ITEMS
 from raftudp.operations.administration.change_counts import ChangeCount
-from raftudp_shell.parsing.texts import counted, text_of
+from raftudp_shell.parsing.texts import bytes_of, counted, text_of
 from raftudp_shell.printing.reserved_keys import is_protected
 from raftudp_shell.running.key_files.file_warnings import shown_name
 
@@ -54,11 +54,21 @@ class SomeKeys:
 
     count: int = 0
     first: bytes = b""
+    last: bytes = b""
 
     def add(self, key: bytes) -> None:
         """Count the next key."""
         self.count += 1
         self.first = self.first or key
+        self.last = key
+
+    @property
+    def common_prefix(self) -> bytes:
+        """The longest prefix of whole characters that all keys have, if they came in order."""
+        shared = text_of(self.first)
+        while not self.last.startswith(bytes_of(shared)):
+            shared = shared[:-1]
+        return bytes_of(shared)
 
     def __str__(self) -> str:
         return f"{counted(self.count)}, such as {shown_name(text_of(self.first))}"
@@ -76,6 +86,8 @@ class ImportPlan:
     """The number of locks and system keys in the file that are skipped without --system."""
     skipped: SomeKeys = field(default_factory=SomeKeys)
     """The count, with an example, of the keys that --skip-expiring leaves out."""
+    written: SomeKeys = field(default_factory=SomeKeys)
+    """The keys that are added or changed."""
     added: ChangeCount = field(default_factory=lambda: ChangeCount("add"))
     changed: ChangeCount = field(default_factory=lambda: ChangeCount("change"))
     expiring: SomeKeys = field(default_factory=SomeKeys)
@@ -176,6 +188,7 @@ class _Comparison:
         return job_key is not None and self._client.get(job_key) is not None
 
     def _count_write(self, one: _FileKey, expiring: set[bytes]) -> None:
+        self._plan.written.add(one.key)
         if one.present is None:
             self._plan.added.add(one.key)
         else:

@@ -17,9 +17,16 @@ from raftudp.limits import KEY_MEMORY_BYTES, KIB, MIB
 
 _BATCH_BYTES: Final = 256 * KIB
 _FILTER_BYTES: Final = 2 * MIB
-_TABLES: Final = """
+NO_ROOM: Final = (
+    "its keys can't be kept in a temporary file ({error}). Set TMPDIR to a directory with more"
+    " room: see raftudp/docs/reference/file-formats.md#large-files"
+)
+"""The explanation of a `sqlite3.Error`, for `str.format`."""
+_SETTINGS: Final = """
     PRAGMA journal_mode = OFF;
     PRAGMA cache_size = -8192;  -- KiB
+"""
+_TABLES: Final = """
     CREATE TABLE wanted (key BLOB PRIMARY KEY, value BLOB);  -- a skipped key has no value
     CREATE INDEX skipped ON wanted (key) WHERE value IS NULL;
     CREATE TABLE changes (number INTEGER, growth INTEGER, present BLOB);
@@ -125,8 +132,15 @@ class StagedKeys:
 
 @contextmanager
 def staged_keys(prefix: bytes) -> Iterator[StagedKeys]:
-    """Provide an empty `StagedKeys` for the `with` block. Its database stays in memory if no
-    temporary directory can be written.
+    """Provide an empty `StagedKeys` for the `with` block."""
+    with temporary_database() as database:
+        yield StagedKeys(database, prefix)
+
+
+@contextmanager
+def temporary_database() -> Iterator[sqlite3.Connection]:
+    """Provide an empty database for the `with` block. It stays in memory if no temporary directory
+    can be written.
     """
     try:
         tempfile.gettempdir()
@@ -135,4 +149,5 @@ def staged_keys(prefix: bytes) -> Iterator[StagedKeys]:
     else:
         name = ""
     with closing(sqlite3.connect(name, isolation_level=None)) as database:
-        yield StagedKeys(database, prefix)
+        database.executescript(_SETTINGS)
+        yield database

@@ -2,10 +2,7 @@
 
 from collections.abc import Iterator
 
-from raftudp.client.client_base import keyspace_of
-from raftudp.client.coroutines import blocking
 from raftudp.client.requests import ConditionalChange
-from raftudp.errors import NotDone
 from raftudp_shell.parsing.texts import counted
 from raftudp_shell.printing.command_results import (
     CommandOutcome,
@@ -16,7 +13,8 @@ from raftudp_shell.printing.command_results import (
 from raftudp_shell.printing.long_results import KeyPages
 from raftudp_shell.printing.reserved_keys import is_protected
 from raftudp_shell.running.context import CommandContext
-from raftudp_shell.running.many_changes import summary
+from raftudp_shell.running.many_changes import require_same_data, summary
+from raftudp_shell.running.undo import undo_of
 
 
 def delete_prefix(context: CommandContext, prefix: bytes, *, is_confirmed: bool) -> CommandResult:
@@ -30,26 +28,25 @@ def delete_prefix(context: CommandContext, prefix: bytes, *, is_confirmed: bool)
     if has_keys and not is_confirmed and (context.ask is not None or not prefix):
         head = "This will change the cluster:" if prefix else "An empty prefix means all keys:"
         preview = summary(head, _deletions(pages, prefix))
-        _require_same_data(context, pages.revision)
+        require_same_data(context, pages.revision)
         context.confirm(preview, None, is_given=False)
-        _require_same_data(context, pages.revision)
-
-    deleted: int | None = 0
-    if has_keys:
-        deleted = context.client.delete_prefix(prefix, timeout=context.timeout_s).deleted
+        require_same_data(context, pages.revision)
 
     fields = submit_fields(Operation.DELETE, prefix, None, None, CommandOutcome.DONE)
+    fields |= {"found": False, "deleted": 0, "undo": None}
+    if not has_keys:
+        return CommandResult(f"done: {counted(0)} deleted", [fields])
+
+    deleted, revision = context.client.delete_prefix(prefix, timeout=context.timeout_s)
     fields |= {"found": deleted != 0, "deleted": deleted}
     keys = "the keys were" if deleted is None else counted(deleted)
-    return CommandResult(f"done: {keys} deleted", [fields])
+    result = CommandResult(f"done: {keys} deleted", [fields])
+    if deleted == 0 or is_protected(prefix, b""):  # a revert leaves locks and tokens alone
+        return result
 
-
-def _require_same_data(context: CommandContext, since: int) -> None:
-    if blocking(keyspace_of(context.client).was_replaced(since, timeout=context.timeout_s)):
-        raise NotDone(
-            "nothing was deleted: the cluster was restored or recovered during the preview. Run the"
-            " command again"
-        )
+    undo = undo_of(context, prefix, revision - 1, revision)
+    fields["undo"] = undo.arguments
+    return result._replace(hint=undo.advice)
 
 
 def _deletions(pages: KeyPages, prefix: bytes) -> Iterator[ConditionalChange]:

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from raftudp.client.inspection.data_use import DataUse, data_use
-from raftudp.client.inspection.json_fields import JsonObject, text_or_base64
+from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.common.sizes import size_text
 from raftudp.common.sqlite import NO_SQLITE, has_sqlite
 from raftudp.common.user_text import decode_chunks, is_encoding
@@ -23,15 +23,13 @@ from raftudp.limits import (
 from raftudp.operations.administration.backup_file import FIRST_BYTES
 from raftudp_shell.parsing.arguments import CommandCall, WrongUsage
 from raftudp_shell.parsing.command_lines import ENCODING_ADVICE
-from raftudp_shell.parsing.texts import bytes_of, counted, text_of, visible
+from raftudp_shell.parsing.texts import bytes_of, counted
 from raftudp_shell.parsing.words import quoted
 from raftudp_shell.printing.command_results import (
     CommandOutcome,
     CommandResult,
     FailedCommand,
-    LongResult,
 )
-from raftudp_shell.printing.long_results import joined, with_items
 from raftudp_shell.printing.reserved_keys import is_protected
 from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.import_plan import ImportPlan, SomeKeys, plan_import
@@ -39,7 +37,13 @@ from raftudp_shell.running.key_files.file_warnings import KeyFile
 from raftudp_shell.running.key_files.format_names import FileFormat
 from raftudp_shell.running.key_files.formats import IMPORT_FORMATS, check_format, read_keys
 from raftudp_shell.running.key_files.other_formats import binary_format, looks_binary
-from raftudp_shell.running.many_changes import make_changes, summary_of_counts
+from raftudp_shell.running.many_changes import (
+    dry_run_of,
+    make_changes,
+    state_listing,
+    summary_of_counts,
+)
+from raftudp_shell.running.undo import write_with_undo
 from raftudp_shell.running.value_files import STANDARD_INPUT, read_chunks
 
 if TYPE_CHECKING:
@@ -77,7 +81,7 @@ def run(
         raise NotDone(f"nothing was imported from {source}: {NO_SQLITE}")
     import sqlite3  # only after that check
 
-    from raftudp_shell.running.staged_keys import staged_keys  # likewise
+    from raftudp_shell.running.staged_keys import NO_ROOM, staged_keys  # likewise
 
     marked = SomeKeys()
 
@@ -104,11 +108,8 @@ def run(
                 is_confirmed=yes and permanent,
             )
         except sqlite3.Error as error:
-            raise NotDone(
-                f"nothing was imported from {source}: its keys can't be kept in a temporary file"
-                f" ({error}). Set TMPDIR to a directory with more room: see"
-                " raftudp/docs/reference/file-formats.md#large-files"
-            ) from None
+            reason = NO_ROOM.format(error=error)
+            raise NotDone(f"nothing was imported from {source}: {reason}") from None
         except MemoryError:
             raise NotDone(
                 f"nothing was imported from {source}: this process has too little memory for it."
@@ -161,12 +162,13 @@ def _import(
         "file": file,
         **counts,
         "skipped": plan.skipped.count,
+        "undo": None,
+        "outcome": CommandOutcome.NOT_DONE if dry_run else CommandOutcome.DONE,
     }
+    objects = [fields]
     if dry_run:
-        context.show(_listing(staged, {**fields, "outcome": CommandOutcome.NOT_DONE}))
+        context.show(state_listing(partial(_states, staged), fields))
         objects = []
-    else:
-        objects = [{**fields, "outcome": CommandOutcome.DONE}]
 
     if not added + changed:
         known = ", which the cluster has already" if keys else ""
@@ -190,19 +192,16 @@ def _import(
         if context.shows_routine or plan.locks.count:  # the preview warns about locks
             context.say(preview)
     context.confirm(preview, None, is_given=yes)
-    for is_growing in steps:
-        count = staged.count(is_growing=is_growing)
-        make_changes(context, staged.changes(is_growing=is_growing), count)
 
+    def write() -> None:
+        for is_growing in steps:
+            count = staged.count(is_growing=is_growing)
+            make_changes(context, staged.changes(is_growing=is_growing), count)
+
+    undo = write_with_undo(context, plan.written.common_prefix, write)
+    fields["undo"] = undo.arguments
     text = ", ".join(f"{count:,} {name}" for name, count in counts.items())
-    return CommandResult(f"done: {text}", objects)
-
-
-def _listing(staged: StagedKeys, fields: JsonObject) -> LongResult:
-    """List each key of a dry run with its state. It shows no values, which may be secret."""
-    lines = (f"{state:8} {visible(text_of(key))}\n" for key, state in _states(staged))
-    items = ({"key": text_or_base64(key), "state": state} for key, state in _states(staged))
-    return LongResult(lambda _: joined(lines), with_items(fields, items, {}))
+    return CommandResult(f"done: {text}", objects, hint=undo.advice)
 
 
 def _states(staged: StagedKeys) -> Iterator[tuple[bytes, str]]:
@@ -349,11 +348,7 @@ def _data_use(context: CommandContext) -> DataUse | None:
 
 def command_to_check(call: CommandCall) -> str:
     """Return the command with which the user can check whether an interrupted change was made."""
-    given = [each for each in call.command.options if each.keyword in call.options]
-    options = [
-        f"{each.name}={call.options[each.keyword]}" if each.value else each.name for each in given
-    ]
-    return " ".join(map(quoted, ("import", *call.values, *options, "--dry-run")))
+    return dry_run_of(call, quoted(call.values[0]))
 
 
 def failed_fields(failed: FailedCommand) -> JsonObject:
@@ -363,6 +358,7 @@ def failed_fields(failed: FailedCommand) -> JsonObject:
         "file": failed.argument(0),
         **dict.fromkeys(_COUNTS),
         "skipped": None,
+        "undo": None,
         "outcome": failed.outcome,
     }
 

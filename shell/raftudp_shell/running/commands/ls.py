@@ -28,7 +28,7 @@ from raftudp_shell.printing.long_results import (
 from raftudp_shell.printing.reserved_keys import check_printable, is_hidden
 from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.key_hints import star_hint
-from raftudp_shell.running.listed_expiry import batches, expiry_at
+from raftudp_shell.running.listed_expiry import batches, expiry_at, item_bytes
 
 
 def run(
@@ -64,7 +64,7 @@ def run(
         objects = ({"key" if keys else "value": text_or_base64(each)} for each in column)
         context.show(LongResult(lambda _: lines, with_items(fields, objects, outcome), is_raw=True))
     elif details:
-        marked = _with_expiry(context, start, items)
+        marked = _with_expiry(context, items)
         texts = partial(item_texts, start, marked, revision=items.revision, has_details=True)
         detailed = (full_fields(item) | {"expires": item.expires} for item in marked)
         context.show(LongResult(texts, with_items(fields, detailed, outcome)))
@@ -77,10 +77,10 @@ def run(
     return CommandResult(hint=star or note)
 
 
-def _with_expiry(context: CommandContext, prefix: bytes, pages: KeyPages) -> Iterator[Item]:
+def _with_expiry(context: CommandContext, pages: KeyPages) -> Iterator[Item]:
     """Yield the items of `pages`, each with `Item.expires` as it was at their revision."""
-    for batch in batches(pages):
-        expires = expiry_at(context.client, prefix, batch, pages.revision)
+    for batch in batches(pages, item_bytes):
+        expires = expiry_at(context.client, batch, pages.revision)
         for item in batch:
             item.expires = expires[item.key]
             yield item

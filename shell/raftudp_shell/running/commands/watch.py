@@ -4,8 +4,7 @@ from collections.abc import Iterable, Sequence
 from itertools import chain
 
 from raftudp.client.inspection.json_fields import JsonObject, change_fields
-from raftudp.client.keys.watches import Position
-from raftudp.client.results import Change, Listing
+from raftudp.client.results import Change
 from raftudp_shell.parsing.arguments import WrongUsage
 from raftudp_shell.parsing.texts import bytes_of, revision_note, shown_value, text_of, visible
 from raftudp_shell.printing.command_results import CommandResult, FailedCommand, LongResult
@@ -13,6 +12,7 @@ from raftudp_shell.printing.long_results import joined, json_lines
 from raftudp_shell.printing.reserved_keys import check_printable, is_hidden
 from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.key_hints import star_hint
+from raftudp_shell.running.past_changes import watch_position
 
 
 def run(
@@ -56,14 +56,6 @@ def run(
                 if not left:
                     break
     return CommandResult()
-
-
-def watch_position(page: Listing, revision: int) -> str:
-    """Return the position from which a watch continues after `revision`, in the cluster of
-    `page`.
-    """
-    assert page.cluster is not None, "only a member of a cluster answers"
-    return str(Position(page.cluster, revision))
 
 
 def _without_hidden(changes: Iterable[Change], prefix: bytes) -> list[Change]:
