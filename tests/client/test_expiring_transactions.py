@@ -147,7 +147,7 @@ async def test_only_different_times_need_the_next_level(new_client: Connect) -> 
         ({"timeout": -1}, "timeout is a number"),
         ({"ttl": "60"}, "ttl is a number"),
         ({"put": {"a": {"size": 1}}}, "`view.encode(value)`"),
-        ({"expect": {"a": {"size": 1}}}, "`view.encode(value)`"),
+        ({"expect": {"a": {"size": 1}}}, "expect `item.revision`"),
     ],
 )
 async def test_a_wrong_argument_is_refused(new_client: Connect, options: Any, text: str) -> None:

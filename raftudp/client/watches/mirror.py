@@ -519,8 +519,9 @@ class Mirror(ThreadMirror[bytes, bytes]):
     Keys include the prefix, and may be given as text. For short keys, use `TypedView.mirror`.
 
     `copy`, `keys`, `values` and `items` show all changes of a transaction or none. `dict(mirror)`
-    and `**mirror` do not. If no replica answers, the last contents stay, and `age` grows. In a
-    forked process, the first read starts the mirror again, and waits for its contents.
+    and `**mirror` do not, and neither do two mirrors together. If no replica answers, the last
+    contents stay, and `age` grows. In a forked process, the first read starts the mirror again, and
+    waits for its contents.
     """
 
     def __init__(

@@ -198,6 +198,49 @@ def test_encode_has_the_checks_of_put(client: Any, kind: Any, value: Any, proble
         client.view("v/", kind).encode(value)
 
 
+@tries(TypedView="decode")
+def test_decode_returns_what_get_does(client: Any, other: Client, done: Any) -> None:
+    for kind, value in ((User, User("Ada")), (Order, ORDER), (Level, Level.INFO), (bytes, b"\xff")):
+        view = client.view("v/", kind)
+        done(view.put("a", value))
+
+        assert view.decode(other.get("v/a").value) == value
+
+
+def test_a_decoded_item_is_replaced_at_its_revision(client: Any, other: Client, done: Any) -> None:
+    """The stored bytes are not those of `encode`, and the unknown field is dropped."""
+    other.put("users/ada", '{"name": "Ada", "blocked": true}')
+    users = client.view("users/", User)
+    item = done(client.get("users/ada"))
+    user = users.decode(item.value)
+    put = {item.key: users.encode(replace(user, visits=1))}
+
+    assert not done(client.transact(expect={item.key: users.encode(user)}, put=put))
+    assert done(client.transact(expect={item.key: item.revision}, put=put))
+    assert other.get("users/ada").value == b'{"name":"Ada","visits":1}'
+
+
+@pytest.mark.parametrize(
+    ("kind", "data", "problem"),
+    [(User, b'{"name": 5}', r"\$\.name"), (User, b"Ada", "Write JSON"), (str, b"\xff", "utf-8")],
+)
+def test_decode_has_the_checks_of_get(client: Any, kind: Any, data: bytes, problem: str) -> None:
+    with pytest.raises(InvalidValue, match=f"prefix 'v/' does not fit .*{problem}") as raised:
+        client.view("v/", kind).decode(data)
+
+    assert raised.value.key == b"v/"
+
+
+def test_decode_takes_only_bytes(other: Client) -> None:
+    """Also in a view of bytes, which would return any argument as it is."""
+    other.put("v/a", "1")
+    view = other.view("v/", bytes)
+
+    for wrong, name in ((other.get("v/a"), "Item"), (None, "NoneType"), ("a", "str")):
+        with pytest.raises(InvalidRequest, match=f"`item.value`, not {name}"):
+            view.decode(wrong)
+
+
 @tries(TypedView="renew")
 def test_a_view_renews_a_key_by_its_name(client: Any, other: Client, done: Any) -> None:
     users = client.view("users/", User)

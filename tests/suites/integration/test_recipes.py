@@ -39,7 +39,7 @@ def test_the_pages_need_no_internal_terms() -> None:
     """And this file knows each of their recipes."""
     for recipe in RECIPES.values():
         assert not re.findall("(?i)marker|epoch|session", recipe.page.read_text()), recipe.page
-    assert len(RECIPES) == 19
+    assert len(RECIPES) == 21
 
 
 def test_the_nightly_job_is_repeated_until_it_is_done(
@@ -129,6 +129,25 @@ def test_a_bad_setting_is_ignored(start: Start) -> None:
     for command in block("guides/python/watches.md", "raftudp put").text.splitlines():
         assert start(command).wait() == 0
     shop.expect("(?s)does not fit.*limit is 5")
+
+
+def test_an_agent_never_goes_back_during_a_promotion(start: Start, client: Client) -> None:
+    """The values are typed with spaces, as a person does."""
+    agent = start("python agent.py web-1")
+    agent.expect("no version")
+    client.put("fleet/stable", '{"version": "1.0"}')
+    agent.expect("run 1.0")
+    assert start(block("guides/python/transactions.md", "put fleet/canary").text).wait() == 0
+    agent.expect("run 2.0")
+
+    start("python promote.py").expect("promoted 2.0")
+    agent.expect("run 2.0", 2)
+    start("python promote.py").expect("no canary")
+    client.put("fleet/stable", "{")
+    agent.expect("does not fit")
+
+    assert re.findall("run (.*)", agent.output) == ["1.0", "2.0", "2.0"]
+    assert "Traceback" not in agent.output
 
 
 @pytest.mark.parametrize(("option", "imports"), [("", 3), ("--preload", 1)])

@@ -103,6 +103,8 @@ async def use(client: Client, other: AsyncClient) -> None:
     assert_type(other.view("v/", Literal["on", "off"]), AsyncTypedView[Literal["on", "off"]])
     assert_type(other.queue("q/", int | None), AsyncJobQueue[int | None])
     assert_type(numbers.get("a"), int | None)
+    assert_type(numbers.decode(b"1"), int)
+    assert_type(lists.decode(b"[]"), list[str])
     assert_type(numbers.update("a", lambda old: (old or 0) + 1), int)
     assert_type(numbers.update("a", lambda old: old), int | None)
     assert_type(numbers.mirror().get("a", 0), int)
