@@ -43,12 +43,14 @@ class KeyPages:
         server: str | None = None,
         is_one_moment: bool = True,
         has_hidden: bool = False,
+        page_share: float = 1,
     ) -> None:
         """Read the first page.
 
         With `is_one_moment`, later pages are read at the same revision. Otherwise each page is read
         at the current revision, so the servers need not keep older values. `has_hidden` includes
-        all system keys, for a caller that prints no values.
+        all system keys, for a caller that prints no values. `page_share` reduces the size of the
+        later pages, and so the memory.
         """
         self._client = client
         self._prefix = prefix
@@ -56,6 +58,8 @@ class KeyPages:
         self._first = client.read_page(prefix, revision=revision, server=server)
         self._is_one_moment = is_one_moment
         self._has_hidden = has_hidden
+        self._page_items = round(LONG_PAGE_ITEMS * page_share)
+        self._page_bytes = round(LONG_PAGE_BYTES * page_share)
         self.revision: Final = self._first.revision
 
     def __iter__(self) -> Iterator[Item]:
@@ -78,12 +82,12 @@ class KeyPages:
             page = self._client.read_page(
                 self._prefix,
                 cursor.after,
-                limit=LONG_PAGE_ITEMS,
-                size_bytes=LONG_PAGE_BYTES,
+                limit=self._page_items,
+                size_bytes=self._page_bytes,
                 revision=cursor.revision,
                 server=self._server,
             )
-            cursor.advance(page, LONG_PAGE_ITEMS)
+            cursor.advance(page, self._page_items)
         except Compacted as error:
             raise Compacted(
                 f"incomplete: so many keys have changed since revision {self.revision} that the"

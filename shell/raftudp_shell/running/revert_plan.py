@@ -21,6 +21,11 @@ if TYPE_CHECKING:
     from raftudp.client.blocking_client import Client
     from raftudp_shell.running.staged_reverts import StagedReverts
 
+_PAGE_SHARE: Final = 1 / 8
+"""The size of a page, as a share of the usual one. Two lists are read at the same time, and should
+take no more memory than an import does.
+"""
+
 
 class Reversal(NamedTuple):
     """What the user has asked `revert --prefix` to do."""
@@ -112,8 +117,8 @@ def plan_revert(client: Client, reversal: Reversal, staged: StagedReverts) -> Re
     Compacted or ChangesLost if the history does not reach back far enough.
     """
     prefix = reversal.prefix
-    earlier = KeyPages(client, prefix, reversal.revision, has_hidden=True)
-    later = KeyPages(client, prefix, reversal.until, has_hidden=True)
+    earlier = KeyPages(client, prefix, reversal.revision, has_hidden=True, page_share=_PAGE_SHARE)
+    later = KeyPages(client, prefix, reversal.until, has_hidden=True, page_share=_PAGE_SHARE)
 
     compared_at = later.revision
     if reversal.until is not None:
