@@ -104,6 +104,8 @@ def _candidates(measured: Measurements) -> Iterator[_Candidate]:
     yield "elections", recent.elections
     yield "election_ago_us", recent.election_ago_us
     yield "block_paths", paths.with_blocks
+    if followers.with_blocks is not None:
+        yield "followers_with_blocks", _bit_mask(followers.with_blocks) or 0
 
 
 def _restore_figures(restore: RestoreReport) -> Iterator[_Candidate]:
@@ -256,11 +258,13 @@ def _followers(figures: Mapping[str, int]) -> Followers:
     while losses and losses[-1] is None:
         losses.pop()
 
+    block_mask = figures.get("followers_with_blocks")
     return Followers(
         losses=tuple(losses),
         lossy=_set_bits(figures.get("followers_lossy", 0)),
         behind=_set_bits(figures.get("followers_behind", 0)),
         lag_bytes=figures.get("lag_bytes"),
+        with_blocks=None if block_mask is None else _set_bits(block_mask),
     )
 
 

@@ -65,6 +65,12 @@ class Followers(NamedTuple):
     """The positions of the followers that have lacked a committed entry for `BEHIND_US`."""
     lag_bytes: int | None = None
     """The bytes of log that the slowest follower lacks, if they exceed `LAG_BYTES_MAXIMUM`."""
+    with_blocks: tuple[int, ...] | None = None
+    """The positions of the followers to which the leader sends blocks; None if not reported."""
+
+    def gets_blocks_at(self, position: int) -> bool | None:
+        """Return whether one follower gets blocks, or None if that is not reported."""
+        return None if self.with_blocks is None else position in self.with_blocks
 
     def loss_at(self, position: int) -> float | None:
         """Return the share of lost messages for one follower, or None if it is not reported."""

@@ -152,6 +152,8 @@ def test_each_measurement_arrives(field: str) -> None:
         (Measurements(pause_us=0), (("pause_us", 0),)),
         (Measurements(stop_left_s=0), (("stop_left_s", 0),)),
         (Measurements(has_refused_write=True), (("data_full", 1),)),
+        (Measurements(followers=Followers(with_blocks=())), (("followers_with_blocks", 0),)),
+        (Measurements(followers=Followers(with_blocks=(1,))), (("followers_with_blocks", 2),)),
         (Measurements(lost_writes=LostWrites(None)), (("writes_lost:", 1),)),
         (Measurements(machine=ReportedMachine()), (("machine:", 0),)),
         (

@@ -20,7 +20,7 @@ from tests.shell.running import Captured, failing, printed_json
 STATUS_FIELDS = [
     *("name", "role", "term", "leader", "commit_index", "last_applied", "last_log_index"),
     *("incarnation", "cluster_id", "epoch", "durability", "state", "uptime_s", "membership"),
-    "version",
+    *("version", "level"),
 ]
 DATA_FIELDS = ["keys", "data_bytes", "data_memory_bytes", "data_bytes_maximum"]
 SUBMIT_FIELDS = ["operation", "key", "value", "revision", "outcome"]
@@ -56,6 +56,7 @@ def test_status_has_one_object_for_each_server(capsys: Captured) -> None:
         "rtt_ms": 0.25,
         "last_heard_ms": 12.5,
         "loss": None,
+        "blocks": None,
     }
 
 

@@ -11,6 +11,7 @@ from raftudp import Client
 from raftudp.common.durations import duration_text
 from raftudp.core.store.keys.items import Item
 from raftudp.diagnosis.evidence import Evidence
+from raftudp.formats.wire.admin_messages import DiagnosisAnswer, Figure
 from raftudp.formats.wire.client_messages import Follower
 from raftudp.version import __version__
 from raftudp_shell.parsing import command_table
@@ -100,10 +101,21 @@ def test_status_of_one_server(capsys: Captured) -> None:
         ss-1    127.0.0.1:6001  73732d312e312e302e2e2e2e2e2e2e2e
         ss-2    127.0.0.1:6002  73732d322e312e302e2e2e2e2e2e2e2e
 
-        FOLLOWER  MATCH  LAG     RTT    HEARD  LOSS
-        ss-1          4    0  0.2 ms  12.5 ms     -
-        ss-2          4    0  0.2 ms  12.5 ms     -
+        FOLLOWER  MATCH  LAG     RTT    HEARD  LOSS  BLOCKS
+        ss-1          4    0  0.2 ms  12.5 ms     -       -
+        ss-2          4    0  0.2 ms  12.5 ms     -       -
     """)
+
+
+def test_details_show_the_level_and_who_gets_blocks(capsys: Captured) -> None:
+    followers = [Follower(name, 4, 0, 250, 12_500) for name in ("ss-1", "ss-2")]
+    figures = (Figure("level", 12), Figure("followers_with_blocks", 0b10))
+    cluster = three_replicas(followers=followers)
+    change_answers(cluster, "ss-0", DiagnosisAnswer, figures=figures)
+
+    lines = printed(capsys, cluster, "status ss-0").splitlines()
+    assert "feature level   12" in lines
+    assert [line.split()[-1] for line in lines if "12.5 ms" in line] == ["no", "yes"]
 
 
 @pytest.mark.parametrize("line", ["status", "status ss-1"])

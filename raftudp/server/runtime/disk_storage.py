@@ -13,7 +13,7 @@ from raftudp.core.consensus.log import entry_sizes
 from raftudp.core.consensus.outputs import Outputs
 from raftudp.core.consensus.vocabulary import Entry, Index, ServerId
 from raftudp.core.store.state_machine import ReplicatedState
-from raftudp.errors import ConfigurationError, StorageError
+from raftudp.errors import ConfigurationError, DamageError, StorageError
 from raftudp.formats.wire.replica_states import DISK, Durability
 from raftudp.limits import (
     DISK_ENTRY_COST_BYTES,
@@ -22,7 +22,9 @@ from raftudp.limits import (
     SNAPSHOT_LOG_WORK,
 )
 from raftudp.system.disk.data_directory import DataDirectory
+from raftudp.system.disk.files import ReadOnlyFiles
 from raftudp.system.disk.log_records import writing_of
+from raftudp.system.disk.manifest import read_manifest
 from raftudp.system.disk.recovery import Recovery, StoredInstance, recover
 from raftudp.system.disk.snapshot_file import snapshot_name
 from raftudp.system.disk.writer import DiskWriter, SnapshotFileStream
@@ -234,6 +236,20 @@ class OpenedDisk(NamedTuple):
     directory: DataDirectory
     recovery: Recovery
     storage: DiskStorage
+
+
+def level_on_disk(path: Path) -> int | None:
+    """Return the feature level that a data directory records, without reading its log. None if it
+    records none, or can't be read.
+    """
+    try:
+        manifest = read_manifest(ReadOnlyFiles(path))
+    except ConfigurationError, DamageError, OSError:
+        return None  # `open_disk` creates the directory, or reports the problem
+
+    if manifest is None:
+        return None
+    return manifest.level or None
 
 
 def open_disk(

@@ -22,7 +22,7 @@ from raftudp.timeline.merged_logs.prefixes import PrefixRemover
 NO_TIME: Final = datetime.min.replace(tzinfo=UTC)
 LEVELS: Final = ("debug", "info", *WARNINGS)
 DURATION: Final = re.compile(r"\b(\d{1,12}) ms\b")
-_AUDIT_EVENT: Final = "audit"
+_NEVER_FOLDED: Final = ("audit", "admin_action")
 _FIRST_DETAIL: Final = re.compile(r" \w+=")
 
 
@@ -140,7 +140,7 @@ def _json_record(text: str) -> _Record | None:
         return None
 
     level = str(fields.get("level", "")) or None
-    if level is None or fields["event"] == _AUDIT_EVENT:
+    if level is None or fields["event"] in _NEVER_FOLDED:
         return _Record(fields, level)
     return _Record(fields, level, sentence=str(fields.get("message", "")) or None)
 

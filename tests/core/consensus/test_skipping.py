@@ -39,7 +39,7 @@ def test_the_leader_skips_without_waiting_for_all_members() -> None:
     index = one.state.log.last_index
     one.acknowledge("b", level=SKIPS)
     one.give(EntriesApplied(index - 1, has_failed=True), SkipRequested("token", index))
-    assert one.last.proposals == [Proposal("token", Refusal.NOT_READY)]
+    assert one.last.proposals == [Proposal("token", Refusal.NOT_READY, index=5, term=2)]
     assert [entry.data for entry in one.last.entries] == [Skip(index)]
     one.wait(one.state.configuration.heartbeat_ms)
     assert one.state.commit_index == index

@@ -14,6 +14,7 @@ import pytest
 from raftudp import Client, ClientError, __version__
 from raftudp.core.store.commands import Put
 from raftudp.core.store.keys.commands import Compare, PutKey, Relation, Target, Txn
+from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import SECTOR_BYTES, SNAPSHOT_LOG_WORK
 from raftudp.system.disk.sectors import to_sectors
 from tests.child_programs import run_program
@@ -128,6 +129,7 @@ def test_the_first_log_line_has_the_version_and_the_settings(tmp_path: Path) -> 
     for first in (lines[0], lines[before]):
         assert (first["event"], first["durability"]) == ("started", "disk")
         assert first["version"] == __version__
+    assert (lines[0]["feature_level"], lines[before]["feature_level"]) == (None, LEVEL_SUPPORTED)
 
 
 def test_a_whole_cluster_comes_back_by_itself_as_it_was(tmp_path: Path) -> None:

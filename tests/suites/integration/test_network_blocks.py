@@ -47,6 +47,7 @@ def test_blocks_begin_and_loss_ends_them(tmp_path: Path) -> None:
         leader = work_until(3)
         status = json.loads(python_of(NEW, cluster, "-m", "raftudp", "status", leader, "--json"))
         assert status["block_paths"] >= 1
+        assert any(follower["blocks"] for follower in status["followers"])
 
         cluster.blow(replace(ETHERNET, loss=0.05))
         work_until(0)

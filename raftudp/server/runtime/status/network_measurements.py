@@ -19,16 +19,23 @@ def paths_of(status: ServerStatus, loss_percents: Collection[int] = ()) -> Paths
 
 
 def followers_of(
-    status: ServerStatus, *, lossy_names: Collection[str] = (), behind: tuple[int, ...] = ()
+    status: ServerStatus,
+    *,
+    lossy_names: Collection[str] = (),
+    block_names: Collection[str] = (),
+    behind: tuple[int, ...] = (),
 ) -> Followers:
     """Return what a leader measures about its followers. `lossy_names` are the followers whose
-    paths it logs as lossy, and `behind` is as in `Followers`.
+    paths it logs as lossy, `block_names` those to which it sends blocks, and `behind` is as in
+    `Followers`.
     """
     followers = status.followers
     lag_bytes = max((follower.lag_bytes for follower in followers), default=0)
+    with_blocks = tuple(at for at, one in enumerate(followers) if one.name in block_names)
     return Followers(
         losses=tuple(follower.loss for follower in followers),
         lossy=tuple(at for at, follower in enumerate(followers) if follower.name in lossy_names),
         behind=behind,
         lag_bytes=lag_bytes if lag_bytes > LAG_BYTES_MAXIMUM else None,
+        with_blocks=with_blocks if followers else None,
     )

@@ -1,0 +1,92 @@
+"""A replica logs each administrative action and each restore that it accepts, once."""
+
+from typing import Any
+
+from structlog.testing import capture_logs
+
+from raftudp.core.store.commands import Put
+from raftudp.core.store.restores.commands import BeginRestore, CancelRestore, Source
+from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED
+from raftudp.formats.wire.admin_messages import (
+    Admin,
+    OpenCluster,
+    RaiseLevel,
+    Stop,
+    Transfer,
+)
+from raftudp.server.runtime.log.telemetry import Telemetry
+from tests.in_memory_cluster import InMemoryClient, InMemoryCluster
+
+
+def action_lines(cluster: InMemoryCluster) -> list[Any]:
+    """The new lines of all replicas."""
+    with capture_logs() as lines:
+        for name, node in cluster.nodes.items():
+            telemetry = Telemetry(name)
+            while node.watcher.reports:
+                telemetry.handle_request(node.watcher.reports.pop(0), 0)
+    return [line for line in lines if line["event"] == "admin_action"]
+
+
+def test_a_new_cluster_is_logged_but_not_opened_twice() -> None:
+    cluster = InMemoryCluster(3).create_cluster()
+    InMemoryClient(cluster).command(cluster.leader(), OpenCluster(cluster.identity))
+
+    operations = sorted(line["operation"] for line in action_lines(cluster))
+    assert operations == ["create-cluster"] * 3 + ["open-cluster"]
+
+
+def test_a_level_is_logged_for_the_request_that_raises_it() -> None:
+    """That request is refused until the level is committed, and its client may not ask again."""
+    cluster = InMemoryCluster(3).create_upgraded_cluster()
+    client = InMemoryClient(cluster)
+    leader = cluster.leader()
+    client.command(leader, RaiseLevel(FLOOR))
+    action_lines(cluster)
+
+    client.command(leader, RaiseLevel(FLOOR))
+    client.command(leader, RaiseLevel(LEVEL_SUPPORTED, only_checks=True))
+    client.command(cluster.follower(), RaiseLevel(LEVEL_SUPPORTED))
+    assert not action_lines(cluster)
+
+    client.command(leader, RaiseLevel(LEVEL_SUPPORTED))
+    (line,) = action_lines(cluster)
+    assert (line["operation"], line["feature_level"]) == ("raise-level", LEVEL_SUPPORTED)
+    assert (line["address"], line["outcome"]) == ("10.0.0.9", "accepted")
+
+    client.command(leader, RaiseLevel(LEVEL_SUPPORTED))
+    assert not action_lines(cluster)
+
+
+def test_a_repeated_or_refused_request_adds_no_line(
+    cluster: InMemoryCluster, client: InMemoryClient
+) -> None:
+    leader = cluster.leader()
+    action_lines(cluster)
+
+    client.command(leader, Transfer("nobody"))
+    stop = Admin(client.request(), client.challenge(leader), Stop())
+    client.send(leader, stop)
+    client.send(leader, stop)
+
+    assert [line["operation"] for line in action_lines(cluster)] == ["stop"]
+
+
+def test_a_restore_is_logged_but_no_write(cluster: InMemoryCluster, client: InMemoryClient) -> None:
+    leader = cluster.leader()
+    action_lines(cluster)
+
+    begin = BeginRestore(7, "monday", Source.SAME_CLUSTER, 3, 1_000, expects_empty=False)
+    refused = begin._replace(expects_empty=True)
+    operations = [Put(b"key", b"value"), refused, begin, CancelRestore(7), CancelRestore(7)]
+    for sequence, operation in enumerate(operations, 1):
+        for node in (cluster.follower(), leader, leader):
+            client.send(node, client.write(node, {sequence: operation}))
+
+    began, cancelled = action_lines(cluster)
+    assert (began["operation"], began["file"], began["address"]) == (
+        "restore",
+        "monday",
+        "10.0.0.9",
+    )
+    assert cancelled["operation"] == "cancel-restore"
