@@ -295,6 +295,22 @@ def test_a_search_costs_as_much_as_its_own_keys() -> None:
     assert finish(read_page(store, fetch, Place(60_000), 1_000)).records[0].endswith(b"50000")
 
 
+def test_a_count_waits_only_for_a_deletion_of_its_own_keys() -> None:
+    """The deleted values are too large for the history, which is known only after clean-up."""
+    store = KeyValueStore(SHORT)
+    for key in KEYS:
+        store.put(b"large/" + key, bytes(400), 1)
+    store.put(b"other", b"", 1)
+    store.delete_interval(b"large/", b"large0", 2)
+    uncounted_bytes = store.size_bytes
+
+    other = finish(read_page(store, GetRange(b"o", b"p", limit=0), Place(1)))
+    assert (other.total, store.size_bytes) == (1, uncounted_bytes)
+
+    with pytest.raises(ChangesMissing):
+        finish(read_page(store, GetRange(b"large/", b"large0", limit=0), Place(1)))
+
+
 def test_every_command_records_what_it_changed() -> None:
     """A command that changes nothing is not a change."""
     machine = machine_with_session()

@@ -240,8 +240,6 @@ def _count_at(store: KeyValueStore, start: bytes, end: bytes, place: Place) -> S
     work = 0
     position = history.changes.end
     if place.after < store.changed_at:
-        # A count that succeeds tells the shell that a deletion can be undone.
-        yield from store.count_deleted_ranges()
         position = history.position_of(place)
 
     while position < history.changes.end:
@@ -263,6 +261,9 @@ def _count_at(store: KeyValueStore, start: bytes, end: bytes, place: Place) -> S
 
         if block.ranges:
             for at in sorted(set(entries).difference(single)):
+                if range_overlaps(records[at], start, end):
+                    # A count that succeeds tells the shell that a deletion can be undone.
+                    yield from store.count_deleted_ranges()
                 if (deleted := history.deleted_between(records[at], start, end)) is not None:
                     lost += deleted.count(start, end)
                     yield 2 * SEEK_WORK
