@@ -177,3 +177,18 @@ def test_the_range_without_times_ends_at_the_first_key_that_had_one(later: Opera
 
     assert finish(store.no_ttl_before(b"a/1", b"z", revision)) == b"a/2"
     assert finish(store.no_ttl_before(b"a/4", b"z", revision)) == b"z"
+
+
+@pytest.mark.parametrize("later", [Put(b"a/2", b""), k.DeletePrefix(b"a/")])
+def test_a_time_that_ends_during_the_search_ends_the_range(later: Operation) -> None:
+    machine = new_machine()
+    store = machine.store
+    execute(machine, Put(b"a/1", b""), timed(b"a/2"), Put(b"a/3", b""), timed(b"b"), timed(b"c"))
+    revision = store.revision
+    execute(machine, Delete(b"b"))
+    search = store.no_ttl_before(b"a/1", b"z", revision)
+    next(search)
+
+    execute(machine, later)
+
+    assert finish(search) == b"a/2"
