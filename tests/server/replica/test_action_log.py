@@ -8,14 +8,18 @@ from raftudp.core.store.commands import Put
 from raftudp.core.store.restores.commands import BeginRestore, CancelRestore, Source
 from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED
 from raftudp.formats.wire.admin_messages import (
+    AddMember,
     Admin,
     OpenCluster,
+    OpenForRestore,
     RaiseLevel,
+    RecoverEpoch,
+    RemoveMember,
     Stop,
     Transfer,
 )
 from raftudp.server.runtime.log.telemetry import Telemetry
-from tests.in_memory_cluster import InMemoryClient, InMemoryCluster
+from tests.in_memory_cluster import ELECTION_US, InMemoryClient, InMemoryCluster
 
 
 def action_lines(cluster: InMemoryCluster) -> list[Any]:
@@ -34,6 +38,43 @@ def test_a_new_cluster_is_logged_but_not_opened_twice() -> None:
 
     operations = sorted(line["operation"] for line in action_lines(cluster))
     assert operations == ["create-cluster"] * 3 + ["open-cluster"]
+
+
+def test_an_opening_for_a_restore_is_logged_once() -> None:
+    cluster = InMemoryCluster(3).create_cluster(is_open=False)
+    action_lines(cluster)
+
+    for _ in range(2):
+        InMemoryClient(cluster).command(cluster.leader(), OpenForRestore(cluster.identity))
+
+    assert [line["operation"] for line in action_lines(cluster)] == ["open-for-restore"]
+
+
+def test_a_recovery_is_logged_once(cluster: InMemoryCluster, client: InMemoryClient) -> None:
+    action_lines(cluster)
+
+    cluster.recover()
+    client.command(cluster.leader(), RecoverEpoch(cluster.identity))
+
+    recovered, opened = action_lines(cluster)
+    assert (recovered["operation"], recovered["epoch"]) == ("recover", cluster.identity.epoch)
+    assert opened["operation"] == "open-cluster"
+
+
+def test_a_member_is_logged_only_when_it_is_removed_or_allowed(
+    cluster: InMemoryCluster, client: InMemoryClient
+) -> None:
+    leader = cluster.leader()
+    name = cluster.follower().name
+    action_lines(cluster)
+
+    for action in (RemoveMember(name), RemoveMember(name), AddMember(name), AddMember(name)):
+        client.send(leader, Admin(client.request(), client.challenge(leader), action))
+        cluster.run(ELECTION_US)
+        client.take(leader)
+
+    logged = [(line["operation"], line["other"]) for line in action_lines(cluster)]
+    assert logged == [("remove-member", name), ("add-member", name)]
 
 
 def test_a_level_is_logged_for_the_request_that_raises_it() -> None:

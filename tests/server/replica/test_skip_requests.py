@@ -48,6 +48,12 @@ def skip(cluster: InMemoryCluster, action: admin_wire.AdminAction) -> w.RefusalR
     return reason
 
 
+def logged_skips(cluster: InMemoryCluster) -> list[tuple[str, object]]:
+    """The operation and the index of each skip that a replica has reported for its log."""
+    actions = [one.action for node in cluster.nodes.values() for one in node.watcher.reports]
+    return [(one.operation, one.facts["index"]) for one in actions if one and "index" in one.facts]
+
+
 def lose_leader(cluster: InMemoryCluster) -> None:
     cluster.cut_off.add(cluster.leader().name)
     cluster.run(ELECTION_US)
@@ -68,6 +74,7 @@ def test_a_write_that_was_refused_needs_force(cluster: InMemoryCluster, value: b
     assert refusal is w.RefusalReason.CHANGES_KEYS
     assert skip(cluster, admin_wire.ForceSkip(index)) is None
     assert cluster.leader().replica.state_machine.keys_count == 1
+    assert logged_skips(cluster) == [("force-skip", index)]
 
 
 def test_an_acknowledged_write_is_lost_only_by_force(cluster: InMemoryCluster) -> None:
@@ -99,6 +106,7 @@ def test_a_safe_skip_keeps_the_keys_and_reports_no_difference(
     assert skip(cluster, admin_wire.SkipCommand(index)) is None
     assert cluster.leader().replica.state_machine.keys_count == 3
     assert cluster.leader().replica.state_machine.own_machine.differs_at == 0
+    assert logged_skips(cluster) == [("skip", index)]
 
 
 @pytest.mark.parametrize("method", ["copy", "keep_call_result"])
