@@ -68,10 +68,6 @@ class Followers(NamedTuple):
     with_blocks: tuple[int, ...] | None = None
     """The positions of the followers to which the leader sends blocks; None if not reported."""
 
-    def gets_blocks_at(self, position: int) -> bool | None:
-        """Return whether one follower gets blocks, or None if that is not reported."""
-        return None if self.with_blocks is None else position in self.with_blocks
-
     def loss_at(self, position: int) -> float | None:
         """Return the share of lost messages for one follower, or None if it is not reported."""
         return self.losses[position] if position < len(self.losses) else None
@@ -169,6 +165,16 @@ class Measurements(NamedTuple):
         # One very large write can be refused although most of the store is free.
         full_percent = 50 if self.has_refused_write else 99
         return self.data_memory_bytes * 100 >= self.data_bytes_maximum * full_percent
+
+    def gets_blocks_at(self, position: int, follower_count: int) -> bool | None:
+        """Return whether one of a leader's followers gets blocks, or None if that is not known."""
+        if self.followers.with_blocks is not None:
+            return position in self.followers.with_blocks
+
+        # A full answer, or one of version 0.14.0, has only the number of paths.
+        if self.paths.with_blocks == follower_count:
+            return True
+        return None
 
     def is_outdated(self, level: int) -> bool:
         """Whether the replica is known not to support the feature `level`."""

@@ -118,6 +118,19 @@ def test_details_show_the_level_and_who_gets_blocks(capsys: Captured) -> None:
     assert [line.split()[-1] for line in lines if "12.5 ms" in line] == ["no", "yes"]
 
 
+@pytest.mark.parametrize(("path_count", "cell"), [(2, "yes"), (1, "-")])
+def test_blocks_to_all_followers_are_known_from_their_number(
+    capsys: Captured, path_count: int, cell: str
+) -> None:
+    """A leader of seven replicas has room only for that number, and 0.14.0 sends no more."""
+    followers = [Follower(name, 4, 0, 250, 12_500) for name in ("ss-1", "ss-2")]
+    cluster = three_replicas(followers=followers)
+    change_answers(cluster, "ss-0", DiagnosisAnswer, figures=(Figure("block_paths", path_count),))
+
+    lines = printed(capsys, cluster, "status ss-0").splitlines()
+    assert [line.split()[-1] for line in lines if "12.5 ms" in line] == [cell, cell]
+
+
 @pytest.mark.parametrize("line", ["status", "status ss-1"])
 @pytest.mark.parametrize("has_leader", [True, False])
 def test_a_restart_with_a_disk_is_no_loss_of_data(
