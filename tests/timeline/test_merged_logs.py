@@ -145,6 +145,11 @@ def test_repetitions_are_counted_but_changes_and_audit_lines_are_not(is_text: bo
     assert len(texts(*({"event": "audit", "keys": [key]} for key in "kkkkk"))) == 5
 
 
+def test_the_actions_of_administrators_are_not_counted_as_repetitions() -> None:
+    action = line(1, server="a", level="info", event="admin_action", message="Accepted.")
+    assert sum("Accepted." in row for row in shown(*[action] * 5)) == 5
+
+
 @pytest.mark.parametrize(
     ("selection", "advised"),
     [(Selection(), "bc"), (Selection(level="warning"), "bc"), (Selection(True), "abc")],

@@ -297,6 +297,11 @@ def test_a_command_is_one_entry_and_one_run_and_needs_one_answer() -> None:
     assert one.b.path.in_flight_bytes == one.b.entries.unacknowledged_bytes == 0
 
 
+def test_the_leader_tells_which_followers_get_blocks() -> None:
+    status = Sending().server.status(0)
+    assert followers_of(status, block_names=[status.followers[1].name]).with_blocks == (1,)
+
+
 def test_the_leader_tells_of_a_follower_that_lacks_a_few_large_entries() -> None:
     """Entries that are not committed yet don't count."""
     one = Sending()
