@@ -228,7 +228,11 @@ def test_locks_tokens_and_leased_keys_stay(client: Client, capsys: Captured) -> 
 def test_a_queue_needs_until_and_gets_no_claims_back(client: Client, capsys: Captured) -> None:
     jobs = {"jobs/waiting/2": "job", "jobs/running/1": "job"}
     client.transact(put=jobs)
-    client.put("jobs/claims/1", "worker", lease=client.grant_lease(600))
+    lease = client.grant_lease(600)
+    client.put("jobs/claims/1", "host:7 fb7cf6d6263385f9", lease=lease)
+    client.put("jobs/claims/3", "host:7 fb7cf6d6263385f9 unfit", lease=lease)
+    client.put("jobs/claims/4", "delay", ttl=600)
+    client.put("jobs/idle/39f0e276b4c42859", "host:7", lease=lease)
     undo = undo_of(capsys, client, "del --prefix jobs/")
 
     assert run(client, undo.partition("--until")[0] + "--yes") is ExitStatus.FAILED
@@ -236,6 +240,19 @@ def test_a_queue_needs_until_and_gets_no_claims_back(client: Client, capsys: Cap
 
     assert run(client, f"{undo} --yes") is ExitStatus.DONE
     assert contents(client) == APP | jobs
+
+
+def test_keys_whose_names_only_resemble_those_of_workers_come_back(
+    client: Client, capsys: Captured
+) -> None:
+    fleet = {"fleet/idle/agent-7": "since noon", "fleet/claims/printer": "agent-7"}
+    for key, value in fleet.items():
+        client.put(key, value, ttl=600)
+    undo = undo_of(capsys, client, "del --prefix fleet/")
+
+    assert run(client, f"{undo} --ttl 1h --yes") is ExitStatus.DONE
+
+    assert contents(client) == APP | fleet
 
 
 @pytest.mark.parametrize("has_until", [False, True])

@@ -217,7 +217,8 @@ def _state_of(
         return KeyState.PROTECTED
 
     has_live_lease = later is not None and later.lease
-    was_workers = expiry.earlier and is_worker_key(key)  # without its worker, it would block a job
+    # Without its worker, a claim would block a job.
+    was_workers = expiry.earlier and wanted is not None and is_worker_key(key, wanted)
     if has_live_lease or was_workers:
         return KeyState.LEASED
 
