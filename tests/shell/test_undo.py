@@ -1,17 +1,21 @@
 """`revert --prefix`, and the undo that `del --prefix`, `import` and a revert print."""
 
 import json
+import signal
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, ExitStack
 from pathlib import Path
 from random import Random
+from typing import Any
 from unittest import mock
 
 import pytest
 
 from raftudp import Client, OutcomeUnknown
 from raftudp.client import calls, many_keys
+from raftudp.client.client_base import state_of
 from raftudp.client.requests import ConditionalChange
+from raftudp.client.results import Listing
 from raftudp.core.store.keys.change_log import ChangesMissing
 from raftudp.core.store.keys.history import ChangeHistory
 from raftudp.limits import KIB, MIB, SINGLY_DELETED_KEYS_MAXIMUM
@@ -301,6 +305,56 @@ def test_an_interrupted_import_prints_its_undo_and_an_interrupted_undo_continues
 
     (fields,) = printed_json(capsys, client, f"{undo} --yes")
     assert (fields["reverted"], fields["left"]) == (2, 0)
+    assert contents(client) == APP
+
+
+def test_interrupted_changes_wait_for_those_in_flight(client: Client) -> None:
+    outcome = mock.Mock()
+
+    def changes() -> Iterator[ConditionalChange]:
+        yield ConditionalChange(b"app/a", b"1", b"9")
+        raise KeyboardInterrupt
+
+    with (
+        mock.patch.object(type(state_of(client)), "begin", return_value=outcome),
+        pytest.raises(KeyboardInterrupt),
+    ):
+        list(many_keys.change_all(client, changes(), timeout=1))
+
+    outcome.get.assert_called_once()
+
+
+def test_deletions_come_first_to_make_room(client: Client) -> None:
+    revision = client.get("app/a").revision
+    client.transact(put={"app/z": "9"}, delete=["app/a"])
+
+    assert run(client, f"revert --prefix app/ {revision} --yes") is ExitStatus.DONE
+
+    assert not client.read_page("app/z", revision=client.get("app/a").revision).items
+
+
+def test_further_interruptions_do_not_cut_the_undo_short(
+    client: Client, capsys: Captured, tmp_path: Path
+) -> None:
+    wrong = {f"app/{name}": "9" for name in "abcdefgh"}
+    read_page = client.read_page
+
+    def press_control_c_repeatedly() -> None:
+        def read_after_control_c(_client: Client, *arguments: Any, **options: Any) -> Listing:
+            signal.raise_signal(signal.SIGINT)
+            return read_page(*arguments, **options)
+
+        patches.enter_context(mock.patch.object(Client, "read_page", read_after_control_c))
+        signal.raise_signal(signal.SIGINT)
+
+    with ExitStack() as patches, after_changes(5, press_control_c_repeatedly):
+        inherited = signal.signal(signal.SIGINT, signal.default_int_handler)
+        patches.callback(signal.signal, signal.SIGINT, inherited)
+
+        assert run(client, f"{import_of(tmp_path, wrong)} --yes") is ExitStatus.UNKNOWN
+        assert signal.getsignal(signal.SIGINT) is signal.default_int_handler
+
+    assert run(client, undo_in(capsys.readouterr().err) + " --yes") is ExitStatus.DONE
     assert contents(client) == APP
 
 

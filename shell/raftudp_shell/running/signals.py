@@ -45,6 +45,19 @@ def undisturbed() -> Iterator[None]:
 
 
 @contextmanager
+def interrupted_only_once() -> Iterator[None]:
+    """In this block, ignore each Ctrl-C after the first. What follows the first must be short."""
+
+    def interrupt(_number: int, _frame: FrameType | None) -> NoReturn:
+        signal.signal(signal.SIGINT, signal.SIG_IGN)
+        raise KeyboardInterrupt
+
+    is_ignored = signal.getsignal(signal.SIGINT) is signal.SIG_IGN  # as in a background job
+    with _handled_by(interrupt, [] if is_ignored else [signal.SIGINT]):
+        yield
+
+
+@contextmanager
 def _handled_by(
     handler: Callable[[int, FrameType | None], object] | signal.Handlers, numbers: Iterable[int]
 ) -> Iterator[None]:

@@ -10,6 +10,7 @@ from raftudp.client.inspection.json_fields import JsonObject, text_or_base64
 from raftudp.errors import ClientError, Compacted
 from raftudp_shell.parsing.texts import typed_keys
 from raftudp_shell.running.context import CommandContext
+from raftudp_shell.running.signals import interrupted_only_once
 
 CHECK_TIMEOUT_S: Final = 2.0
 """The timeout of each read after a change. It is short, because it may follow Ctrl-C."""
@@ -53,12 +54,15 @@ def write_with_undo(context: CommandContext, prefix: bytes, write: Callable[[], 
     it fails or is interrupted, the advice is printed at once.
     """
     before = context.client.read_page(prefix, limit=1).revision
-    try:
-        write()
-    except BaseException:
-        context.say(_undo_since(context, prefix, before).advice)
-        raise
-    return _undo_since(context, prefix, before)
+
+    # A second Ctrl-C would end the wait for the writes in flight, and the undo would miss them.
+    with interrupted_only_once():
+        try:
+            write()
+            return _undo_since(context, prefix, before)
+        except BaseException:
+            context.say(_undo_since(context, prefix, before).advice)
+            raise
 
 
 def _undo_since(context: CommandContext, prefix: bytes, before: int) -> Undo:
