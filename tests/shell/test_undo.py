@@ -3,8 +3,10 @@
 import json
 import signal
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack
 from pathlib import Path
+from queue import Empty
 from random import Random
 from typing import Any
 from unittest import mock
@@ -71,8 +73,8 @@ def after_changes(count: int, action: Callable[[], object]) -> AbstractContextMa
                 action()
             yield change
 
-    def change(client: Client, changes: Iterator[ConditionalChange], *, timeout: float) -> object:
-        return change_all(client, disturbed(changes), timeout=timeout)
+    def change(client: Client, changes: Iterator[ConditionalChange], **options: Any) -> object:
+        return change_all(client, disturbed(changes), **options)
 
     return mock.patch.object(many_keys, "change_all", change)
 
@@ -468,3 +470,26 @@ def test_random_changes_are_reverted_unless_a_later_one_follows(client: Client, 
     for key in keys:
         expected = present if key in later else before
         assert reverted.get(key) == expected.get(key)
+
+
+def test_a_program_can_import_in_any_thread(client: Client, tmp_path: Path) -> None:
+    line = import_of(tmp_path, {"app/a": "9"}) + " --yes"
+
+    with ThreadPoolExecutor() as threads:
+        assert threads.submit(run, client, line).result() is ExitStatus.DONE
+
+
+def test_changes_that_stay_in_flight_are_announced(
+    client: Client, capsys: Captured, tmp_path: Path
+) -> None:
+    line = import_of(tmp_path, {"app/x": "9", "app/y": "9"}) + " --yes"
+    unanswered = mock.Mock(**{"get.side_effect": Empty})
+    state = mock.Mock(**{"begin.return_value": unanswered}, timeout_s=1)
+
+    with (
+        mock.patch.object(many_keys, "state_of", return_value=state),
+        after_changes(1, mock.Mock(side_effect=KeyboardInterrupt)),
+    ):
+        assert run(client, line) is ExitStatus.UNKNOWN
+
+    assert "raise its --until" in capsys.readouterr().err

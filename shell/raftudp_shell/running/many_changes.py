@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing
+from functools import partial
 from typing import Final
 
 from raftudp.client import many_keys
@@ -21,6 +22,10 @@ from raftudp_shell.running.servers import NO_REQUEST_ID
 
 TELL_CHANGES: Final = 20_000
 """The number of keys that are changed between two progress messages."""
+_STILL_IN_FLIGHT: Final = (
+    "Warning: some changes have no answer yet, and may be made after the end of the undo below. If"
+    " that leaves keys alone as changed later, raise its --until, and check with --dry-run."
+)
 
 
 def summary(head: str, changes: Iterable[ConditionalChange]) -> str:
@@ -89,7 +94,10 @@ def try_changes(
     Raises `OutcomeUnknown` if a request fails.
     """
     made = 0
-    outcomes = many_keys.change_all(context.client, changes, timeout=context.timeout_s)
+    warn = partial(context.say, _STILL_IN_FLIGHT)
+    outcomes = many_keys.change_all(
+        context.client, changes, timeout=context.timeout_s, on_unsettled=warn
+    )
     try:
         with closing(outcomes):
             for change, instead in outcomes:

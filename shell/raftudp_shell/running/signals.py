@@ -47,13 +47,17 @@ def undisturbed() -> Iterator[None]:
 @contextmanager
 def interrupted_only_once() -> Iterator[None]:
     """In this block, ignore each Ctrl-C after the first. What follows the first must be short."""
+    handler = signal.getsignal(signal.SIGINT)
+    # A background job ignores Ctrl-C, and only the main thread gets it.
+    if not callable(handler) or threading.current_thread() is not threading.main_thread():
+        yield
+        return
 
-    def interrupt(_number: int, _frame: FrameType | None) -> NoReturn:
+    def interrupt(number: int, frame: FrameType | None) -> None:
         signal.signal(signal.SIGINT, signal.SIG_IGN)
-        raise KeyboardInterrupt
+        handler(number, frame)
 
-    is_ignored = signal.getsignal(signal.SIGINT) is signal.SIG_IGN  # as in a background job
-    with _handled_by(interrupt, [] if is_ignored else [signal.SIGINT]):
+    with _handled_by(interrupt, [signal.SIGINT]):
         yield
 
 
