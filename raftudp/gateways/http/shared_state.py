@@ -37,7 +37,7 @@ class HttpState:
         start_housekeeping(gateway, is_etcd=False)
 
         self.keys = VersionedKeys(client)
-        self.watches = SharedWatches(client, gateway.turns)
+        self.watches = SharedWatches(gateway)
         self.list_slots = Slots(LISTS_MAXIMUM)
         self.long_lists = Slots(LONG_CALLS_AT_A_TIME)
 

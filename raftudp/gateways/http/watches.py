@@ -28,8 +28,9 @@ from raftudp.gateways.http.responses import encode_event
 from raftudp.gateways.http.versioned_keys import VersionedKeys
 from raftudp.gateways.shared.access.rights import KeySet
 from raftudp.gateways.shared.change_feed import Batch, ChangeFeed, FeedReader
+from raftudp.gateways.shared.gateway import Gateway
 from raftudp.gateways.shared.quota import Quota
-from raftudp.gateways.shared.turns import MESSAGE_WORK, Share, Turns, pieces, work_of
+from raftudp.gateways.shared.turns import MESSAGE_WORK, SEND_WORK, Share, pieces, work_of
 from raftudp.limits import HTTP_BUFFER_BYTES_MAXIMUM, HTTP_SMALL_BYTES, KIB
 
 UNSENT_BYTES_PER_WATCHER: Final = 64 * KIB
@@ -38,16 +39,9 @@ UNSENT_BATCHES_MAXIMUM: Final = 64
 reads from the replicas by itself. It also leaves if their size exceeds `UNSENT_BYTES_PER_WATCHER`
 times the number of the feed's watchers, which share the batches.
 """
-PAUSE_S_PER_WATCHER: Final = 0.002
-PAUSE_S_MAXIMUM: Final = 2.0
-"""Upper limit of the pause that a change feed makes when it has delivered all pending changes. The
-pause is `PAUSE_S_PER_WATCHER` for each watcher of the gateway. So 1,000 watchers together get about
-500 batches per second, unless there is a backlog. A change after a quiet time is sent at once.
-"""
-EMPTY_PAUSE_S_MAXIMUM: Final = 0.01
-"""Upper limit of a change feed's pause after a read with no changes for its watchers. Such reads
-may be frequent: the feed watches the common prefix of all its prefixes, which covers other keys
-too. A long pause would then delay the wanted changes.
+EMPTY_PAUSE_S: Final = 0.01
+"""A change feed's pause after a read with no changes for its watchers. Such reads may be frequent:
+the feed watches the common prefix of all its prefixes, which covers other keys too.
 """
 HEARTBEAT_S: Final = 10.0
 """Time without changes after which a watch gets a `position` event with the current revision. That
@@ -139,7 +133,8 @@ class _Watcher(FeedReader):
         try:
             while True:
                 if self._unsent:
-                    await send(await self._next_events())
+                    await self._share.take(2 * SEND_WORK)
+                    await send(await self._unsent_events())
                 elif not self.is_in_feed:
                     await self._read_own()
                 elif not await self._wait():
@@ -163,6 +158,16 @@ class _Watcher(FeedReader):
             async with asyncio.timeout(HEARTBEAT_S):
                 await self._woken.wait()
         return self._woken.is_set()
+
+    async def _unsent_events(self) -> bytes:
+        """The events of the waiting batches, for one write to the socket."""
+        parts = []
+        size_bytes = 0
+        while self._unsent and size_bytes < UNSENT_BYTES_PER_WATCHER:
+            events = await self._next_events()
+            parts.append(events)
+            size_bytes += len(events)
+        return b"".join(parts)
 
     async def _next_events(self) -> bytes:
         batch, after = self._unsent.popleft()
@@ -193,14 +198,13 @@ def _work_of_change(change: KeyChange) -> int:
 class SharedWatches:
     """All watches of one gateway."""
 
-    def __init__(self, client: AsyncClient, turns: Turns) -> None:
-        self._client = client
-        self._turns = turns
+    def __init__(self, gateway: Gateway) -> None:
+        self._gateway = gateway
+        self._client = gateway.client
         self._feeds: WeakValueDictionary[tuple[KeySet, Cluster], ChangeFeed] = WeakValueDictionary()
         """The shared change feeds, by watched set of keys and cluster. With a single feed of all
         keys, the replicas would send every write, even if the watchers want only one key.
         """
-        self._watchers = 0
         self._starts = asyncio.Semaphore(STARTS_MAXIMUM)
         self._contents = Quota(
             HTTP_BUFFER_BYTES_MAXIMUM * 5 // 4,
@@ -227,12 +231,8 @@ class SharedWatches:
         while True:
             if position is None:
                 position = await self._send_contents(keys, send, token_name)
-            self._watchers += 1
-            try:
-                with suppress(ChangesLost):
-                    await self._watcher(keys, position).run(send)
-            finally:
-                self._watchers -= 1
+            with suppress(ChangesLost):
+                await self._watcher(keys, position).run(send)
             await send(LOST)
             position = None
 
@@ -240,13 +240,9 @@ class SharedWatches:
         open_source = partial(_Source, self._client, keys, start.cluster)
         feed = self._feeds.get((keys, start.cluster))
         if feed is None:
-            feed = ChangeFeed(open_source, Share(self._turns), self._pause_s)
+            feed = ChangeFeed(open_source, Share(self._gateway.feed_turns), _pause_s)
             self._feeds[keys, start.cluster] = feed
-        return _Watcher(feed, open_source, start, Share(self._turns))
-
-    def _pause_s(self, read: Changes) -> float:
-        longest_s = PAUSE_S_MAXIMUM if read.changes else EMPTY_PAUSE_S_MAXIMUM
-        return min(self._watchers * PAUSE_S_PER_WATCHER, longest_s)
+        return _Watcher(feed, open_source, start, Share(self._gateway.event_turns))
 
     async def _send_contents(self, keys: KeySet, send: SendEvents, token_name: str) -> Position:
         async with self._starts:
@@ -260,7 +256,7 @@ class SharedWatches:
     async def _encode_contents(self, keys: KeySet) -> tuple[bytes, Position]:
         contents, position = await read_with_restarts(partial(self._read_contents, keys))
         events: list[bytes] = []
-        share = Share(self._turns)
+        share = Share(self._gateway.turns)
         count = len(contents)
         for piece, work in pieces(map(contents.pop, sorted(contents)), _work_of_change):
             await share.take(work)
@@ -283,6 +279,10 @@ class SharedWatches:
             }
             positions.append(read_at)
         return contents, positions[0]
+
+
+def _pause_s(read: Changes) -> float:
+    return 0 if read.changes else EMPTY_PAUSE_S
 
 
 def position_event(name: str, position: Position) -> bytes:

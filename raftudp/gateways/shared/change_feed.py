@@ -6,10 +6,11 @@ slowly, it leaves the feed. So a feed never waits for a caller, and keeps no cha
 
 import asyncio
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable, Hashable
+from collections.abc import Awaitable, Callable, Hashable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
+from itertools import batched, repeat
 from typing import Any, Final, Protocol
 
 from raftudp.client.results import Changes
@@ -17,7 +18,7 @@ from raftudp.core.store.keys.changes import KeyChange
 from raftudp.core.store.keys.revisions import STEP
 from raftudp.errors import ClientError
 from raftudp.gateways.shared.key_ranges import KeyRange, RangeIndex
-from raftudp.gateways.shared.turns import PIECE_WORK, Share, pieces
+from raftudp.gateways.shared.turns import PIECE_WORK, SLICE_WORK, Share, pieces
 
 LATE_BATCHES_MAXIMUM: Final = 64
 READERS_PER_LATE_BATCH: Final = 4
@@ -329,17 +330,24 @@ class ChangeFeed:
                 await self._share.take(work)
                 work = 0
 
-        takers = (
-            (one, batch) for at, batch in batches.items() for one in list(self._readers.get(at, ()))
-        )
-        for piece, work in pieces(takers, lambda _: 1):
-            await self._share.take(work)
+        for piece in batched(self._takers(batches), SLICE_WORK, strict=False):
+            await self._share.take(len(piece))
             for reader, batch in piece:
                 reader.take(batch)
 
         if self._task is asyncio.current_task():
             self.revision = max(self.revision, read.revision)
             self._wake()
+
+    def _takers(self, batches: dict[KeyRange, Batch]) -> Iterator[tuple[FeedReader, Batch]]:
+        """Yield each reader with the batch of its keys. Crowds come last, so they delay nobody."""
+
+        def reader_count(key_range: KeyRange) -> int:
+            return len(self._readers.get(key_range, ()))
+
+        for key_range in sorted(batches, key=reader_count):
+            readers = list(self._readers.get(key_range, ()))
+            yield from zip(readers, repeat(batches[key_range]), strict=False)
 
     def _wake(self) -> None:
         self.advanced.set()

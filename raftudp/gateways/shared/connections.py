@@ -151,6 +151,7 @@ class Connection(asyncio.Protocol):
         self.closed: asyncio.Future[None] = self._loop.create_future()
         self.share = Share(connections.application.gateway.turns)
         self.urgent_share = Share(connections.application.gateway.urgent_turns)
+        self.event_share = Share(connections.application.gateway.event_turns)
 
         self._parser: httptools.HttpRequestParser | None = self._new_parser()
         """The request parser, until `_stop_accepting`."""

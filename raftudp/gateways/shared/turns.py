@@ -19,10 +19,8 @@ ITERATION_WORK: Final = 3_072
 """The budget of a `Turns` scheduler for one event-loop iteration, in units of work. One unit is the
 cost of handling one key, about 2 µs.
 """
-_RENEWED_BELOW: Final = ITERATION_WORK * 3 // 4
-"""Number of remaining units of work below which a scheduler refills its budget for the next
-event-loop iteration. A larger remainder is carried over instead, which saves a callback.
-"""
+SLICE_WORK: Final = 192
+"""The smallest budget of `SlicedTurns` for one event-loop iteration."""
 PIECE_WORK: Final = 1_024
 CALL_WORK: Final = 96
 """The units of work that are charged for the start of a request, and again for its answer."""
@@ -36,6 +34,8 @@ lets a few small requests go before those of busy callers.
 """
 MESSAGE_WORK: Final = 8
 """The units of work that are charged for a message of a stream, or for a key in JSON."""
+SEND_WORK: Final = 16
+"""The units of work that are charged for writing a stream's events to its socket."""
 BYTES_PER_WORK: Final = KIB
 JSON_BYTES_PER_WORK: Final = 16
 """Bytes of an unparsed JSON request that count as one unit of work."""
@@ -46,8 +46,14 @@ class Turns:
     queues the rest.
     """
 
-    def __init__(self) -> None:
-        self._left = ITERATION_WORK
+    def __init__(self, first_budget: int = ITERATION_WORK) -> None:
+        self._left = first_budget
+        self._renewed_below = first_budget * 3 // 4
+        """Number of remaining units of work below which the budget is refilled for the next
+        event-loop iteration. A larger remainder is carried over instead, which saves a callback.
+        """
+        self.spent = 0
+        """The units of work that were allowed since the start."""
         self._waiting: list[tuple[int, int, int, asyncio.Future[None]]] = []
         """A heap of the waiting pieces of work. Each has its virtual finish time (see `place`), its
         arrival number, its units of work, and the future that its caller awaits.
@@ -69,7 +75,8 @@ class Turns:
         if self._left <= 0 or self._waiting:
             return False
         self._left -= work
-        if self._left < _RENEWED_BELOW and not self._is_renewing:
+        self.spent += work
+        if self._left < self._renewed_below and not self._is_renewing:
             self._renew_soon()
         return True
 
@@ -87,17 +94,44 @@ class Turns:
         self._is_renewing = True
         asyncio.get_running_loop().call_soon(self._begin_iteration)
 
+    def _next_budget(self) -> int:
+        return ITERATION_WORK
+
     def _begin_iteration(self) -> None:
-        self._left = ITERATION_WORK
+        self._left = self._next_budget()
         self._is_renewing = False
         while self._waiting and self._left > 0:
             place, _, work, turn = heappop(self._waiting)
             self.place = max(self.place, place)
             if not turn.cancelled():
                 self._left -= work
+                self.spent += work
                 turn.set_result(None)
-        if self._left < _RENEWED_BELOW:  # always true if pieces still wait
+        if self._left < self._renewed_below:  # always true if pieces still wait
             self._renew_soon()
+
+
+class SlicedTurns(Turns):
+    """A scheduler for the events of watches, which lets a crowd be served in slices between calls.
+
+    A call takes several iterations, and waits for the slice of each. So a slice is small while the
+    `others` have little work. It grows with their work, or events would starve under load.
+    """
+
+    def __init__(self, *others: Turns) -> None:
+        super().__init__(SLICE_WORK)
+        self._others = others
+        self._spent_by_others = 0
+        """Their `Turns.spent` together, when the next budget was requested."""
+
+    def _renew_soon(self) -> None:
+        self._spent_by_others = sum(other.spent for other in self._others)
+        super()._renew_soon()
+
+    def _next_budget(self) -> int:
+        spent = sum(other.spent for other in self._others)
+        recent = spent - self._spent_by_others
+        return max(SLICE_WORK, recent // 2)
 
 
 class Share:

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from raftudp.common.tuples import make
 from raftudp.core.store.keys.changes import KeyChange
 from raftudp.core.store.keys.records import KeyValue
 from raftudp.gateways.etcd.protocol.answer_formats import JsonItem, fill_item, json_item
@@ -65,12 +66,47 @@ async def events_of(batch: Batch, after: int, form: Form, share: Share) -> list[
     return await batch.encoded(form, lambda: _encode_all(batch, after, form, share))
 
 
-def with_events(response: Proto, events: Events, form: Form) -> Encoded | JsonParts:
-    """Encode the WatchResponse `response`, with the already encoded `events` added."""
+def joined_events(all_events: list[Events], form: Form) -> Events:
+    """The events of several responses, for one response."""
+    parts: list[bytes] = []
+    for events in all_events:
+        if parts and form.is_json:
+            parts.append(b",")
+        parts += events.parts
+    return _as_events(parts)
+
+
+def encode_watch_id(watch_id: int, form: Form) -> bytes:
+    """The field `watch_id` of a response, for `SharedResponse.for_watch`."""
     if form.is_json:
-        start = f'{compact_json(fields_of(response))[:-1]},"events":['
-        return JsonParts([start.encode(), *events.parts, b"]}"])
-    return Encoded(pb.WatchResponse, [response.SerializeToString(), *events.parts])
+        return b',"watch_id":"%d"' % watch_id if watch_id else b""
+    encoded: bytes = pb.WatchResponse(watch_id=watch_id).SerializeToString()
+    return encoded
+
+
+class SharedResponse:
+    """An encoded WatchResponse that lacks only the watch's ID, and so serves many watches."""
+
+    __slots__ = ("_end", "_is_json", "_start", "size_bytes")
+
+    def __init__(self, response: Proto, events: Events, form: Form) -> None:
+        """Encode `response`, and add the already encoded `events`."""
+        self.size_bytes: Final = events.size_bytes
+        self._is_json = form.is_json
+        if form.is_json:
+            text = compact_json(fields_of(response))
+            self._start = text.removesuffix("}").encode()
+            self._end = (b',"events":[', *events.parts, b"]}")
+        else:
+            self._start = response.SerializeToString()
+            self._end = events.parts
+
+    def for_watch(self, encoded_id: bytes) -> Encoded | JsonParts:
+        """The response with the result of `encode_watch_id`."""
+        parts = [self._start, encoded_id, *self._end]
+        if self._is_json:
+            return JsonParts(parts)
+        return make(Encoded, (pb.WatchResponse, parts))
 
 
 async def _encode_all(batch: Batch, after: int, form: Form, share: Share) -> list[Events]:
@@ -102,7 +138,12 @@ async def _encode_all(batch: Batch, after: int, form: Form, share: Share) -> lis
                 fragments[-1].append(b",")
             fragments[-1].append(event)
             size += len(event)
-    return [Events(tuple(_joined(parts)), sum(map(len, parts))) for parts in fragments]
+    return list(map(_as_events, fragments))
+
+
+def _as_events(parts: list[bytes]) -> Events:
+    size_bytes = sum(map(len, parts))
+    return Events(tuple(_joined(parts)), size_bytes)
 
 
 def _joined(parts: list[bytes]) -> Iterator[bytes]:

@@ -4,8 +4,8 @@ shared change feed.
 
 import asyncio
 import time
-from collections import OrderedDict, deque
-from typing import Final, NamedTuple
+from collections import OrderedDict
+from typing import Final
 
 from raftudp.core.store.keys.intervals import NO_END
 from raftudp.errors import ClientError, Compacted, InvalidRequest
@@ -16,12 +16,13 @@ from raftudp.gateways.etcd.protocol import failures
 from raftudp.gateways.etcd.protocol.failures import EtcdError, etcd_error
 from raftudp.gateways.etcd.protocol.messages import Proto, pb
 from raftudp.gateways.etcd.protocol.streams import Arrival, MessageStream
-from raftudp.gateways.etcd.services.watch_events import events_of, form_of, with_events
-from raftudp.gateways.shared.change_feed import OVERHEAD_BYTES, Batch, FeedReader, Reading
+from raftudp.gateways.etcd.services.watch_events import encode_watch_id, form_of
+from raftudp.gateways.etcd.services.watch_outbox import Outbox, watch_response
+from raftudp.gateways.shared.change_feed import Batch, FeedReader
 from raftudp.gateways.shared.key_ranges import KeyRange
 from raftudp.gateways.shared.responses import HttpError
 from raftudp.gateways.shared.turns import CALL_WORK, MESSAGE_WORK, pieces
-from raftudp.limits import KEY_BYTES_MAXIMUM, KIB, MIB
+from raftudp.limits import KEY_BYTES_MAXIMUM
 
 NO_WATCH: Final = -1
 """The `watch_id` of a response that belongs to no single watch: the refusal to create one, or the
@@ -31,16 +32,6 @@ BURST_S: Final = 0.02
 """Maximum gap between a stream's requests to create watches that still counts as one burst. Within
 a burst, new watches use the gateway's known revision instead of asking the cluster. This saves a
 round trip per watch for Go's client, which waits for each watch before it creates the next.
-"""
-UNSENT_BYTES_MAXIMUM: Final = 256 * KIB
-UNSENT_BYTES_PER_WATCH: Final = 2 * KIB
-"""Bytes by which each watch raises its stream's limit on unsent responses (`UNSENT_BYTES_MAXIMUM`),
-so that an event that goes to all its watches fits.
-"""
-RESPONSES_MAXIMUM: Final = 128
-RESPONSES_BYTES: Final = MIB
-"""Total size of encoded events at which a watch stream sends the responses that it has collected,
-even if they are fewer than `RESPONSES_MAXIMUM`.
 """
 READERS_MAXIMUM: Final = 64
 """Maximum number of tasks per stream that read changes from the replicas for watches that lag
@@ -62,7 +53,16 @@ class _Watch(FeedReader):
     the replicas while it is behind that feed.
     """
 
-    __slots__ = ("_was_quiet", "_watches", "form", "id", "is_new", "wants_progress")
+    __slots__ = (
+        "_outbox",
+        "_was_quiet",
+        "_watches",
+        "encoded_id",
+        "form",
+        "id",
+        "is_new",
+        "wants_progress",
+    )
 
     may_change_numbers = False  # lets a watch that starts far in the future wait in the feed
 
@@ -72,8 +72,10 @@ class _Watch(FeedReader):
         after = start - 1 if (start := request.start_revision) else current
         super().__init__(watches.feed, key_range, after)
         self._watches = watches
+        self._outbox = watches.outbox
         self.id = watch_id
         self.form = form_of(request, is_json=not watches.caller.origin.is_grpc)
+        self.encoded_id = encode_watch_id(watch_id, self.form)
         self.is_new: bool = after < current
         """Whether the watch starts at a past revision and has not read from a replica yet. It must
         do so first, because only the replicas know whether that revision is compacted.
@@ -96,174 +98,14 @@ class _Watch(FeedReader):
         return was_quiet
 
     def has_room_for(self, batch: Batch) -> bool:
-        outbox = self._watches.outbox
+        outbox = self._outbox
         return outbox.has_room_for(batch) and outbox.of_connection.has_room(batch.reading)
 
     def post(self, batch: Batch, after: int) -> None:
-        self._watches.outbox.post_events(_Delivery(self, batch, after))
+        self._outbox.post_events(self, batch, after)
 
     def catch_up(self) -> None:
         self._watches.catch_up(self)
-
-
-class _Delivery(NamedTuple):
-    """Events for one watch. They are encoded when they are sent."""
-
-    watch: _Watch
-    batch: Batch
-    after: int
-    """The revision up to which the watch has its events already."""
-
-
-def _response(caller: EtcdCaller, watch_id: int, revision: int) -> Proto:
-    response = caller.response(pb.WatchResponse, revision)
-    response.watch_id = watch_id
-    return response
-
-
-class _Outbox:
-    """The responses of one stream that are not sent yet, in their order."""
-
-    def __init__(self, caller: EtcdCaller, stream: MessageStream) -> None:
-        self._caller = caller
-        self._stream = stream
-        self.room_bytes = UNSENT_BYTES_MAXIMUM
-        """Bytes of further responses that may be queued before the stream waits for its caller to
-        read. It can be negative, because the events of one answer from a replica are queued
-        together.
-        """
-        self._unsent: deque[tuple[Proto | _Delivery, int]] = deque()
-        self.of_connection = caller.shared.unsent_events.part_of(caller.share)
-
-        self._counted: deque[tuple[Reading, int]] = deque()
-        """The memory charges that this stream has made to its connection for unsent events, oldest
-        first. Each item is a replica's answer and the number of bytes charged for its events.
-        """
-        self._reading: Reading | None = None
-        """The replica's answer from which the latest queued events came."""
-        self._uncounted_bytes = 0
-        """The bytes of the latest replica answer (`_reading`) that are not yet charged to the
-        connection. Watches share its events, so the charges stop at the answer's size.
-        """
-
-        self._is_sending = False
-        self._posted = asyncio.Event()
-        self._sent = asyncio.Event()
-
-    def grow_for_watch(self) -> None:
-        """Raise the limit on unsent responses, because the stream has one more watch."""
-        self.room_bytes += UNSENT_BYTES_PER_WATCH
-
-    def shrink_for_watch(self) -> None:
-        """Undo `grow_for_watch`, because a watch has ended."""
-        self.room_bytes -= UNSENT_BYTES_PER_WATCH
-
-    def post(self, response: Proto) -> None:
-        """Queue a response that has no events."""
-        self._add(response, OVERHEAD_BYTES)
-
-    async def send(self, response: Proto) -> None:
-        """Send a response without events directly if the outbox is idle, which saves a task switch.
-        Otherwise queue it.
-        """
-        if self._is_sending or self._unsent:
-            self.post(response)
-            return
-        self._is_sending = True
-        await self._stream.send(response)
-        self._is_sending = False
-        if self._unsent:
-            self._posted.set()
-
-    def post_events(self, delivery: _Delivery) -> None:
-        """Queue events for one watch, and charge their memory to the stream and its connection."""
-        batch = delivery.batch
-        if batch.reading is not self._reading:
-            self._reading = batch.reading
-            self._uncounted_bytes = batch.reading.size_bytes
-        size = min(batch.size_bytes, self._uncounted_bytes)
-        if size:
-            self._uncounted_bytes -= size
-            self._counted.append((batch.reading, size))
-            self.of_connection.add(batch.reading, size)
-        self._add(delivery, OVERHEAD_BYTES + size)
-
-    def _add(self, unsent: Proto | _Delivery, size: int) -> None:
-        self._unsent.append((unsent, size))
-        self.room_bytes -= size
-        self._posted.set()
-
-    def has_room_for(self, batch: Batch) -> bool:
-        """Whether `batch` may be queued: the outbox is below its limit, or the batch is from the
-        same replica answer as the events queued last.
-        """
-        return self.room_bytes > 0 or batch.reading is self._reading
-
-    async def wait_for_room(self) -> None:
-        """Wait until the caller has read enough for more responses."""
-        while self.room_bytes <= 0:
-            self._sent.clear()
-            await self._sent.wait()
-
-    async def wait_until_sent(self) -> None:
-        """Wait until no response is left."""
-        while self._unsent or self._is_sending:
-            self._sent.clear()
-            await self._sent.wait()
-
-    def close(self) -> None:
-        """Drop the unsent responses of a stream that has ended, and release their memory."""
-        self._unsent.clear()
-        while self._counted:
-            self.of_connection.remove(*self._counted.pop())
-
-    async def send_all(self) -> None:
-        """Send the queued responses as they come, until the task is cancelled."""
-        while await self._posted.wait():
-            self._posted.clear()
-            while self._unsent and not self._is_sending:
-                self._is_sending = True
-                await self._send_some()
-                self._is_sending = False
-
-    async def _send_some(self) -> None:
-        caller = self._caller
-        count = min(len(self._unsent), RESPONSES_MAXIMUM)
-        await caller.share.take(MESSAGE_WORK * count)
-
-        responses: list[Proto] = []
-        batches: list[Batch] = []  # watches that are behind can share them until they are sent
-        freed_bytes = event_bytes = counted = 0
-        while count and event_bytes < RESPONSES_BYTES:
-            unsent, size = self._unsent.popleft()
-            freed_bytes += size
-            count -= 1
-            if not isinstance(unsent, _Delivery):
-                responses.append(unsent)
-                continue
-
-            running, batch, after = unsent
-            batches.append(batch)
-            # Only a delivery with more than the overhead has a charge in `_counted`.
-            if size > OVERHEAD_BYTES:
-                counted += 1
-            fragments = await events_of(batch, after, running.form, caller.share)
-            for events in fragments:
-                response = _response(caller, running.id, batch.revision)
-                response.fragment = events is not fragments[-1]
-                responses.append(with_events(response, events, running.form))
-                event_bytes += events.size_bytes
-                running.note_events_sent()
-
-        if event_bytes:
-            await caller.confirm_with_patience()
-        if responses:
-            await self._stream.send(*responses)
-
-        self.room_bytes += freed_bytes
-        for _ in range(counted):
-            self.of_connection.remove(*self._counted.popleft())
-        self._sent.set()
 
 
 class _Watches:
@@ -272,7 +114,7 @@ class _Watches:
     def __init__(self, caller: EtcdCaller, stream: MessageStream) -> None:
         self.caller = caller
         self.feed = caller.shared.feed
-        self.outbox = _Outbox(caller, stream)
+        self.outbox = Outbox(caller, stream)
         self._stream = stream
         self._open = OpenStream(
             caller.token, caller.origin.address, requires_leader=caller.origin.requires_leader
@@ -429,7 +271,7 @@ class _Watches:
     def _cancel(self, watch_id: int, revision: int, compact_revision: int = 0) -> None:
         if watch_id in self._running:
             self._stop(watch_id)
-            response = _response(self.caller, watch_id, revision)
+            response = watch_response(self.caller, watch_id, revision)
             response.canceled = True
             response.compact_revision = compact_revision
             self.outbox.post(response)
@@ -526,7 +368,7 @@ class _Watches:
                 await self.caller.share.take(1 + len(self._running) // MESSAGE_WORK)
                 others = [each for each in self._running.values() if not each.is_current]
                 if self._running and not others and self.feed.revision >= wanted:
-                    self.outbox.post(_response(self.caller, NO_WATCH, self.feed.revision))
+                    self.outbox.post(watch_response(self.caller, NO_WATCH, self.feed.revision))
                     break
                 await self.feed.advanced.wait()
                 for each in others:  # each join wakes this task, so check one watch at a time
@@ -544,4 +386,4 @@ class _Watches:
                 for each in piece:
                     was_quiet = each.end_progress_interval()
                     if was_quiet and each.is_current:
-                        self.outbox.post(_response(self.caller, each.id, self.feed.revision))
+                        self.outbox.post(watch_response(self.caller, each.id, self.feed.revision))

@@ -40,6 +40,7 @@ class Http2Request(StreamCall):
         self.certificate_name = certificate_name
         self.share = connection.share
         self.urgent_share = connection.urgent_share
+        self.event_share = connection.event_share
         self.closed: asyncio.Future[None] = socket.loop.create_future()
         self._task_to_cancel: asyncio.Task[Any] | None = None
         self._is_body_read = False
