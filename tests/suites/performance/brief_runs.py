@@ -11,6 +11,7 @@ BRIEF_RUNS = {
     f"performance.compare http-read-1 http-write-32 {ONCE}": f"(?s)({RATIO}.*){{2}}",
     f"performance.compare python-1 {ONCE}": RATIO,
     f"performance.compare lock-8 command failover {ONCE}": f"(?s)({RATIO}.*){{3}}",
+    f"performance.compare watch-* mirrors --scale=0.1 {ONCE}": f"(?s)({RATIO}.*){{7}}",
     f"performance.compare restore backup memory --scale=0.01 {ONCE}": f"(?s)({RATIO}.*){{3}}",
     f"performance.compare read-1 write-1 --previous --no-peer {ONCE}": r"raftudp [\d.]+: \d",
 }

@@ -45,7 +45,7 @@ def parse_options(words: Sequence[str]) -> argparse.Namespace:
     parser.add_argument("--list", action="store_true", help="print the names of all loads")
     parser.add_argument("--rounds", type=int, default=ROUNDS, help="default: %(default)s")
     parser.add_argument("--seconds", type=float, default=SECONDS, help="default: %(default)s")
-    parser.add_argument("--scale", type=float, default=1, help="a factor for the prepared keys")
+    parser.add_argument("--scale", type=float, default=1, help="a factor for keys and watches")
     parser.add_argument("--previous", action="store_true", help="add the previous release")
     parser.add_argument("--no-peer", action="store_true", help="leave out etcd")
     where = parser.add_mutually_exclusive_group()

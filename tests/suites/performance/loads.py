@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from statistics import median
 
+from tests.suites.performance import watch_loads
 from tests.suites.performance.api_loads import Generated
 from tests.suites.performance.ethernet import packet_loss
 from tests.suites.performance.http_load import http_load
@@ -27,6 +28,7 @@ from tests.suites.performance.sides import (
     output_of,
     run_module,
 )
+from tests.suites.performance.watch_loads import QUIET_S, Crowd
 
 MS = " ms"
 SECONDS = " s"
@@ -78,6 +80,60 @@ def _under_loss(value_bytes: int, side: Raftudp | Etcd, seconds: float) -> float
         return run_module("callers", side.source, *words, f"--seconds={seconds}")
 
 
+def _mirrors(count: int, side: Raftudp | Etcd, seconds: float) -> float:
+    if isinstance(side, Etcd):
+        return watch_loads.processor_us(Crowd(count, connections=count), side, seconds)
+
+    words = [f"--count={count}", f"--seconds={seconds}", *side.where]
+    processes = map(str, side.processes())
+    return run_module("mirror_load", side.source, *words, "--processes", *processes)
+
+
+def _watch_loads(scale: float) -> Sequence[Load]:
+    of_prefix = Crowd(1_000, connections=100).times(scale)
+    of_keys = Crowd(200, connections=10, keys=10, writers=64).times(scale)
+    of_kubernetes = Crowd(1, connections=1, writers=64, value=b"v" * 2_000, with_previous=True)
+    over_http = Crowd(200, connections=200, is_http=True).times(scale)
+    return (
+        Load(
+            "watch-flood",
+            "events for 1,000 watches, from 1 writer",
+            RATE,
+            partial(watch_loads.flood_rate, of_prefix),
+        ),
+        Load(
+            "watch-quiet",
+            "time until 1,000 watches have a change after a pause",
+            MS,
+            partial(watch_loads.delay_ms, QUIET_S, of_prefix),
+        ),
+        Load(
+            "watch-steps",
+            "time until 1,000 watches have each of many changes",
+            MS,
+            partial(watch_loads.delay_ms, 0, of_prefix),
+        ),
+        Load(
+            "watch-keys",
+            "events for 200 watches of 10 keys, from 64 writers",
+            RATE,
+            partial(watch_loads.flood_rate, of_keys),
+        ),
+        Load(
+            "watch-2kB",
+            "events of 2 kB for 1 watch, from 64 writers",
+            RATE,
+            partial(watch_loads.flood_rate, of_kubernetes.times(scale)),
+        ),
+        Load(
+            "watch-http",
+            "time until 200 watches over HTTP have each of many changes",
+            MS,
+            partial(watch_loads.delay_ms, 0, over_http),
+        ),
+    )
+
+
 def _failover(side: Raftudp | Etcd, _seconds: float) -> float:
     """It leaves the cluster incomplete, so it is the last load of its group."""
     if isinstance(side, Etcd):
@@ -107,8 +163,9 @@ def _command(side: Raftudp | Etcd, _seconds: float) -> float:
 
 
 def groups(scale: float = 1) -> Sequence[Group]:
-    """`scale` is a factor for the number of prepared keys."""
+    """`scale` is a factor for the number of prepared keys, and for that of the watches."""
     keys = round(KEY_COUNT * scale)
+    mirror_count = max(round(200 * scale), 1)
     return (
         Group(
             "Reads and writes",
@@ -184,6 +241,36 @@ def groups(scale: float = 1) -> Sequence[Group]:
                     "writes from 32 callers over HTTP",
                     RATE,
                     partial(http_load, "write", 32),
+                ),
+            ),
+        ),
+        Group(
+            "Watches",
+            "A small Python program writes and watches through etcd's API, at etcd or at one"
+            " gateway, and checks that each event arrives. The 1,000 watches have one prefix, and"
+            " share 100 connections; the 200 watches of 10 keys share 10. A rate counts events"
+            " while the writers write as fast as they can. A time lasts from one write until the"
+            " last watch has it, and the next write follows at once, or after a pause of 0.2 s. The"
+            " watch of 2 kB also gets previous values, as that of Kubernetes does.\n\n"
+            "In the last row, each watch has its own connection: to the HTTP gateway, or to etcd's"
+            " gRPC.",
+            Gateways,
+            Etcd,
+            _watch_loads(scale),
+        ),
+        Group(
+            "Mirrors",
+            "200 Python clients mirror one prefix, and each write follows when all have the one"
+            " before. etcd serves 200 watches with a connection each. The figure is the processor"
+            " time of all three servers, divided by the number of events.",
+            Raftudp,
+            Etcd,
+            (
+                Load(
+                    "mirrors",
+                    "processor time for an event of 200 mirrors",
+                    " µs",
+                    partial(_mirrors, mirror_count),
                 ),
             ),
         ),

@@ -182,6 +182,7 @@ class Gateways(Raftudp):
             self.token = add_token(client, "load", rights_from([""], [""], []))
 
         create_token_file(self.directory / "token")
+        self.administrator_token = (self.directory / "token").read_text().strip()
         self.grpc_port, self.http_port = tcp_ports(2)
         self._start_gateway("etcd", self.grpc_port, *OPEN)
         self._start_gateway("http", self.http_port)
