@@ -49,6 +49,18 @@ def test_a_watch_waits_for_a_key_with_its_prefix() -> None:
     assert store.change(Put(b"a/1", b"y")) == []
 
 
+def test_a_watch_that_has_all_changes_waits_without_a_search() -> None:
+    store = WatchedStore()
+    store.change(Put(b"a", b"1"))
+
+    with mock.patch.object(store.turns, "add") as add_job:
+        assert store.watch(1, b"a", store.machine.store.revision) == []
+    add_job.assert_not_called()
+
+    (answer,) = store.change(Put(b"a", b"2"))
+    assert changes_in(answer) == [(b"a", b"2", 3)]
+
+
 def test_a_watch_that_is_behind_is_answered_at_once() -> None:
     """It gets what it lacks, and nothing that it has."""
     store = WatchedStore()

@@ -144,7 +144,11 @@ class Watches:
                 return
             watch = _Watch(origin, request, common_prefix(request.key, request.end))
             self.pending[origin.process, request.request] = watch
-            self._add_turn(watch, now_us)
+            if self._has_all_changes(request):
+                watch.after = self._state_machine.store.changed_at
+                self._let_wait(watch)
+            else:
+                self._add_turn(watch, now_us)
 
         watch.until_us = now_us + request.wait_ms * 1_000
         if request.wait_ms:
@@ -201,6 +205,15 @@ class Watches:
         return work
 
     # ---- waiting
+
+    def _has_all_changes(self, request: Watch) -> bool:
+        """Whether a watch that continues can wait without a search, because no key has changed
+        since its position. That is the usual request after an answer.
+        """
+        store = self._state_machine.store
+        if request.is_new or not request.wait_ms or self._state_machine.is_half_applied:
+            return False
+        return request.place.after == store.revision > store.revisions.before_advance
 
     def _find_changed(self, allowance: int) -> int:
         """Find the watches whose prefixes have changed since the last call. Returns the units of
