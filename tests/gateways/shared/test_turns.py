@@ -3,7 +3,17 @@
 import asyncio
 from collections import Counter
 
-from raftudp.gateways.shared.turns import ITERATION_WORK, PIECE_WORK, Share, Turns, pieces
+import pytest
+
+from raftudp.gateways.shared.turns import (
+    ITERATION_WORK,
+    PIECE_WORK,
+    SLICE_WORK,
+    Share,
+    SlicedTurns,
+    Turns,
+    pieces,
+)
 from tests.gateways.http.world import GatewayWorld, Served
 from tests.gateways.shared.loop_iterations import Iterations
 from tests.in_memory_async_client import Pause
@@ -30,6 +40,26 @@ async def test_an_iteration_does_a_bounded_amount_of_work() -> None:
     assert iterations.count - asked <= 3 and len(turns) > 400
     await running
     assert max(done.values()) <= 2 * ITERATION_WORK
+
+
+@pytest.mark.parametrize(("other_work", "slice_work"), [(0, SLICE_WORK), (2_000, 1_000)])
+async def test_a_slice_grows_with_the_other_work(other_work: int, slice_work: int) -> None:
+    others = Turns()
+    others.take_now(10**6)  # long ago, which must not count
+    turns = SlicedTurns(others)
+    iterations = Iterations()
+    done = Counter[int]()
+
+    async def work() -> None:
+        await Share(turns).take(8)
+        done[iterations.count] += 8
+
+    running = asyncio.gather(*(work() for _ in range(1_000)))
+    while not running.done():
+        await asyncio.sleep(0)
+        others.take_now(other_work)
+
+    assert max(done.values()) == pytest.approx(slice_work, abs=SLICE_WORK // 4)
 
 
 async def test_a_caller_that_has_gone_uses_no_budget() -> None:
