@@ -18,7 +18,7 @@ from raftudp.core.store.keys.changes import KeyChange
 from raftudp.core.store.keys.revisions import STEP
 from raftudp.errors import ClientError
 from raftudp.gateways.shared.key_ranges import KeyRange, RangeIndex
-from raftudp.gateways.shared.turns import PIECE_WORK, SLICE_WORK, Share, pieces
+from raftudp.gateways.shared.turns import ITERATION_WORK, PIECE_WORK, SLICE_WORK, Share, pieces
 
 LATE_BATCHES_MAXIMUM: Final = 64
 READERS_PER_LATE_BATCH: Final = 4
@@ -330,7 +330,9 @@ class ChangeFeed:
                 await self._share.take(work)
                 work = 0
 
-        for piece in batched(self._takers(batches), SLICE_WORK, strict=False):
+        # An answer has a limited size. If each took many iterations, writers would outrun the feed.
+        piece_size = ITERATION_WORK if read.more else SLICE_WORK
+        for piece in batched(self._takers(batches), piece_size, strict=False):
             await self._share.take(len(piece))
             for reader, batch in piece:
                 reader.take(batch)

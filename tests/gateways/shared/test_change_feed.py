@@ -10,7 +10,7 @@ from raftudp.core.store.keys.changes import KeyChange
 from raftudp.core.store.keys.revisions import STEP
 from raftudp.errors import NoAnswer
 from raftudp.gateways.shared.change_feed import LATE_BATCHES_MAXIMUM, Batch, ChangeFeed, FeedReader
-from raftudp.gateways.shared.turns import ITERATION_WORK, Share, Turns
+from raftudp.gateways.shared.turns import ITERATION_WORK, Share, SlicedTurns, Turns
 from tests.ready_tasks import settle
 
 
@@ -74,6 +74,21 @@ async def test_a_change_for_many_readers_takes_many_turns() -> None:
     assert not Reader(feed, 1).join(1)
     await settle()
     assert readers[-1].revision == feed.revision == 2
+
+
+@pytest.mark.parametrize("is_behind", [False, True])
+async def test_only_a_feed_that_is_not_behind_serves_a_crowd_in_slices(is_behind: bool) -> None:
+    """With slices, writers would outrun it, and all its watches and lock queues would lag."""
+    replicas = Replicas()
+    feed = ChangeFeed(lambda _: replicas, Share(SlicedTurns()))
+    readers = [Reader(feed, 1) for _ in range(ITERATION_WORK)]
+    assert all(reader.join(1) for reader in readers)
+
+    replicas.change(2, more=is_behind)
+    await asyncio.sleep(0)
+
+    assert readers[0].got == [2]
+    assert readers[-1].got == ([2] if is_behind else [])
 
 
 async def test_a_batch_is_encoded_once() -> None:
