@@ -15,7 +15,7 @@ from raftudp.gateways.etcd.etcd_settings import EtcdSettings
 from raftudp.gateways.etcd.loading import etcd_api
 from raftudp.gateways.etcd.protocol.messages import Proto, pb
 from raftudp.gateways.etcd.services.watch_events import SharedResponse
-from raftudp.gateways.etcd.services.watch_outbox import JOINED_BYTES, RESPONSES_MAXIMUM
+from raftudp.gateways.etcd.services.watch_outbox import JOINED_BYTES, RESPONSES_MAXIMUM, Outbox
 from tests.gateways.etcd.grpc_caller import framed
 from tests.gateways.etcd.watch_stream import Watches
 from tests.gateways.http.conftest import world as world  # noqa: PLC0414  # the fixture
@@ -108,12 +108,30 @@ def test_joined_responses_stay_small_and_free_their_memory(
     unsent.maximum = 1
 
     with held_up(world, served):
-        for size_bytes in (1, 1, JOINED_BYTES):
+        for size_bytes in (1, JOINED_BYTES // 3, JOINED_BYTES // 3):  # previous values count too
             write(world, served, Put(b"a", bytes(size_bytes)))
         assert unsent.is_full
 
     assert [len(stream.receive().events) for _ in range(3)] == [1, 2, 1]
     world.until(lambda: not unsent.is_full)
+
+
+def test_joined_events_give_back_the_room_that_they_took(
+    world: GatewayWorld, served: Served
+) -> None:
+    """A stream that lost room would stop for ever, and one that gained room would have no limit."""
+    stream = Watches(world, served)
+    with mock.patch.object(Outbox, "grow_for_watch", autospec=True) as grow:
+        stream.create(b"a")
+    (outbox,) = grow.call_args.args
+    room_bytes = outbox.room_bytes
+
+    with held_up(world, served):
+        for value in (b"1", b"2"):
+            write(world, served, Put(b"a", value))
+
+    assert [len(stream.receive().events) for _ in range(2)] == [1, 2]
+    assert outbox.room_bytes == room_bytes
 
 
 def test_a_stream_that_ends_frees_its_waiting_events(world: GatewayWorld, served: Served) -> None:
