@@ -1,13 +1,17 @@
 """The contents of a watch, and the form of its stream."""
 
+import asyncio
 import json
+import re
 from typing import Any
 
 import pytest
 
+from raftudp.client.keys.watches import position_from
 from raftudp.client.requests import ListKeys
 from raftudp.core.store.commands import Put
 from raftudp.errors import NoAnswer
+from raftudp.gateways.shared.access.rights import KeySet
 from tests.gateways.http.world import ADMINISTRATOR_TOKEN, GatewayWorld, Served
 from tests.in_memory_async_client import Pause, failing, no_fault
 
@@ -79,6 +83,34 @@ def test_a_slow_reader_gets_every_change(http: Served, world: GatewayWorld) -> N
     assert contents_of(fast.events(b"last")) == values
     world.until(http.has_full_socket)
     assert list(contents_of(slow.events(b"last")).items()) == list(values.items())
+
+
+def test_changes_that_wait_for_a_watcher_share_one_write(http: Served, world: GatewayWorld) -> None:
+    """Another watcher of the feed gets each of them at once."""
+    writes: list[list[bytes]] = []
+    is_writable = asyncio.Event()
+
+    async def send(events: bytes) -> None:
+        writes.append(re.findall(rb"value-(\d)", events))
+        await is_writable.wait()
+
+    start = position_from(http("PUT /v1/keys/a", b"").headers["etag"].strip('"'))
+    stream = http.shared.watches.stream(KeySet((b"",)), start, send, "slow")
+    slow = world.loop.create_task(stream)
+    fast = http.begin("GET /v1/watch")
+    fast.events(b"ready")
+
+    began_s = world.loop.time()
+    for number in range(4):
+        value = b"value-%d" % number
+        world.store.write(Put(b"a", value))
+        fast.events(value)
+    assert world.loop.time() - began_s < 0.1  # simulated time
+
+    is_writable.set()
+    world.until(lambda: len(writes) > 1)
+    slow.cancel()
+    assert writes == [[b"0"], [b"1", b"2", b"3"]]
 
 
 def test_the_contents_are_those_of_one_epoch(http: Served, world: GatewayWorld) -> None:

@@ -61,6 +61,14 @@ def test_a_watch_that_has_all_changes_waits_without_a_search() -> None:
     assert changes_in(answer) == [(b"a", b"2", 3)]
 
 
+def test_a_watch_that_has_all_changes_and_may_not_wait_is_answered_at_once() -> None:
+    store = WatchedStore()
+    store.change(Put(b"a", b"1"))
+
+    (answer,) = store.watch(1, b"a", store.machine.store.revision, wait_ms=0)
+    assert changes_in(answer) == []
+
+
 def test_a_watch_that_is_behind_is_answered_at_once() -> None:
     """It gets what it lacks, and nothing that it has."""
     store = WatchedStore()
