@@ -23,7 +23,7 @@ QUIET_S = 0.2
 """The pause before a change that follows a quiet time."""
 ARRIVAL_S = 60
 _PREFIXES = (f"watched-{number}/".encode() for number in count())
-"""Each turn has keys of its own, whose versions therefore count its writes."""
+"""Each turn has keys of its own, so that its watches get no event of another turn."""
 
 
 class Crowd(NamedTuple):
