@@ -39,9 +39,11 @@ UNSENT_BATCHES_MAXIMUM: Final = 64
 reads from the replicas by itself. It also leaves if their size exceeds `UNSENT_BYTES_PER_WATCHER`
 times the number of the feed's watchers, which share the batches.
 """
-EMPTY_PAUSE_S: Final = 0.01
-"""A change feed's pause after a read with no changes for its watchers. Such reads may be frequent:
-the feed watches the common prefix of all its prefixes, which covers other keys too.
+EMPTY_PAUSE_S_PER_FEED: Final = 0.002
+EMPTY_PAUSE_S_MAXIMUM: Final = 0.01
+"""Upper limit of a change feed's pause after a read with no changes for its watchers. Such reads
+may be frequent: the feed watches the common prefix of all its prefixes, which covers other keys
+too. The pause delays the wanted changes, so it is shorter while the gateway has few feeds.
 """
 HEARTBEAT_S: Final = 10.0
 """Time without changes after which a watch gets a `position` event with the current revision. That
@@ -240,9 +242,14 @@ class SharedWatches:
         open_source = partial(_Source, self._client, keys, start.cluster)
         feed = self._feeds.get((keys, start.cluster))
         if feed is None:
-            feed = ChangeFeed(open_source, Share(self._gateway.feed_turns), _pause_s)
+            feed = ChangeFeed(open_source, Share(self._gateway.feed_turns), self._pause_s)
             self._feeds[keys, start.cluster] = feed
         return _Watcher(feed, open_source, start, Share(self._gateway.event_turns))
+
+    def _pause_s(self, read: Changes) -> float:
+        if read.changes:
+            return 0
+        return min(len(self._feeds) * EMPTY_PAUSE_S_PER_FEED, EMPTY_PAUSE_S_MAXIMUM)
 
     async def _send_contents(self, keys: KeySet, send: SendEvents, token_name: str) -> Position:
         async with self._starts:
@@ -279,10 +286,6 @@ class SharedWatches:
             }
             positions.append(read_at)
         return contents, positions[0]
-
-
-def _pause_s(read: Changes) -> float:
-    return 0 if read.changes else EMPTY_PAUSE_S
 
 
 def position_event(name: str, position: Position) -> bytes:

@@ -113,6 +113,23 @@ def test_changes_that_wait_for_a_watcher_share_one_write(http: Served, world: Ga
     assert writes == [[b"0"], [b"1", b"2", b"3"]]
 
 
+def test_other_keys_hardly_delay_a_lone_watcher(http: Served, world: GatewayWorld) -> None:
+    """Its feed reads the keys between its prefixes too, and pauses after them."""
+    watch = http.begin("GET /v1/watch", token=world.add_token("app", read=["a/", "c/"]))
+    watch.events(b"ready")
+    world.store.write(Put(b"a/1", b"first"))
+    watch.events(b"first")
+
+    world.store.write(Put(b"b", b""))
+    for _ in range(50):
+        world.pause(0)
+
+    began_s = world.loop.time()
+    world.store.write(Put(b"a/1", b"second"))
+    watch.events(b"second")
+    assert world.loop.time() - began_s < 0.008  # simulated time
+
+
 def test_the_contents_are_those_of_one_epoch(http: Served, world: GatewayWorld) -> None:
     """After a recovery between the reads of two prefixes, both are read again."""
 
