@@ -24,7 +24,7 @@ from tests.suites.integration.prompt_picture import PICTURE, picture
 from tests.suites.integration.up_process import environment, wait_until_gone
 
 pytestmark = pytest.mark.local_cluster(replicas=1)
-OF_REVERT = " [--keep-lease] [--permanent] [--ttl TIME]"
+OF_REVERT = " [--keep-lease] [--permanent] [--ttl TIME] ..."
 UP = "\x1b[A"
 DOWN = "\x1b[B"
 LEFT = "\x1b[D"
