@@ -96,13 +96,18 @@ class _Watcher(FeedReader):
     """
 
     def __init__(
-        self, feed: ChangeFeed, open_source: Callable[[int], _Source], start: Position, share: Share
+        self,
+        feed: ChangeFeed,
+        open_source: Callable[[int], _Source],
+        start: Position,
+        gateway: Gateway,
     ) -> None:
         super().__init__(feed, (b"", NO_END), start.revision)
         self._open_source = open_source
         self._own: _Source | None = None
         self._cluster = start.cluster
-        self._share = share
+        self._share = Share(gateway.turns)
+        self._crowd_share = Share(gateway.event_turns)
         self._unsent: deque[tuple[Batch, int]] = deque()
         self._unsent_bytes = 0
         self._woken = asyncio.Event()
@@ -135,7 +140,6 @@ class _Watcher(FeedReader):
         try:
             while True:
                 if self._unsent:
-                    await self._share.take(2 * SEND_WORK)
                     await send(await self._unsent_events())
                 elif not self.is_in_feed:
                     await self._read_own()
@@ -163,6 +167,10 @@ class _Watcher(FeedReader):
 
     async def _unsent_events(self) -> bytes:
         """The events of the waiting batches, for one write to the socket."""
+        first_batch, _ = self._unsent[0]
+        if first_batch.is_for_crowd:
+            await self._crowd_share.take(2 * SEND_WORK)
+
         parts = []
         size_bytes = 0
         while self._unsent and size_bytes < UNSENT_BYTES_PER_WATCHER:
@@ -244,7 +252,7 @@ class SharedWatches:
         if feed is None:
             feed = ChangeFeed(open_source, Share(self._gateway.feed_turns), self._pause_s)
             self._feeds[keys, start.cluster] = feed
-        return _Watcher(feed, open_source, start, Share(self._gateway.event_turns))
+        return _Watcher(feed, open_source, start, self._gateway)
 
     def _pause_s(self, read: Changes) -> float:
         if read.changes:

@@ -33,6 +33,8 @@ FAR_REVISIONS: Final = STEP // 2
 means that revisions were renumbered: when the cluster's feature level rises, the revisions of a
 prefix may jump by `STEP` or more.
 """
+CROWD_READERS: Final = 16
+"""The number of readers of one key range from which their events are sent in slices."""
 OVERHEAD_BYTES: Final = 128
 """The memory that is counted for a change or a message besides its key and values."""
 
@@ -71,7 +73,9 @@ class Batch:
     batches. All readers of the key range share the same batch.
     """
 
-    def __init__(self, revision: int, reading: Reading) -> None:
+    def __init__(self, revision: int, reading: Reading, *, is_for_crowd: bool = False) -> None:
+        self.is_for_crowd: Final = is_for_crowd
+        """Whether at least `CROWD_READERS` readers of the feed get this batch."""
         self.revision: Final = revision
         """The revision up to which the batch has all changes of its range."""
         self.reading: Final = reading
@@ -322,7 +326,8 @@ class ChangeFeed:
                 reading.size_bytes += size_bytes
                 for key_range in key_ranges:
                     if key_range not in batches:
-                        batches[key_range] = Batch(read.revision, reading)
+                        is_crowd = self._reader_count_of(key_range) >= CROWD_READERS
+                        batches[key_range] = Batch(read.revision, reading, is_for_crowd=is_crowd)
                     batches[key_range].add(change, encodings, size_bytes)
 
             work += 1 + tests // 4
@@ -343,13 +348,12 @@ class ChangeFeed:
 
     def _takers(self, batches: dict[KeyRange, Batch]) -> Iterator[tuple[FeedReader, Batch]]:
         """Yield each reader with the batch of its keys. Crowds come last, so they delay nobody."""
-
-        def reader_count(key_range: KeyRange) -> int:
-            return len(self._readers.get(key_range, ()))
-
-        for key_range in sorted(batches, key=reader_count):
+        for key_range in sorted(batches, key=self._reader_count_of):
             readers = list(self._readers.get(key_range, ()))
             yield from zip(readers, repeat(batches[key_range]), strict=False)
+
+    def _reader_count_of(self, key_range: KeyRange) -> int:
+        return len(self._readers.get(key_range, ()))
 
     def _wake(self) -> None:
         self.advanced.set()

@@ -168,3 +168,16 @@ def test_one_iteration_serves_only_a_slice_of_a_crowd(world: GatewayWorld, serve
         world.until(lambda: responses.total() == 300)
 
     assert max(responses.values()) <= RESPONSES_MAXIMUM
+
+
+def test_a_lone_watch_does_not_wait_for_the_slices_of_a_crowd(
+    world: GatewayWorld, served: Served
+) -> None:
+    """Nor does the answer to its request."""
+    stream = Watches(world, served)
+    stream.create(b"a")
+
+    with mock.patch.object(served.gateway.event_turns, "take_now", side_effect=AssertionError):
+        world.store.write(Put(b"a", b"1"))
+        assert values_in(stream.receive()) == [b"1"]
+        assert stream.ask(cancel_request={"watch_id": 0}).canceled

@@ -1,5 +1,5 @@
 """Loads with many watches, through etcd's API or the HTTP gateway. Each checks that every watch
-gets each of its events once, and in order.
+gets as many events as were written, and its responses in order.
 """
 
 import asyncio
@@ -102,7 +102,7 @@ class Fleet:
         self._writes_by_key = [0] * max(crowd.keys, 1)
 
     def key_of(self, number: int) -> bytes:
-        return b"%b%d" % (self.prefix, number % (self.crowd.keys or 1_000))
+        return b"%b%d" % (self.prefix, number % (self.crowd.keys or 100))
 
     async def write(self, writer: int = 0) -> None:
         """Write the next key."""

@@ -1,7 +1,7 @@
 """Queues and sends the responses of one stream of watches.
 
-Responses are sent in slices between other calls. A watch whose events still wait gets further ones
-in the same response, so the work for a crowd does not grow with the rate of changes.
+A crowd's events are sent in slices between other calls. A watch whose events still wait gets
+further ones in the same response, so the work for a crowd does not grow with the rate of changes.
 """
 
 import asyncio
@@ -18,7 +18,7 @@ from raftudp.gateways.etcd.services.watch_events import (
     joined_events,
 )
 from raftudp.gateways.shared.change_feed import OVERHEAD_BYTES, Batch, Reading
-from raftudp.gateways.shared.turns import SEND_WORK
+from raftudp.gateways.shared.turns import SEND_WORK, Share
 from raftudp.limits import KIB, MIB
 
 UNSENT_BYTES_MAXIMUM: Final = 256 * KIB
@@ -92,7 +92,6 @@ class Outbox:
     def __init__(self, caller: EtcdCaller, stream: MessageStream) -> None:
         self._caller = caller
         self._stream = stream
-        self._share = caller.origin.connection.event_share
         self.room_bytes = UNSENT_BYTES_MAXIMUM
         """Bytes of further responses that may be queued before the stream waits for its caller to
         read. It can be negative, because the events of one answer from a replica are queued
@@ -213,7 +212,7 @@ class Outbox:
     async def _send_some(self) -> None:
         caller = self._caller
         count = min(len(self._unsent), RESPONSES_MAXIMUM)
-        await self._share.take(SEND_WORK + _RESPONSE_WORK * count)
+        await self._next_share().take(SEND_WORK + _RESPONSE_WORK * count)
 
         responses: list[Proto] = []
         # This keeps the batches, so watches that are behind can share them until they are sent.
@@ -251,6 +250,15 @@ class Outbox:
         self.room_bytes += freed_bytes
         self._release_charges()
         self._sent.set()
+
+    def _next_share(self) -> Share:
+        """Whose turn the next response needs. Only a crowd's events wait for a slice."""
+        first = self._unsent[0]
+        if type(first) is _Delivery:
+            batch, _ = first.wanted[0]
+            if batch.is_for_crowd:
+                return self._caller.origin.connection.event_share
+        return self._caller.share
 
     async def _prepare(self, wanted: tuple[_Wanted, ...], form: Form) -> list[SharedResponse]:
         """Make a response for each fragment of these events."""
