@@ -1,6 +1,6 @@
 """Discovery messages: how servers without a leader find each other.
 
-See raftudp/core/consensus/README.md#finding-the-other-servers.
+See raftudp/core/consensus/MEMBERS.md#finding-the-other-servers.
 
 A server without a leader regularly sends a `DiscoveryMessage` to all names that it knows. From the
 answers, an empty server learns that a cluster exists, and a removed server that it was removed.

@@ -1,6 +1,6 @@
 """Creating a cluster: how an empty server gets its first membership.
 
-See raftudp/core/consensus/README.md#the-first-membership.
+See raftudp/core/consensus/MEMBERS.md#the-first-membership.
 
 The first membership lists the instances that join the cluster. Members forward it to others that
 may not have received it.

@@ -196,7 +196,7 @@ def may_change(state: State) -> bool:
         # An earlier leader may have appended another change, which this one has never seen. The
         # quorums of the two changes need not share a server. A committed entry of this term keeps
         # that leader from being elected again. See
-        # raftudp/core/consensus/README.md#change-before-an-own-term-commit.
+        # raftudp/core/consensus/SCHEDULES.md#change-before-an-own-term-commit.
         and state.commit_index >= leadership.first_index_of_term
         and _is_committed(state)
     )
@@ -266,7 +266,7 @@ def _change_for(state: State, newcomer: Newcomer, now_us: int) -> NextMembership
     if member is not None and member.instance_id is not None:
         # Two steps and not one swap: the old instance may have a vote on its way, and a quorum with
         # the new instance would share no server with that one
-        # (raftudp/core/consensus/README.md#one-step-swap).
+        # (raftudp/core/consensus/SCHEDULES.md#one-step-swap).
         return _vacate(state, newcomer, ServerId(member.name, member.instance_id), now_us)
 
     progress = leadership.progress.get(identity)
@@ -284,7 +284,7 @@ def _change_for(state: State, newcomer: Newcomer, now_us: int) -> NextMembership
 
     if member is not None:
         # A vacated instance may read its own VACATE in the log, and discard its data while it
-        # counts as a member (raftudp/core/consensus/README.md#fill-a-vacated-instance-again).
+        # counts as a member (raftudp/core/consensus/SCHEDULES.md#fill-a-vacated-instance-again).
         if member.vacated == identity.instance_id:
             return None
         resulting = membership.filled(present, identity, newcomer.address)

@@ -1,6 +1,6 @@
 """Graceful stops: a server asks the leader for permission to stop.
 
-See raftudp/core/consensus/README.md#stopping-and-coming-back.
+See raftudp/core/consensus/MEMBERS.md#stopping-and-coming-back.
 
 The stopping server stays in the membership, because making its member vacant would not change the
 quorum. After the request, the leader starts a new round of heartbeats. It gives permission if a

@@ -1,6 +1,6 @@
 """How the timeouts follow slow disks, long round trips and pauses of the process.
 
-See raftudp/core/consensus/README.md#timeouts-that-adapt. Nothing here affects safety.
+See raftudp/core/consensus/RAFT.md#timeouts-that-adapt. Nothing here affects safety.
 
 A follower always waits for its leader as long as the settings say, because heartbeats wait neither
 for a disk nor for an answer. So a dead leader is noticed equally fast, whatever was before.

@@ -1,6 +1,6 @@
 """Discovery messages: what servers learn from them, and when a quorum is lost.
 
-See raftudp/core/consensus/README.md#finding-the-other-servers.
+See raftudp/core/consensus/MEMBERS.md#finding-the-other-servers.
 """
 
 import pytest

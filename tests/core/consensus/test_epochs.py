@@ -1,6 +1,6 @@
 """Recovery and recovery epochs.
 
-See raftudp/core/consensus/README.md#lost-quorums-and-recovery-epochs.
+See raftudp/core/consensus/MEMBERS.md#lost-quorums-and-recovery-epochs.
 """
 
 import pytest

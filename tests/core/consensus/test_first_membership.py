@@ -1,6 +1,6 @@
 """How an empty server joins a cluster, or is refused.
 
-See raftudp/core/consensus/README.md#the-first-membership.
+See raftudp/core/consensus/MEMBERS.md#the-first-membership.
 """
 
 import pytest

@@ -1,6 +1,6 @@
 """How a leader adds and removes members.
 
-See raftudp/core/consensus/README.md#adding-and-removing-servers.
+See raftudp/core/consensus/MEMBERS.md#adding-and-removing-servers.
 """
 
 import pytest
@@ -233,7 +233,7 @@ def test_a_member_that_never_answered_this_leader_can_be_removed() -> None:
 def test_a_removal_needs_answers_to_a_later_round() -> None:
     """b answered in the same microsecond, and may have failed since.
 
-    See raftudp/core/consensus/README.md#vacate-on-a-graceful-departure.
+    See raftudp/core/consensus/SCHEDULES.md#vacate-on-a-graceful-departure.
     """
     one = Leading()
     one.beat()

@@ -33,7 +33,7 @@ from tests.core.consensus.one_server import (
 def test_no_change_before_the_leader_has_committed_an_entry_of_its_own_term() -> None:
     """Otherwise two leaders could make two changes whose quorums share no server.
 
-    See raftudp/core/consensus/README.md#change-before-an-own-term-commit.
+    See raftudp/core/consensus/SCHEDULES.md#change-before-an-own-term-commit.
     """
     one = Leading()
     one.receive("c", AppendEntries(3, 1, 3, 2, 3, ()))
@@ -229,7 +229,7 @@ def test_an_old_instance_never_becomes_a_member_again() -> None:
     """Neither discovery messages nor answers change that.
 
     It learns that it was replaced. See
-    raftudp/core/consensus/README.md#fill-a-vacated-instance-again.
+    raftudp/core/consensus/SCHEDULES.md#fill-a-vacated-instance-again.
     """
     one = vacating()
     one.ends(SECOND_C)

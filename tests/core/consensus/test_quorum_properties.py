@@ -82,7 +82,7 @@ def test_any_two_quorums_of_adjacent_memberships_share_an_identity(
 def test_a_slot_swapped_from_occupied_to_occupied_breaks_that_overlap() -> None:
     """Why a slot is vacated before it is filled anew.
 
-    See raftudp/core/consensus/README.md#one-step-swap.
+    See raftudp/core/consensus/SCHEDULES.md#one-step-swap.
     """
     before = membership_of("abc")
     swapped = before.members[2]._replace(instance_id=SECOND_C.instance_id)

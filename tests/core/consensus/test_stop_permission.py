@@ -1,6 +1,6 @@
 """Permission to stop: which members may stop, and when.
 
-See raftudp/core/consensus/README.md#stopping-and-coming-back.
+See raftudp/core/consensus/MEMBERS.md#stopping-and-coming-back.
 """
 
 import pytest
@@ -44,7 +44,8 @@ def stopping() -> OneServer:
 def test_a_stop_needs_a_quorum_in_a_later_round() -> None:
     """Members that answered before the request may have failed since.
 
-    The second request waits. See raftudp/core/consensus/README.md#vacate-on-a-graceful-departure.
+    The second request waits. See
+    raftudp/core/consensus/SCHEDULES.md#vacate-on-a-graceful-departure.
     """
     one = Leading()
     one.beat()

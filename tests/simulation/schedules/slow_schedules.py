@@ -1,6 +1,6 @@
 """Schedules with slow or failing disks, long round trips and pauses.
 
-See raftudp/core/consensus/README.md#timeouts-that-adapt.
+See raftudp/core/consensus/RAFT.md#timeouts-that-adapt.
 """
 
 from collections.abc import Iterator

@@ -21,7 +21,7 @@ def paused_recovery(seed: int) -> None:
     ss-0 continues, and pauses. The second one chooses ss-1, which ss-0 cannot reach. Then the first
     administrator continues.
 
-    See raftudp/core/consensus/README.md#recover-without-two-marker-states.
+    See raftudp/core/consensus/SCHEDULES.md#recover-without-two-marker-states.
     """
     with ScriptedWorld(5, seed) as world:
         world.create_cluster()
@@ -93,7 +93,7 @@ def members_replaced_during_creation(seed: int) -> None:
     """`init` stops before the marker file says *founded*. Two members are replaced, one after the
     other. Then `init` runs again, and must finish.
 
-    See raftudp/core/consensus/README.md#resume-a-creation-only-with-its-first-instances.
+    See raftudp/core/consensus/SCHEDULES.md#resume-a-creation-only-with-its-first-instances.
     """
     with ScriptedWorld(3, seed) as world:
         world.pods.start_all()

@@ -26,7 +26,7 @@ COPIES = [
     ("raftudp/docs/guides/operate/troubleshoot.md", f"for {SHORTEST_MS} to {LONGEST_MS} ms"),
     (f"{REFERENCE}/replicas.md", f"take {SHORTEST_MS} ms longer"),
     (f"{REFERENCE}/state-machines.md", f"takes {SHORTEST_MS} ms or more"),
-    ("raftudp/core/consensus/README.md", f"take {SHORTEST_MS} ms longer"),
+    ("raftudp/core/consensus/RAFT.md", f"take {SHORTEST_MS} ms longer"),
     ("raftudp/simulation/schedules/README.md", f"clocks: by {HEARTBEAT_MS} ms"),
     (f"{REFERENCE}/limits.md", f"| 1 GiB | {DATA_MIB} MiB |"),
     ("raftudp/system/disk/README.md", f"after about {SNAPSHOT_LOG_BYTES // MIB} MiB"),

@@ -1,4 +1,4 @@
-"""The replicas' part in confirmed reads (raftudp/core/consensus/README.md#reads).
+"""The replicas' part in confirmed reads (raftudp/core/consensus/RAFT.md#reads).
 
 A confirmed read costs each confirmer a datagram, while many ordinary reads share one round. So the
 leader invites a client only while few clients read.

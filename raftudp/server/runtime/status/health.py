@@ -73,11 +73,11 @@ GAUGES: Final = {
     "members_vacant": "members that lost their data and do not vote again yet",
     "failures_tolerated": "how many more members can fail; only the leader reports it",
     "last_backup_timestamp_seconds": "when the last backup that counts was saved or uploaded",
-    "clients_with_blocks": "clients to which the network path carries blocks",
+    "clients_with_blocks": "clients to which the path carries network blocks",
     "lives": "1, plus the times that this process discarded its data and started empty",
 }
 PEER_GAUGES: Final = {
-    "peer_blocks": "1 if the network path to the peer carries blocks; only the leader reports it",
+    "peer_blocks": "1 if the path to the peer carries network blocks; only the leader reports it",
     "peer_last_contact_seconds": "time since the peer answered; only the leader reports it",
     "peer_outdated": "1 if the peer gets no data, because its version is too old",
     "peer_lag_bytes": "the size of the committed entries in the log that the peer lacks",
