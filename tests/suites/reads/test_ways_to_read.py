@@ -295,7 +295,8 @@ WITHOUT_ROWS = {
             status ask_status ask_diagnosis ask_history compare explain feature_level
         """,
         "they send nothing": """
-            begin_anew close cluster cluster_id epoch view queue TypedView.encode JobQueue.stop
+            begin_anew close cluster cluster_id epoch view queue TypedView.encode TypedView.decode
+            JobQueue.stop
         """,
         "the rows of etcd's API use it": "keys",
     },

@@ -197,13 +197,19 @@ def test_typing_does_not_wait_for_a_completion(monkeypatch: pytest.MonkeyPatch) 
         assert editor.read("> ") == "get abc"
 
 
+OF_REVERT = (
+    "[--keep-lease] [--permanent] [--ttl TIME]"
+    " [--prefix] [--until N] [--skip-expiring] [--dry-run] [--yes]"
+)
+
+
 @pytest.mark.parametrize(
     ("line", "hint"),
     [
         ("rev", None),
-        ("rev ", "KEY REVISION [--keep-lease] [--permanent] [--ttl TIME]"),
+        ("rev ", f"KEY REVISION {OF_REVERT}"),
         ("revert 'a b", None),
-        ("revert 'a b'", " REVISION [--keep-lease] [--permanent] [--ttl TIME]"),
+        ("revert 'a b'", f" REVISION {OF_REVERT}"),
         ("member ", "remove|add"),
         ("leader", " [transfer]"),
         ("watch a --count ", "N"),
