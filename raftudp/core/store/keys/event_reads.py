@@ -55,8 +55,12 @@ def read_events(
         except ChangesMissing as missing:
             # Between two steps, the history may have dropped what the search had not reached.
             is_overtaken = found.position < history.changes.start
-            partial = found.events[-1].revision if is_overtaken and found.events else missing.index
-            complete = [event for event in found.events if event.revision < partial]
+            if is_overtaken and found.events:
+                first_incomplete = found.events[-1].revision
+            else:
+                first_incomplete = missing.index
+
+            complete = [event for event in found.events if event.revision < first_incomplete]
             if complete:
                 return complete, Place(complete[-1].revision)
             if found.events or not is_overtaken:
@@ -96,19 +100,21 @@ class _Events:
         events = self.events
         with_previous = self._with_previous
         first = position = self._history.position_of(place)
-        low = self._intervals[0][0]
-        high = self._intervals[-1][1]
+        low, _ = self._intervals[0]
+        _, high = self._intervals[-1]
 
         while position < end:
             self.position = position
             block, entries, position, work = log.find(position, low, high)
             work += len(entries) // PASSED_PER_KEY
             for at in entries:
-                if block.first + at >= end:
+                entry_position = block.first + at
+                if entry_position >= end:
                     break
-                after_key = place.key if block.first + at == first else None
+                after_key = place.key if entry_position == first else None
                 if block.keys[at] is RANGE_KEY:
                     work += SEEK_WORK
+
                 for key, record, previous in self._changes(block, at, after_key):
                     revision = index_of(record)
                     kept = previous if with_previous else b""
@@ -117,7 +123,8 @@ class _Events:
 
                     size_bytes = len(key) + len(record) + len(kept) + ITEM_OVERHEAD_BYTES
                     self._room -= size_bytes
-                    if events and (self._room < 0 or len(events) == LIST_ITEMS_MAXIMUM):
+                    is_full = self._room < 0 or len(events) == LIST_ITEMS_MAXIMUM
+                    if events and is_full:
                         reached = self._place_before(block, at, revision)
                         yield work
                         return reached
@@ -125,7 +132,7 @@ class _Events:
                     # The highest bit marks the record of a deletion.
                     stored = b"" if record[0] & 0x80 else record
                     events.append(StoredEvent(revision, key, stored, kept))
-                    self._latest = block.first + at
+                    self._latest = entry_position
                     work += work_of(2, size_bytes)
 
                 if work >= STEP_WORK:
@@ -150,7 +157,8 @@ class _Events:
                     for each, previous in deleted.items_between(start, end):
                         yield each, record[:REVISION_BYTES], previous
             elif first <= key < end:
-                yield key, record, None if block.previous is None else block.previous[at]
+                replaced = None if block.previous is None else block.previous[at]
+                yield key, record, replaced
 
     def _place_before(self, block: Block, at: int, revision: int) -> Place:
         """Return the position in the history between the last collected event and the next event,
@@ -160,8 +168,10 @@ class _Events:
         position = block.first + at
         if latest.revision < revision:
             return Place(revision - 1)
+
         entries = position - self._history.changes.position_after(revision - 1)
-        return Place(revision - 1, entries, latest.key if self._latest == position else None)
+        key_in_range = latest.key if self._latest == position else None
+        return Place(revision - 1, entries, key_in_range)
 
 
 def _is_one_old_key(store: KeyValueStore, interval: Interval, after: int) -> bool:

@@ -53,12 +53,16 @@ class FrozenKeys:
         """Save the old record of `key`. Call this before the key changes."""
         if self._is_read or (self._read_up_to is not None and key <= self._read_up_to):
             return
-        if self._saved.get(key) is None:
-            record = self._live.get(key)
-            if record is None and (at := bisect_right(self._deleted, key, key=_START)):
-                _, end, deleted = self._deleted[at - 1]
+        if self._saved.get(key) is not None:
+            return
+
+        record = self._live.get(key)
+        if record is None:
+            following = bisect_right(self._deleted, key, key=_START)
+            if following:
+                _, end, deleted = self._deleted[following - 1]
                 record = deleted.get(key) if key < end else None
-            self._saved.put(key, record or _ABSENT)
+        self._saved.put(key, record or _ABSENT)
 
     def save_range(self, interval: Interval, deleted: OrderedRecords) -> None:
         """Save records that were cut out. They must not change until the freeze ends.
@@ -74,15 +78,17 @@ class FrozenKeys:
         last = bisect_right(self._covered, end, key=_START)
         earlier = self._covered[first:last]
 
-        for low, high in zip(
-            [start, *map(_END, earlier)], [*map(_START, earlier), end], strict=True
-        ):
+        gap_starts = [start, *map(_END, earlier)]
+        gap_ends = [*map(_START, earlier), end]
+        for low, high in zip(gap_starts, gap_ends, strict=True):
             if low < high:
                 insort(self._deleted, (low, high, deleted), key=_START)
 
         if earlier:
-            start = min(start, earlier[0][0])
-            end = max(end, earlier[-1][1])
+            covered_start, _ = earlier[0]
+            _, covered_end = earlier[-1]
+            start = min(start, covered_start)
+            end = max(end, covered_end)
         self._covered[first:last] = [(start, end)]
 
     def read(self, bytes_maximum: int) -> RecordsSlice | None:
@@ -92,7 +98,8 @@ class FrozenKeys:
         keys visited in this step are new.
         """
         if not self._slices and not self._is_read:
-            self._slices += _slices_of(*self._read_page(), bytes_maximum)
+            keys, records = self._read_page()
+            self._slices += _slices_of(keys, records, bytes_maximum)
         return self._slices.popleft() if self._slices else None
 
     def _read_page(self) -> RecordsSlice:
@@ -124,21 +131,27 @@ class FrozenKeys:
             end = saved_keys[-1] if end is None else min(end, saved_keys[-1])
 
         first = b"" if self._read_up_to is None else self._read_up_to + b"\0"
-        del self._deleted[: bisect_right(self._deleted, first, key=_END)]
+        finished_count = bisect_right(self._deleted, first, key=_END)
+        del self._deleted[:finished_count]
+
         room = BLOCK_KEYS_MAXIMUM // 2
         for start, stop, deleted in self._deleted:
             if end is not None and start > end:
                 break
-            items = list(islice(deleted.items_between(max(start, first), stop), room))
+            unread = deleted.items_between(max(start, first), stop)
+            items = list(islice(unread, room))
             merged.update(items)
             room -= len(items)
             if not room:
-                end = items[-1][0] if end is None else min(end, items[-1][0])
+                last_key, _ = items[-1]
+                end = last_key if end is None else min(end, last_key)
                 break
 
         merged.update(zip(saved_keys, saved_records, strict=True))
-        known = sorted(merged if end is None else [key for key in merged if key <= end])
-        return RecordsPage(known, [merged[key] for key in known], has_more=end is not None)
+        keys = list(merged) if end is None else [key for key in merged if key <= end]
+        keys.sort()
+        records = [merged[key] for key in keys]
+        return RecordsPage(keys, records, has_more=end is not None)
 
     def _remove_saved(self, keys: list[bytes], records: list[bytes]) -> RecordsSlice:
         """Remove the saved records that are being read now, and omit keys that did not exist."""
@@ -155,13 +168,19 @@ def _slices_of(
     """Split keys and records into slices of at most `bytes_maximum`. A larger key and record get a
     slice of their own. Always returns at least one slice.
     """
-    if sum(map(len, keys)) + sum(map(len, records)) <= bytes_maximum:
+    keys_bytes = sum(map(len, keys))
+    records_bytes = sum(map(len, records))
+    if keys_bytes + records_bytes <= bytes_maximum:
         return [RecordsSlice(keys, records)]
-    ends = [0, *accumulate(map(add, map(len, keys), map(len, records), strict=True))]
+
+    sizes = map(add, map(len, keys), map(len, records), strict=True)
+    offsets = [0, *accumulate(sizes)]
+
     slices = []
     begin = 0
     while begin < len(keys):
-        end = max(bisect_right(ends, ends[begin] + bytes_maximum) - 1, begin + 1)
+        fitting_end = bisect_right(offsets, offsets[begin] + bytes_maximum) - 1
+        end = max(fitting_end, begin + 1)
         slices.append(RecordsSlice(keys[begin:end], records[begin:end]))
         begin = end
     return slices

@@ -14,7 +14,10 @@ NO_END: Final = b"\0"
 def prefix_end(prefix: bytes) -> bytes:
     """The lowest key above all that begin with `prefix`."""
     stem = prefix.rstrip(b"\xff")
-    return stem[:-1] + bytes((stem[-1] + 1,)) if stem else ABOVE_ALL_KEYS
+    if not stem:
+        return ABOVE_ALL_KEYS
+    next_byte = stem[-1] + 1
+    return stem[:-1] + bytes((next_byte,))
 
 
 def range_after(prefix: bytes, after: bytes | None) -> tuple[bytes, bytes]:
@@ -23,7 +26,9 @@ def range_after(prefix: bytes, after: bytes | None) -> tuple[bytes, bytes]:
     """
     start = prefix if after is None else max(prefix, after + b"\0")
     end = prefix_end(prefix)
-    return start, NO_END if end is ABOVE_ALL_KEYS else end
+    if end is ABOVE_ALL_KEYS:
+        return start, NO_END
+    return start, end
 
 
 def common_prefix(key: bytes, end: bytes) -> bytes:
@@ -32,5 +37,9 @@ def common_prefix(key: bytes, end: bytes) -> bytes:
         return key
     if end == NO_END:
         return b""
-    length = next((at for at, (a, b) in enumerate(zip(key, end, strict=False)) if a != b), len(key))
-    return key[:length]
+
+    byte_pairs = zip(key, end, strict=False)
+    for at, (key_byte, end_byte) in enumerate(byte_pairs):
+        if key_byte != end_byte:
+            return key[:at]
+    return key

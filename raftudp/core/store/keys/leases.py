@@ -90,11 +90,13 @@ class Leases:
 
             key = entry[LEASE_ID_BYTES:]
             if key.startswith(prefixes):
-                start = name + prefix_end(min(filter(key.startswith, prefixes)))
+                shortest_prefix = min(filter(key.startswith, prefixes))
+                start = name + prefix_end(shortest_prefix)
             elif self._has(key, lease):
                 return False
             else:
-                for stale in list(islice(self.index.keys_between(entry, end), _STALE_PER_STEP)):
+                following = self.index.keys_between(entry, end)
+                for stale in list(islice(following, _STALE_PER_STEP)):
                     self.detach(lease, stale[LEASE_ID_BYTES:])
                 yield FIND_WORK + 2 * _STALE_PER_STEP
 

@@ -51,4 +51,5 @@ class LogClock:
         """A lower limit of the microseconds that have passed since an entry was applied at the
         clock reading `began_us`.
         """
-        return max(self.reading_us - max(began_us, self.recovered_us) - UNCERTAIN_US, 0)
+        counted_from_us = max(began_us, self.recovered_us)
+        return max(self.reading_us - counted_from_us - UNCERTAIN_US, 0)

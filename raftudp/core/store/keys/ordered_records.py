@@ -67,8 +67,11 @@ class OrderedRecords:
         bounds = self.lower_bounds
         while (start := len(found)) < len(keys):
             following = bisect_right(bounds, keys[start])
-            end = bisect_left(keys, bounds[following]) if following < len(bounds) else len(keys)
-            found += map(self.blocks[following - 1].get, keys[start:end])
+            is_last_block = following == len(bounds)
+            end = len(keys) if is_last_block else bisect_left(keys, bounds[following])
+
+            block = self.blocks[following - 1]
+            found += map(block.get, keys[start:end])
         return found
 
     def __getitem__(self, key: bytes) -> bytes:
@@ -101,11 +104,15 @@ class OrderedRecords:
         position = bisect_right(self.lower_bounds, key) - 1
         block = self.blocks[position]
         record = block.pop(key, None)
-        if record is not None:
-            self.key_count -= 1
-            self.size_bytes -= len(key) + len(record)
-            if len(block) <= (self.block_keys // 8 or 1) and len(self.blocks) > 1:
-                self._merge(max(position, 1))
+        if record is None:
+            return None
+
+        self.key_count -= 1
+        self.size_bytes -= len(key) + len(record)
+
+        few_keys = self.block_keys // 8 or 1
+        if len(block) <= few_keys and len(self.blocks) > 1:
+            self._merge(max(position, 1))
         return record
 
     def append(self, keys: Sequence[bytes], records: Sequence[bytes]) -> None:
@@ -117,9 +124,11 @@ class OrderedRecords:
                 block = untracked({})
                 self.blocks.append(block)
                 self.lower_bounds.append(keys[taken])
+
             end = taken + self.block_keys // 2 - len(block)
             block.update(zip(keys[taken:end], records[taken:end], strict=True))
             taken = min(end, len(keys))
+
         self.key_count += len(keys)
         self.size_bytes += sum(map(len, keys)) + sum(map(len, records))
 
@@ -128,7 +137,8 @@ class OrderedRecords:
         first, last = self._positions(start, end)
         for position in range(first, last + 1):
             block = self.blocks[position]
-            yield from sorted(block if first < position < last else _inside(block, start, end))
+            unsorted_keys = block if first < position < last else _inside(block, start, end)
+            yield from sorted(unsorted_keys)
 
     def first_between(self, start: bytes, end: bytes) -> bytes | None:
         """The lowest key from `start` up to before `end`, or None. Up to two blocks are visited,
@@ -148,7 +158,8 @@ class OrderedRecords:
         first, last = self._positions(start, end)
         for position in range(first, last + 1):
             block = self.blocks[position]
-            keys = sorted(block if first < position < last else _inside(block, start, end))
+            unsorted_keys = block if first < position < last else _inside(block, start, end)
+            keys = sorted(unsorted_keys)
             yield zip(keys, map(block.__getitem__, keys), strict=True)
 
     def count(self, start: bytes, end: bytes) -> int:
@@ -156,10 +167,13 @@ class OrderedRecords:
         block are visited.
         """
         first, last = self._positions(start, end)
-        at_edges = sum(
-            len(_inside(self.blocks[edge], start, end)) for edge in sorted({first, last})
-        )
-        return at_edges + sum(map(len, self.blocks[first + 1 : last]))
+        inner_blocks = self.blocks[first + 1 : last]
+        count = sum(map(len, inner_blocks))
+
+        for edge in sorted({first, last}):
+            keys = _inside(self.blocks[edge], start, end)
+            count += len(keys)
+        return count
 
     def count_roughly(self, start: bytes, end: bytes) -> int:
         """An upper limit of `count(start, end)`. No key is visited."""
@@ -206,7 +220,8 @@ class OrderedRecords:
 
     def _positions(self, start: bytes, end: bytes) -> tuple[int, int]:
         first = bisect_right(self.lower_bounds, start) - 1
-        return first, max(first, bisect_left(self.lower_bounds, end) - 1)
+        last = bisect_left(self.lower_bounds, end) - 1
+        return first, max(first, last)
 
     def _drop_empty(self, *falling_positions: int) -> None:
         for position in falling_positions:
@@ -228,7 +243,8 @@ class OrderedRecords:
         """
         position = 0 if after is None else bisect_right(self.lower_bounds, after) - 1
         block = self.blocks[position]
-        keys = sorted(block if after is None else [key for key in block if key > after])
+        unsorted_keys = block if after is None else [key for key in block if key > after]
+        keys = sorted(unsorted_keys)
         if not keys and position + 1 < len(self.blocks):
             position += 1
             block = self.blocks[position]
@@ -254,7 +270,8 @@ class OrderedRecords:
         if not self.blocks:
             return 0
         self.lower_bounds.pop()
-        return 1 + len(self.blocks.pop()) // PASSED_PER_KEY
+        block = self.blocks.pop()
+        return 1 + len(block) // PASSED_PER_KEY
 
     def _split(self, position: int) -> None:
         block = self.blocks[position]
@@ -270,7 +287,8 @@ class OrderedRecords:
     def _merge(self, position: int) -> None:
         """Merge a block into the one before it, if the result is small or one of them is empty."""
         before, block = self.blocks[position - 1 : position + 1]
-        if len(before) + len(block) <= self.block_keys // 2 or not before or not block:
+        is_small = len(before) + len(block) <= self.block_keys // 2
+        if is_small or not before or not block:
             self.blocks[position - 1 : position + 1] = [untracked({**before, **block})]
             del self.lower_bounds[position]
 
@@ -279,16 +297,19 @@ class OrderedRecords:
         assert len(self.blocks) == len(self.lower_bounds)
         assert self.lower_bounds[0] == b""
         assert all(lower < upper for lower, upper in pairwise(self.lower_bounds))
+
         assert self.key_count == sum(map(len, self.blocks))
         assert self.size_bytes == sum(
             len(key) + len(record) for block in self.blocks for key, record in block.items()
         )
+
         assert all(self.blocks) or len(self.blocks) == 1
-        for block, first, end in zip(
-            self.blocks, self.lower_bounds, [*self.lower_bounds[1:], None], strict=True
-        ):
+        upper_bounds = [*self.lower_bounds[1:], None]
+        for block, first, end in zip(self.blocks, self.lower_bounds, upper_bounds, strict=True):
             assert len(block) <= self.block_keys
-            assert all(first <= key and (end is None or key < end) for key in block)
+            for key in block:
+                assert first <= key
+                assert end is None or key < end
 
 
 def _inside(block: dict[bytes, bytes], start: bytes, end: bytes) -> list[bytes]:

@@ -95,20 +95,29 @@ def read_page(
         if start < end and counts:
             total += yield from _count_at(store, start, end, place)
 
-    yield work_of(0, sum(map(len, keys + records)))
-    return Page(total if counts else min(total, len(keys) + 1), tuple(keys), tuple(records))
+    page_bytes = sum(map(len, keys + records))
+    yield work_of(0, page_bytes)
+
+    if not counts:
+        total = min(total, len(keys) + 1)
+    return Page(total, tuple(keys), tuple(records))
 
 
 def _fitting(keys: list[bytes], records: list[bytes], room: int) -> tuple[int, int]:
     """Return how many of the first keys fit into `room` bytes with their records, and the bytes
     left after all keys. The second number is negative if not all keys fit.
     """
-    left = room - sum(map(len, keys)) - sum(map(len, records)) - ITEM_OVERHEAD_BYTES * len(keys)
+    keys_bytes = sum(map(len, keys))
+    records_bytes = sum(map(len, records))
+    overhead_bytes = ITEM_OVERHEAD_BYTES * len(keys)
+    left = room - keys_bytes - records_bytes - overhead_bytes
     if left >= 0:
         return len(keys), left
+
     pairs = zip(keys, records, strict=True)
-    sizes = accumulate([len(key) + len(record) + ITEM_OVERHEAD_BYTES for key, record in pairs])
-    return bisect_right(list(sizes), room), left
+    sizes = [len(key) + len(record) + ITEM_OVERHEAD_BYTES for key, record in pairs]
+    running_totals = list(accumulate(sizes))
+    return bisect_right(running_totals, room), left
 
 
 def estimate_page(
@@ -118,12 +127,17 @@ def estimate_page(
     two blocks of keys for each interval.
     """
     if not fetch.end:
-        return work_of(1, len(store.records.get(fetch.key) or b""))
+        record = store.records.get(fetch.key) or b""
+        return work_of(1, len(record))
+
     limit = LIST_ITEMS_MAXIMUM if fetch.limit is None else min(fetch.limit, LIST_ITEMS_MAXIMUM)
     if limit > SMALL_WORK:
         intervals = view.of_range(fetch.key, fetch.end)
-        limit = min(limit, sum(store.records.count(*interval) for interval in intervals))
-    return limit + max(0, store.changed_at - place.after) // PASSED_PER_KEY
+        key_count = sum(store.records.count(*interval) for interval in intervals)
+        limit = min(limit, key_count)
+
+    later_entries = max(0, store.changed_at - place.after)
+    return limit + later_entries // PASSED_PER_KEY
 
 
 def window_at(
@@ -139,14 +153,18 @@ def window_at(
         is_old = record is not None and index_of(record) <= place.after
         if is_old or place.after >= store.changed_at:
             yield 1
-            return KeyWindow([] if record is None else [(start, record)], end)
+            items = [] if record is None else [(start, record)]
+            return KeyWindow(items, end)
 
     is_current = place.after >= store.changed_at
     count = min(wanted, WINDOW_KEYS) if is_current else WINDOW_KEYS
     items = list(islice(live.items_between(start, end), count + 1))
     if len(items) > count:
-        end = items.pop()[0]
-    work = len(items) + (0 if is_single else SEEK_WORK)
+        end, _ = items.pop()
+
+    work = len(items)
+    if not is_single:
+        work += SEEK_WORK
 
     if not is_current:
         yield work
@@ -159,7 +177,8 @@ def window_at(
             work = len(items) // PASSED_PER_KEY
         if earlier:
             merged = dict(live.items_between(start, end)) | earlier
-            items = sorted([item for item in merged.items() if item[1]])
+            existing = [(key, record) for key, record in merged.items() if record]
+            items = sorted(existing)
             work += len(merged)
 
     yield work
@@ -176,8 +195,11 @@ def _was_unchanged(
     keys have pushed `place` out of the main history. Raises ChangesMissing if the log of deletions
     does not reach back to `place`.
     """
-    if place.entries or any(index_of(record) > place.after for _, record in items):
+    if place.entries:
         return False
+    if any(index_of(record) > place.after for _, record in items):
+        return False
+
     deletions = store.history.deletions
     position = deletions.position_after(place.after)
     last = deletions.end
@@ -208,12 +230,14 @@ def _undo(
         block, entries, position, work = history.changes.find(position, start, end)
         keys = block.keys
         for at in entries:
-            if (key := keys[at]) is RANGE_KEY:
+            key = keys[at]
+            if key is RANGE_KEY:
                 deleted = history.deleted_between(block.records[at], start, end)
                 if deleted is not None:
-                    some = dict(islice(deleted.items_between(start, end), 2 * WINDOW_KEYS + 1))
-                    earlier, end = _cut(some | earlier, end)
-                    yield SEEK_WORK + len(some) + len(earlier) // PASSED_PER_KEY
+                    deleted_items = deleted.items_between(start, end)
+                    first_deleted = dict(islice(deleted_items, 2 * WINDOW_KEYS + 1))
+                    earlier, end = _cut(first_deleted | earlier, end)
+                    yield SEEK_WORK + len(first_deleted) + len(earlier) // PASSED_PER_KEY
             elif key not in earlier and key < end:
                 earlier[key] = _previous(block, at)[at]
 
@@ -260,11 +284,13 @@ def _count_at(store: KeyValueStore, start: bytes, end: bytes, place: Place) -> S
         work += 2 * len(entries) // PASSED_PER_KEY
 
         if block.ranges:
-            for at in sorted(set(entries).difference(single)):
+            range_entries = set(entries).difference(single)
+            for at in sorted(range_entries):
                 if range_overlaps(records[at], start, end):
                     # A count that succeeds tells the shell that a deletion can be undone.
                     yield from store.count_deleted_ranges()
-                if (deleted := history.deleted_between(records[at], start, end)) is not None:
+                deleted = history.deleted_between(records[at], start, end)
+                if deleted is not None:
                     lost += deleted.count(start, end)
                     yield 2 * SEEK_WORK
 

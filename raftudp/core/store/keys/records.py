@@ -79,7 +79,9 @@ def next_record(previous: bytes | None, value: bytes, index: int, offset: int, l
     else:
         created = int.from_bytes(previous[:REVISION_BYTES])
         version = 1
-    return _LONG_HEAD.pack(index | _LONG_BIT, index + offset, created, version + 1, lease) + value
+
+    head = _LONG_HEAD.pack(index | _LONG_BIT, index + offset, created, version + 1, lease)
+    return head + value
 
 
 def key_value_of(key: bytes, record: bytes) -> KeyValue:
@@ -100,7 +102,8 @@ def checksum_with(checksum: int, item: KeyValue) -> int:
     """Add a key with its value and numbers to a running CRC-32, which starts at 0."""
     key, value, created, modified, version, lease = item
     numbers = _CHECKED.pack(len(key), len(value), created, modified, version, lease)
-    return zlib.crc32(value, zlib.crc32(numbers + key, checksum))
+    checksum = zlib.crc32(numbers + key, checksum)
+    return zlib.crc32(value, checksum)
 
 
 def head_bytes(record: bytes) -> int:
@@ -111,8 +114,11 @@ def head_bytes(record: bytes) -> int:
 def page_bytes(keys: Sequence[bytes], records: Sequence[bytes]) -> int:
     """The size of the keys and values together."""
     long_count = sum([record[0] & LONG_FLAG for record in records]) // LONG_FLAG
-    heads = REVISION_BYTES * (len(records) - long_count) + LONG_HEAD_BYTES * long_count
-    return sum(map(len, keys)) + sum(map(len, records)) - heads
+    short_count = len(records) - long_count
+    heads_bytes = REVISION_BYTES * short_count + LONG_HEAD_BYTES * long_count
+
+    values_bytes = sum(map(len, records)) - heads_bytes
+    return sum(map(len, keys)) + values_bytes
 
 
 def long_start(index: int) -> bytes:
@@ -127,13 +133,15 @@ def index_of(record: bytes) -> int:
 
 def revision_of(record: bytes) -> int:
     """The revision at which the key with this record was last modified."""
-    revision: int = _NUMBER.unpack_from(record, REVISION_BYTES if record[0] & LONG_FLAG else 0)[0]
+    offset = REVISION_BYTES if record[0] & LONG_FLAG else 0
+    revision: int = _NUMBER.unpack_from(record, offset)[0]
     return revision
 
 
 def create_revision_of(record: bytes) -> int:
     """The revision at which the key was created."""
-    revision: int = _NUMBER.unpack_from(record, NUMBERS_AT if record[0] & LONG_FLAG else 0)[0]
+    offset = NUMBERS_AT if record[0] & LONG_FLAG else 0
+    revision: int = _NUMBER.unpack_from(record, offset)[0]
     return revision
 
 
@@ -193,15 +201,15 @@ def are_valid(records: Sequence[bytes]) -> bool:
     byte of each log index, revision and version must be 0 (apart from `LONG_FLAG`), so that later
     increments can't overflow.
     """
-    return all(
-        (
-            0 <= len(record) - LONG_HEAD_BYTES <= VALUE_BYTES_MAXIMUM
-            and not (record[REVISION_BYTES] or record[NUMBERS_AT] or record[_VERSION_AT])
-        )
-        if record[0] == LONG_FLAG
-        else (0 <= len(record) - REVISION_BYTES <= VALUE_BYTES_MAXIMUM and not record[0])
-        for record in records
-    )
+    for record in records:
+        if record[0] == LONG_FLAG:
+            if not 0 <= len(record) - LONG_HEAD_BYTES <= VALUE_BYTES_MAXIMUM:
+                return False
+            if record[REVISION_BYTES] or record[NUMBERS_AT] or record[_VERSION_AT]:
+                return False
+        elif record[0] or not 0 <= len(record) - REVISION_BYTES <= VALUE_BYTES_MAXIMUM:
+            return False
+    return True
 
 
 def restamped(records: Sequence[bytes], index: int, revision: int | None) -> list[bytes]:
@@ -209,29 +217,37 @@ def restamped(records: Sequence[bytes], index: int, revision: int | None) -> lis
     `revision` is None, each record keeps its revision. Values, create revisions, versions and
     leases are unchanged.
     """
-    head = long_start(index) + (b"" if revision is None else _NUMBER.pack(revision))
+    head = long_start(index)
+    if revision is not None:
+        head += _NUMBER.pack(revision)
     head_end = len(head)
     kept_revisions = 2 if revision is None else 1
-    return [
-        head + record[head_end:]
-        if record[0] & LONG_FLAG
-        else head
-        + record[:REVISION_BYTES] * kept_revisions
-        + _SHORT_NUMBERS
-        + record[REVISION_BYTES:]
-        for record in records
-    ]
+
+    long_records = []
+    for record in records:
+        if record[0] & LONG_FLAG:
+            long_records.append(head + record[head_end:])
+        else:
+            revisions = record[:REVISION_BYTES] * kept_revisions
+            value = record[REVISION_BYTES:]
+            long_records.append(head + revisions + _SHORT_NUMBERS + value)
+    return long_records
 
 
 def earlier_if_same(earlier: Iterable[bytes | None], long_records: Sequence[bytes]) -> list[bytes]:
     """Compare `earlier` and `long_records` pair by pair. For each pair, return the earlier record
     if both have the same lease and value, and otherwise the new record.
     """
-    return [
-        old
-        if old is not None
-        and new[_LEASE_AT:]
-        == (old[_LEASE_AT:] if old[0] & LONG_FLAG else _NO_LEASE + old[REVISION_BYTES:])
-        else new
-        for old, new in zip(earlier, long_records, strict=True)
-    ]
+    chosen = []
+    for old, new in zip(earlier, long_records, strict=True):
+        if old is None:
+            chosen.append(new)
+            continue
+
+        if old[0] & LONG_FLAG:
+            old_lease_and_value = old[_LEASE_AT:]
+        else:
+            old_lease_and_value = _NO_LEASE + old[REVISION_BYTES:]
+        record = old if new[_LEASE_AT:] == old_lease_and_value else new
+        chosen.append(record)
+    return chosen

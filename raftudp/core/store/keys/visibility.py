@@ -36,7 +36,9 @@ class View:
         """
         if not end:
             return [] if key.startswith(self.hidden) else [(key, key + b"\0")]
-        return self.between(key, ABOVE_ALL_KEYS if end == NO_END else end)
+        if end == NO_END:
+            return self.between(key, ABOVE_ALL_KEYS)
+        return self.between(key, end)
 
     def of_prefix(self, prefix: bytes) -> list[Interval]:
         """The intervals of the keys that begin with `prefix`."""
